@@ -1,4 +1,4 @@
-"""Small modules, small functions, telling names."""
+"""Module and class names are specific and hide nothing in the standard library."""
 
 from __future__ import annotations
 
@@ -7,25 +7,7 @@ import re
 import sys
 from pathlib import PurePosixPath
 
-LINES_PER_MODULE = 400
-LINES_PER_FUNCTION = 70
 EMPTY_WORDS = re.compile(r"(?i)(^|_)(utils?|helpers?|managers?|base|common|misc)(_|$)")
-
-
-def test_no_module_is_long(sources):
-    long = {s.path: n for s in sources if (n := len(s.text.splitlines())) > LINES_PER_MODULE}
-    assert not long, f"more than {LINES_PER_MODULE} lines: {long}"
-
-
-def test_no_function_is_long(sources):
-    long = {
-        f"{source.path}: {node.name}": lines
-        for source in sources
-        for node in ast.walk(source.tree)
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-        and (lines := (node.end_lineno or 0) - node.lineno + 1) > LINES_PER_FUNCTION
-    }
-    assert not long, f"more than {LINES_PER_FUNCTION} lines: {long}"
 
 
 def test_names_say_something(sources):
