@@ -22,7 +22,8 @@ from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, DOWN_FRAME_BYTES_MAX
 LIBZMQ_LEAST: Final = (4, 3, 2)
 """Below it: remote holes in CURVE and ZMTP (CVE-2019-6250, CVE-2019-13132)."""
 
-HANDSHAKE_MS: Final = 5_000
+HANDSHAKE_MS: Final = 30_000
+"""A CURVE handshake takes four round trips. This allows 3 s for each, and stalls in between."""
 PATIENCE_S: Final = 1.9
 """An agent gives up a handshake after this: just before its attempt is over, so that it can say why."""
 CONNECT_MS: Final = 5_000

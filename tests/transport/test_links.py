@@ -355,7 +355,7 @@ def test_sockets_have_the_options_that_the_design_names(context: Context, statio
         assert router.getsockopt(zmq.SNDHWM) == router.getsockopt(zmq.RCVHWM) == queue
         assert router.getsockopt(zmq.LINGER) == 0
         assert router.getsockopt(zmq.CURVE_SERVER) == 1
-        assert router.getsockopt(zmq.HANDSHAKE_IVL) == 5_000
+        assert router.getsockopt(zmq.HANDSHAKE_IVL) == 30_000
         with pytest.raises(zmq.ZMQError, match="unreachable"):
             router.send_multipart([b"nobody", b""])  # ROUTER_MANDATORY
     link, _ = connect_host(context, station.endpoint(station.hosts), curve.generate(), station.keys.public)
