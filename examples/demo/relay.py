@@ -1,15 +1,17 @@
-"""A TCP relay whose links can be hurt: cut without goodbye, swallowed, slowed, refused.
+"""A TCP relay that shapes links like real networks and injects faults into them.
 
 `Relay` is a thread with an event loop; each `Gate` is one listening port in front of one target. Give every pair of
-processes its own gate and each link can be hurt alone:
+processes its own gate to control each link separately:
 
     relay = Relay()
     gate = relay.gate("tcp://127.0.0.1:7001")     # peers connect to gate.endpoint
+    gate.shape(PROFILES["3g"])                    # delay, rates, jitter and stalls; stays until `shape(None)`
     gate.cut()                                    # all present connections end at once with a reset
     gate.swallow()                                # a black hole: nothing is forwarded, no FIN, no RST
     gate.slow(delay_s=0.05, bytes_per_s=20_000)
     gate.refuse()                                 # new connections are refused
-    gate.heal()                                   # all of that ends; what a black hole held back goes on, as TCP would
+    gate.drop_idle(45)                            # a NAT that silently forgets idle connections
+    gate.heal()                                   # the faults end; what a black hole held back goes on, as TCP would
 
 All methods may be called from any thread and return when they have taken effect.
 """
@@ -21,16 +23,17 @@ import contextlib
 import os
 import random
 import socket
-import struct
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-CHUNK_BYTES = 65_536
-UP, DOWN = "up", "down"
-"""Directions: from the client to the target, and back."""
+from demo.forwarding import CHUNK_BYTES, Conditions, Connection
+from demo.link_profiles import PROFILES, LinkProfile
+from demo.shaper import Shaper
+
+__all__ = ["PROFILES", "Gate", "LinkProfile", "Relay", "free_port"]
 
 PORTS = range(20_000, 32_000)
 """Below those from which systems choose the ports of outgoing connections: one that is free now stays free."""
@@ -63,10 +66,10 @@ class Relay:
         self._thread.start()
         self.gates: list[Gate] = []
 
-    def gate(self, target: str) -> Gate:
-        """Open a gate on a free port of 127.0.0.1 in front of `target`, a ``tcp://host:port`` endpoint."""
-        host, _, port = target.removeprefix("tcp://").rpartition(":")
-        gate = Gate(self, host, int(port))
+    def gate(self, target: str, host: str = "127.0.0.1") -> Gate:
+        """Open a gate on a free port of `host` in front of `target`, ``tcp://host:port`` or ``tcp://[ipv6]:port``."""
+        target_host, _, port = target.removeprefix("tcp://").rpartition(":")
+        gate = Gate(self, target_host.strip("[]"), int(port), listen_host=host.strip("[]"))
         self.call(gate.listen())
         self.gates.append(gate)
         return gate
@@ -101,28 +104,53 @@ class Relay:
 class Gate:
     """One port in front of one target. `accepted` and `cuts` count connections taken and connections reset by `cut`."""
 
-    def __init__(self, relay: Relay, host: str, port: int) -> None:
+    def __init__(self, relay: Relay, host: str, port: int, listen_host: str = "127.0.0.1") -> None:
         self._relay = relay
         self._target = (host, port)
         self._server: asyncio.Server | None = None
         self._port = free_port()
-        self._links: dict[_Link, None] = {}
-        self._open = {UP: asyncio.Event(), DOWN: asyncio.Event()}
-        self._let(True, True)
-        self._delay_s = 0.0
-        self._bytes_per_s = 0
+        self._host = listen_host
+        self._links: dict[Connection, None] = {}
+        self._conditions = Conditions()
         self.accepted = 0
         self.cuts = 0
 
     @property
     def endpoint(self) -> str:
         """Where the peers connect to."""
-        return f"tcp://127.0.0.1:{self._port}"
+        host = f"[{self._host}]" if ":" in self._host else self._host
+        return f"tcp://{host}:{self._port}"
 
     @property
     def connections(self) -> int:
         """Connections that are up now (in a black hole too)."""
         return len(self._links)
+
+    @property
+    def bytes_up(self) -> int:
+        """Bytes delivered to the target so far, over all connections."""
+        return self._conditions.up.bytes_forwarded
+
+    @property
+    def bytes_down(self) -> int:
+        """Bytes delivered to clients so far, over all connections."""
+        return self._conditions.down.bytes_forwarded
+
+    def shape(self, profile: LinkProfile | None, seed: int = 0) -> None:
+        """Impose `profile` on present and new connections, which share its rates. `None` removes the shape.
+
+        `seed` determines the jitter. The stall cycle starts now. A new connection carries nothing for one round trip,
+        as during a TCP handshake, although the client's `connect` returns at once.
+        """
+        self._relay.call(self._shape(profile or LinkProfile(), seed))
+
+    def drop_idle(self, seconds: float | None) -> None:
+        """Forget connections that carry no data for `seconds`, as a NAT does. `None` turns this off.
+
+        A forgotten connection never forwards again, and neither side gets a FIN or a reset. TCP keepalive probes do
+        not count as data.
+        """
+        self._relay.call(self._drop_idle(seconds))
 
     def cut(self) -> int:
         """Reset all present connections, both sides, without goodbye. Returns how many; new ones are taken."""
@@ -136,14 +164,16 @@ class Gate:
 
     def slow(self, delay_s: float = 0.0, bytes_per_s: int = 0) -> None:
         """Hold back every chunk for `delay_s` each way; let through at most `bytes_per_s` each way (0: no limit)."""
-        self._delay_s, self._bytes_per_s = delay_s, bytes_per_s
+        self._conditions.extra_delay_s = delay_s
+        self._conditions.connection_bytes_per_s = bytes_per_s
 
     def refuse(self) -> None:
         """Close the port: new connections are refused; present ones stay."""
         self._relay.call(self._shut_port())
 
     def heal(self) -> None:
-        """Undo `swallow`, `slow` and `refuse`."""
+        """Undo `swallow`, `slow`, `drop_idle` and `refuse`. The shape stays."""
+        self.drop_idle(None)
         self.slow()
         self._relay.call(self._soon(lambda: self._let(True, True)))
         self._relay.call(self.listen())
@@ -151,7 +181,7 @@ class Gate:
     async def listen(self) -> None:
         """Open the port, the same one as before if there was one. In the relay's thread only."""
         if self._server is None:
-            self._server = await asyncio.start_server(self._serve, "127.0.0.1", self._port, limit=CHUNK_BYTES)
+            self._server = await asyncio.start_server(self._serve, self._host, self._port, limit=CHUNK_BYTES)
 
     async def shut(self) -> None:
         """Close the port and reset everything. In the relay's thread only."""
@@ -163,11 +193,22 @@ class Gate:
             self._server.close()
             self._server = None
 
+    async def _shape(self, profile: LinkProfile, seed: int) -> None:
+        now = time.monotonic()
+        self._conditions.round_trip_s = profile.round_trip_s
+        self._conditions.up.shaper = Shaper(profile, profile.up_bits_per_s, now, f"up {seed}")
+        self._conditions.down.shaper = Shaper(profile, profile.down_bits_per_s, now, f"down {seed}")
+
+    async def _drop_idle(self, seconds: float | None) -> None:
+        for link in self._links:
+            link.expire_if_idle()
+        self._conditions.idle_limit_s = seconds
+
     async def _soon(self, work: Callable[[], None]) -> None:
         work()
 
     def _let(self, up: bool, down: bool) -> None:
-        for event, opened in ((self._open[UP], up), (self._open[DOWN], down)):
+        for event, opened in ((self._conditions.up.open, up), (self._conditions.down.open, down)):
             event.set() if opened else event.clear()
 
     def _reset(self) -> None:
@@ -177,77 +218,9 @@ class Gate:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.accepted += 1
-        link = _Link(self, reader, writer)
+        link = Connection(self._conditions, reader, writer)
         self._links[link] = None
         try:
             await link.run(self._target)
         finally:
             del self._links[link]
-
-    async def pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: str) -> None:
-        """Forward one direction of a connection until it ends. In the relay's thread only."""
-        queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(64)
-        passing = asyncio.ensure_future(self._pass(queue, writer, direction))
-        try:
-            while True:
-                await self._open[direction].wait()
-                chunk = await reader.read(CHUNK_BYTES)
-                await queue.put((time.monotonic() + self._delay_s, chunk))
-                if not chunk:
-                    await passing
-                    return
-        finally:
-            passing.cancel()
-
-    async def _pass(
-        self, queue: asyncio.Queue[tuple[float, bytes]], writer: asyncio.StreamWriter, direction: str
-    ) -> None:
-        while True:
-            due, chunk = await queue.get()
-            await asyncio.sleep(max(0.0, due - time.monotonic()))
-            await self._open[direction].wait()
-            if not chunk:
-                return
-            writer.write(chunk)
-            await writer.drain()
-            if self._bytes_per_s:
-                await asyncio.sleep(len(chunk) / self._bytes_per_s)
-
-
-class _Link:
-    """One connection through a gate."""
-
-    def __init__(self, gate: Gate, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._gate = gate
-        self._client = (reader, writer)
-        self._writers = [writer]
-        self._tasks: list[asyncio.Future[None]] = []
-
-    async def run(self, target: tuple[str, int]) -> None:
-        """Connect to the target and forward both ways; when one side ends, so does the other."""
-        try:
-            reader, writer = await asyncio.open_connection(*target, limit=CHUNK_BYTES)
-            self._writers.append(writer)
-            self._tasks = [
-                asyncio.ensure_future(self._gate.pump(self._client[0], writer, UP)),
-                asyncio.ensure_future(self._gate.pump(reader, self._client[1], DOWN)),
-            ]
-            await asyncio.wait(self._tasks, return_when=asyncio.FIRST_COMPLETED)
-            for each in self._writers:
-                each.close()
-        except OSError:
-            self.reset()  # nobody listens there: the client sees a reset
-        finally:
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
-
-    def reset(self) -> None:
-        """End both sides at once: a reset, not a FIN."""
-        for task in self._tasks:
-            task.cancel()
-        for writer in self._writers:
-            raw = writer.get_extra_info("socket")
-            if raw is not None and raw.fileno() >= 0:
-                raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            writer.transport.abort()

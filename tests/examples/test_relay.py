@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from demo.relay import Gate, Relay
+from demo.relay import Gate, LinkProfile, Relay
 
 
 @pytest.fixture
@@ -150,3 +150,66 @@ def test_target_that_does_not_listen(relay: Relay) -> None:
     with pytest.raises(ConnectionResetError):  # by the connect already, or by the first read
         with connect(gate) as client:
             client.recv(1)
+
+
+def test_shape_charges_the_handshake_and_survives_heal(gate: Gate) -> None:
+    gate.shape(LinkProfile(round_trip_s=0.1))
+    gate.heal()
+    begun = time.monotonic()
+    with connect(gate) as client:
+        assert ask(client, b"a") == b"a"
+    assert time.monotonic() - begun >= 0.2
+
+
+def test_connections_share_the_rate_and_jitter_keeps_the_order(gate: Gate) -> None:
+    gate.shape(LinkProfile(up_bits_per_s=1_024_000, jitter_s=0.05))
+    data = bytes(range(256)) * 100
+    begun = time.monotonic()
+    with connect(gate) as first, connect(gate) as second, first.makefile("rb") as answer:
+        first.sendall(data)
+        assert ask(second, data) == data
+        assert answer.read(len(data)) == data
+    assert time.monotonic() - begun >= 0.4
+    assert gate.bytes_up == gate.bytes_down == 2 * len(data)
+
+
+def test_a_long_write_arrives_packet_by_packet(gate: Gate) -> None:
+    gate.shape(LinkProfile(down_bits_per_s=40_000))
+    with connect(gate) as client:
+        client.sendall(bytes(60_000))
+        assert 0 < len(client.recv(65536)) < 60_000
+
+
+def test_data_in_flight_arrives_after_its_sender_closed(relay: Relay) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        gate = relay.gate(f"tcp://127.0.0.1:{server.getsockname()[1]}")
+        gate.shape(LinkProfile(round_trip_s=0.1))
+        with connect(gate) as client, client.makefile("rb") as answer:
+            with server.accept()[0] as peer:
+                peer.sendall(b"goodbye")
+            assert answer.read() == b"goodbye"
+
+
+def test_an_idle_connection_is_forgotten_silently_and_for_good(gate: Gate) -> None:
+    with connect(gate) as client:
+        assert ask(client, b"a") == b"a"
+        gate.drop_idle(0.05)
+        client.settimeout(0.2)
+        with pytest.raises(TimeoutError):  # the connection expires without a FIN or a reset
+            client.recv(1)
+        gate.heal()
+        client.sendall(b"b")
+        client.shutdown(socket.SHUT_WR)
+        with pytest.raises(TimeoutError):
+            client.recv(1)
+    gate.drop_idle(60)
+    with connect(gate) as client:
+        assert ask(client, b"c") == b"c"
+    assert gate.bytes_up == 2
+
+
+def test_ipv6_listener_and_target(relay: Relay, gate: Gate) -> None:
+    inner = relay.gate(gate.endpoint, host="::1")
+    assert inner.endpoint.startswith("tcp://[::1]:")
+    with connect(relay.gate(inner.endpoint)) as client:
+        assert ask(client, b"a") == b"a"
