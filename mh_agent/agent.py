@@ -262,7 +262,7 @@ class Agent:
             except (KeyboardInterrupt, SystemExit):  # the core may be ahead of the state: only a new agent can tell
                 self._fail(AgentClosed("a call was interrupted"))
                 raise
-            if self._todo or (self._core.next_deadline() or NEVER) < self._sleep_until:
+            if self._todo or (self._core.next_wakeup() or NEVER) < self._sleep_until:
                 self._wake()
             return result
 
@@ -353,11 +353,13 @@ class Agent:
     def _turn(self) -> bool:
         """A turn of the thread: wait, read, one tick of the core, then do what it wants. Returns whether to go on."""
         self._link.wait(min(SLEEP_MS_MAX, max(0, (self._sleep_until - _now() + 999) // 1_000)))
-        frames, lost = self._link.read()
+        events, frames, lost = self._link.read()
         with self._mutex:
             self._woken = False
             if go_on := not self._closed and self._failure is None:
                 self._core.begin(_now())
+                for event in events:
+                    self._core.connection_changed(event)
                 if self._reached == self._asked:  # else these are of a connection that the core has given up
                     for frame in frames:
                         self._core.receive(frame)
@@ -366,7 +368,7 @@ class Agent:
                 self._core.expire()
                 self._perform(self._core.flush())
             todo, self._todo = self._todo, []
-            self._sleep_until = self._core.next_deadline() or NEVER
+            self._sleep_until = self._core.next_wakeup() or NEVER
             status = self._core.status() | {"name": self.name}
             self._tell()
         dropped = self._link.perform(todo)

@@ -1,118 +1,152 @@
-"""The agent's connection to a station, and the bell that wakes its thread. All but `wake` belongs to that thread."""
+"""Perform the core's network effects. Only the agent's thread may call a `Link`, except for `wake`."""
 
 from __future__ import annotations
 
 import contextlib
+import math
 import socket
 from collections import deque
+from collections.abc import Container
+from dataclasses import replace
 
 import zmq
 
-from roamcast.middleware.host_frames import DownFrame, LiveData, UpFrame
-from roamcast.middleware.mobile_host.effects import Connect, Disconnect, SendLive, SendUp
+from roamcast.mh_agent.connection import Connection, Monitored
+from roamcast.middleware.fragments import FRAGMENT_BYTES, Reassembly, split
+from roamcast.middleware.host_frames import (
+    EXTENDED_VERSION,
+    Data,
+    DownFrame,
+    Fragment,
+    Hello,
+    LinkOptions,
+    LiveData,
+    TopicData,
+    UpFrame,
+)
+from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.transport.curve import CurveKeys
 from roamcast.transport.errors import DecodeError, UnknownKind
 from roamcast.transport.host_codec import decode_down, encode_up
-from roamcast.transport.sockets import UP, LinkMonitor, connect_host, new_context
+from roamcast.transport.resolver import Lookup
+from roamcast.transport.sockets import connect_host, new_context
 
 FRAMES_PER_READ = 512
-POLITE_MS = 1_000  # a goodbye may take so long to leave
+POLITE_MS = 1_000
+"""How long the last frames of a session may take to leave."""
 
 
 class Link:
-    """One connection at a time, each on a fresh socket; frames wait here until its handshake is done."""
+    """The present connection, and those whose handshakes continue beside it.
+
+    Frames are sent on the present connection only, and wait here until it is established.
+    """
 
     def __init__(self, keys: CurveKeys) -> None:
         self._keys = keys
         self._context: zmq.Context[zmq.Socket[bytes]] | None = None
-        self._open: tuple[zmq.Socket[bytes], LinkMonitor] | None = None
-        self._up = False
-        self._lost: str | None = None
+        self._connections: dict[int, Connection] = {}
+        self._reported: dict[int, ConnectionEvent] = {}
+        self._lookups: dict[str, Lookup] = {}
+        self._open: Connection | None = None
         self._out: deque[bytes] = deque()
-        self._ear, self._bell = socket.socketpair()
-        self._ear.setblocking(False)
+        self._reassembly = Reassembly()
+        self._station_accepts_fragments = False
+        self._wakeup_reader, self._wakeup_writer = socket.socketpair()
+        self._wakeup_reader.setblocking(False)
+        self._wakeup_writer.setblocking(False)
 
     def wake(self) -> None:
-        """End the present, or the next, `wait`."""
-        self._bell.send(b"!")
+        """End the present or the next `wait`."""
+        with contextlib.suppress(OSError):  # a name lookup may finish after `close`
+            self._wakeup_writer.send(b"!")
 
     def wait(self, milliseconds: int) -> None:
-        """Wait for frames, news of the connection, or the bell."""
+        """Wait for frames, a change of a connection, or `wake`."""
         poller = zmq.Poller()
-        poller.register(self._ear, zmq.POLLIN)
-        if self._open is not None:
-            poller.register(self._open[0], zmq.POLLIN | (zmq.POLLOUT if self._up and self._out else 0))
-            poller.register(self._open[1].socket, zmq.POLLIN)
-        poller.poll(0 if self._lost else milliseconds)
+        poller.register(self._wakeup_reader, zmq.POLLIN)
+        for number, connection in self._connections.items():
+            due_s = connection.register(poller) if number in self._reported else 0
+            milliseconds = math.ceil(min(milliseconds, 1_000 * due_s))
+        if (dealer := self._dealer) is not None:
+            poller.register(dealer, zmq.POLLIN | (zmq.POLLOUT if self._out else 0))
+        poller.poll(milliseconds)
         with contextlib.suppress(BlockingIOError):
-            self._ear.recv(64)
+            self._wakeup_reader.recv(64)
 
-    def connect(self, endpoint: str, key: str) -> None:
-        """Begin a new connection, to the station with this CURVE key, in place of the present one."""
-        self.hang_up()
+    def read(self) -> tuple[list[ConnectionEvent], list[DownFrame], str | None]:
+        """Advance all connections, and send what waits.
+
+        Returns:
+            The events of handshakes, the frames received, and why the present connection was lost (None if it was not).
+        """
+        events = self._advance()
+        frames: list[DownFrame] = []
+        if self._open is None or (dealer := self._open.dealer) is None:
+            return events, frames, None
+        lost = self._open.failure
         try:
-            self._context = self._context or new_context()
-            self._open = connect_host(self._context, endpoint, self._keys, key)
-        except zmq.ZMQError as error:
-            self._lost = f"no connection: {error}"
+            while len(frames) < FRAMES_PER_READ or lost:
+                self._decode(dealer.recv(zmq.NOBLOCK), frames)
+        except zmq.Again:
+            pass
+        except DecodeError as error:
+            lost = f"bad frame: {error.reason}"
+        if lost is None:
+            self._push()
+        else:
+            self._close_except([number for number, one in self._connections.items() if one is not self._open])
+        return events, frames, lost
 
     def perform(self, todo: list[Connect | Disconnect | SendUp]) -> list[tuple[int, str]]:
-        """Do this in turn. Returns the live messages that were not sent: number, and why."""
+        """Perform the effects in order. Return number and reason of each live message that was dropped."""
         dropped = []
         for effect in todo:
             if isinstance(effect, Connect):
-                self.connect(effect.endpoint, effect.key.decode(errors="replace"))
+                self._close_except((effect.connection, *effect.keep))
+                if effect.connection not in self._connections:
+                    key = effect.key.decode(errors="replace")
+                    self._connections[effect.connection] = self.connect(effect.endpoint, key)
+                self._select(self._connections[effect.connection])
             elif isinstance(effect, Disconnect):
-                self.hang_up(effect.polite)
+                self._close_except(effect.keep, POLITE_MS if effect.polite else 0)
+                self._select(None)
             elif (reason := self.send(effect.frame)) and isinstance(effect, SendLive):
                 dropped.append((-effect.frame.tag, reason))
         return dropped
 
+    def connect(self, endpoint: str, key: str) -> Connection:
+        """Return a new connection to the station with this CURVE key. A running lookup of its name is shared."""
+        self._lookups = {name: lookup for name, lookup in self._lookups.items() if not lookup.done}
+        if endpoint not in self._lookups:
+            self._lookups[endpoint] = Lookup(endpoint, self.wake)
+
+        def open_socket(address: str) -> Monitored:
+            self._context = self._context or new_context()
+            return connect_host(self._context, address, self._keys, key)
+
+        return Connection(self._lookups[endpoint], open_socket)
+
     def send(self, frame: UpFrame) -> str:
-        """Send as soon as the connection takes it; what is live now, or not at all. Returns why it was lost, or ''."""
-        is_live = isinstance(frame, LiveData)
-        if self._open is None or (is_live and not self._up):
+        """Queue a frame; send a live one now or not at all. Return why it was dropped, or ''."""
+        if self._open is None:
             return "not-attached"
-        if not (is_live and self._out):
-            self._out.append(encode_up(frame))
-            self._push(self._open[0])
-            if not (is_live and self._out):
-                return ""
-            self._out.pop()
-        return "congested"
-
-    def read(self) -> tuple[list[DownFrame], str | None]:
-        """Frames that have come, and then why the connection was lost (None: it was not). Also sends what waits."""
-        frames: list[DownFrame] = []
-        if self._open is not None:
-            dealer, monitor = self._open
-            for change in monitor.changes():
-                self._up = self._up or change == UP
-                self._lost = self._lost or (change if change != UP else None)
-            try:
-                while len(frames) < FRAMES_PER_READ or self._lost:
-                    data = dealer.recv(zmq.NOBLOCK)
-                    with contextlib.suppress(UnknownKind):  # of a newer minor version
-                        frames.append(decode_down(data))
-            except zmq.Again:
-                self._push(dealer)
-            except DecodeError as error:
-                self._lost = f"bad frame: {error.reason}"
-        if (lost := self._lost) is not None:
-            self.hang_up()
-        return frames, lost
-
-    def hang_up(self, polite: bool = False) -> None:
-        """Close the connection, if any. `polite`: what was sent before may leave first."""
-        if self._open is not None:
-            self._open[1].close()
-            self._open[0].close(linger=POLITE_MS if polite and self._up else 0)
-        self._open, self._up, self._lost = None, False, None
-        self._out.clear()
+        if isinstance(frame, LiveData):
+            return self._send_live(frame)
+        if isinstance(frame, Hello):  # the driver reassembles fragments, so it is the driver that offers them
+            frame = replace(frame, version=EXTENDED_VERSION)
+        data = encode_up(frame)
+        if len(data) > FRAGMENT_BYTES and self._station_accepts_fragments and isinstance(frame, Data | TopicData):
+            self._out.extend(map(encode_up, split(data)))
+        else:
+            self._out.append(data)
+        self._push()
+        return ""
 
     def rest(self) -> None:
-        """Close the context too: a suspended application may lose its sockets. `connect` makes another one."""
-        self.hang_up()
+        """Close all connections and the context: a suspended application may lose its sockets."""
+        self._close_except(())
+        self._lookups.clear()
         if self._context is not None:
             self._context.term()
             self._context = None
@@ -120,11 +154,77 @@ class Link:
     def close(self) -> None:
         """Close everything."""
         self.rest()
-        self._ear.close()
-        self._bell.close()
+        self._wakeup_reader.close()
+        self._wakeup_writer.close()
 
-    def _push(self, dealer: zmq.Socket[bytes]) -> None:
-        with contextlib.suppress(zmq.Again):  # the poller tells when it takes more
-            while self._up and self._out:
+    @property
+    def _dealer(self) -> zmq.Socket[bytes] | None:
+        return None if self._open is None else self._open.dealer
+
+    def _advance(self) -> list[ConnectionEvent]:
+        events = []
+        for number, connection in list(self._connections.items()):
+            in_use = connection is self._open and connection.dealer is not None
+            connection.advance()
+            if in_use:
+                continue  # `read` reports its loss, after its last frames
+            if connection.failure is not None:
+                events.append(ConnectionEvent(number, "failed", connection.failure))
+                self._close_except(self._connections.keys() - {number})
+                continue
+            if connection.dealer is None:
+                event = ConnectionEvent(number, "pending", connection.stage)
+            else:
+                event = ConnectionEvent(number, "established")
+            if event != self._reported.get(number):
+                self._reported[number] = event
+                events.append(event)
+        return events
+
+    def _decode(self, data: bytes, frames: list[DownFrame]) -> None:
+        """Append the frame and, after a last fragment, the frame that it completes. Raises DecodeError."""
+        with contextlib.suppress(UnknownKind):  # of a newer minor version
+            frame = decode_down(data)
+            frames.append(frame)
+            if isinstance(frame, LinkOptions):
+                self._station_accepts_fragments = True
+            elif isinstance(frame, Fragment):
+                try:
+                    whole = self._reassembly.add(frame)
+                except ValueError as error:
+                    raise DecodeError(0, str(error)) from error
+                if whole is not None:
+                    frames.append(decode_down(whole))
+
+    def _send_live(self, frame: LiveData) -> str:
+        if (dealer := self._dealer) is None:
+            return "not-attached"
+        if self._out:
+            return "congested"
+        try:
+            dealer.send(encode_up(frame), zmq.NOBLOCK)
+        except zmq.Again:
+            return "congested"
+        return ""
+
+    def _select(self, connection: Connection | None) -> None:
+        if connection is not self._open:
+            self._open = connection
+            self._out.clear()
+            self._reassembly = Reassembly()
+            self._station_accepts_fragments = False
+
+    def _close_except(self, keep: Container[int], linger_ms: int = 0) -> None:
+        for number in [number for number in self._connections if number not in keep]:
+            connection = self._connections.pop(number)
+            self._reported.pop(number, None)
+            connection.close(linger_ms)
+            if connection is self._open:
+                self._select(None)
+
+    def _push(self) -> None:
+        dealer = self._dealer
+        with contextlib.suppress(zmq.Again):  # the poller reports when there is room again
+            while dealer is not None and self._out:
                 dealer.send(self._out[0], zmq.NOBLOCK)
                 self._out.popleft()

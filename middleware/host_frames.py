@@ -9,6 +9,10 @@ from roamcast.middleware.rows import Item, Kind
 PROTOCOL_VERSION = (1, 1)
 """(major, minor). A peer of another major version is refused and told so."""
 
+EXTENDED_VERSION = (1, 2)
+"""The version of a host link with FRAGMENT, PROGRESS, LINK_OPTIONS, LIVE_FLOW and REJECTED. An agent offers it in
+HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends these frames."""
+
 
 JOINED_AT = -(1 << 32)
 """`at` of a WELCOME that opens the first session of a new incarnation of a name that had an older one (O-3): far below
@@ -322,7 +326,51 @@ class LiveRefused:
     """That of the LIVE_DATA."""
 
 
-UpFrame = Hello | Ack | Data | TopicData | Ping | Detach | Leave | Seen | Heard | LiveData
+# ---- host link 1.2 ----
+
+
+@dataclass(slots=True, frozen=True)
+class Fragment:
+    """Part of a large encoded frame, in either direction. Drivers reassemble it; cores count it as progress."""
+
+    offset: int
+    total: int
+    """Length of the whole encoded frame."""
+    data: bytes
+
+
+@dataclass(slots=True, frozen=True)
+class LiveFlow:
+    """Up: pause or resume live messages on this connection, whose queue has grown too long for them."""
+
+    paused: bool
+
+
+@dataclass(slots=True, frozen=True)
+class LinkOptions:
+    """Down, just before WELCOME: the station accepts version 1.2."""
+
+    window_bytes: int
+    """The station waits for an ACK once this many bytes are unacknowledged."""
+
+
+@dataclass(slots=True, frozen=True)
+class Progress:
+    """Down: fragments have reached the station. This acknowledges no message."""
+
+
+@dataclass(slots=True, frozen=True)
+class Rejected:
+    """Down, before the UACK that covers `number`: the station refused that message, and logged this as (slot, n)."""
+
+    e: int
+    number: int
+    slot: int
+    n: int
+    reason: str
+
+
+UpFrame = Hello | Ack | Data | TopicData | Ping | Detach | Leave | Seen | Heard | LiveData | Fragment | LiveFlow
 DownFrame = (
     Welcome
     | Msg
@@ -341,4 +389,8 @@ DownFrame = (
     | Unsubscribed
     | LiveMsg
     | LiveRefused
+    | Fragment
+    | LinkOptions
+    | Progress
+    | Rejected
 )

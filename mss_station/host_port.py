@@ -17,16 +17,23 @@ from typing import Final, cast
 
 import zmq
 
+from roamcast.middleware.fragments import FRAGMENT_BYTES, split
 from roamcast.middleware.host_frames import (
+    EXTENDED_VERSION,
     PROTOCOL_VERSION,
     Ack,
+    Data,
+    Detach,
     DownFrame,
+    Fragment,
     Hello,
     LiveData,
+    LiveFlow,
     LiveRefused,
     NoSession,
     Ping,
     Refused,
+    TopicData,
     UpFrame,
 )
 from roamcast.middleware.settings import SECOND, Settings
@@ -34,6 +41,7 @@ from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.buckets import Buckets
 from roamcast.mss_station.drop_list import DropList
 from roamcast.mss_station.full_queues import FullQueues
+from roamcast.mss_station.host_streams import SNDMORE_NOBLOCK, HostStreams
 from roamcast.mss_station.live_queue import LiveQueue, Waiting
 from roamcast.mss_station.live_share import TAKEN_MAX, LiveShare
 from roamcast.mss_station.tally import Tally
@@ -49,6 +57,9 @@ LIVE_DATA: Final = UP.mark(LiveData)
 SAY_RECEIVED: Final = (UP.mark(Ack), UP.mark(Ping))
 """Live messages that came before these may be taken later: they only follow more than they have to."""
 
+LINK_FRAMES: Final = frozenset((Hello, Fragment, LiveFlow, Detach))
+"""Frames that change the state of their connection."""
+
 TAKEN_BEFORE_MAX: Final = 4
 """Live messages of a host that are taken at once when something durable of it comes: it waits no longer than that."""
 
@@ -59,7 +70,6 @@ BUSY: Final = LiveRefused("busy", "the station has no time for more live message
 BAN_US: Final = 60 * SECOND
 CHANNELS_KNOWN_MAX: Final = 65_536
 NOBLOCK: Final = int(zmq.NOBLOCK)
-SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
 
 Feed = Callable[[bytes, int, UpFrame], None]
 """(channel, host number, frame) of an authenticated host."""
@@ -112,6 +122,7 @@ class HostPort:
         self.is_flooded = False
         """Live messages were dropped in the last `drain`: what is durable shall not wait for the rest of the flood."""
         self._full = FullQueues()
+        self._streams = HostStreams(socket, self._lose)
         self._crowded: set[bytes] = set()
         """Those that did not take a live message since then."""
 
@@ -121,6 +132,7 @@ class HostPort:
         """Feed at most `limit` frames that have arrived; returns how many messages were taken off the socket."""
         recv = self._socket.recv
         known = self._known
+        backlogs = self._streams.backlogs
         self.is_flooded = False
         shed = 0
         for taken in range(limit):
@@ -153,9 +165,51 @@ class HostPort:
             if self._live.size and not data.startswith(SAY_RECEIVED, 1):
                 self._take_before(channel, owner.number, now, feed)
             frame = self._read(channel, owner, data, now)
-            if frame is not None and (type(frame) is not Hello or self._may_attach(channel, owner, frame, now)):
+            if frame is not None and type(frame) in LINK_FRAMES:
+                frame = self._link_frame(channel, owner, frame, now)
+            if frame is not None:
                 feed(channel, owner.number, frame)
+            if channel in backlogs:
+                self._streams.flush(channel)
         return limit
+
+    def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:
+        """Apply a frame to its connection. Return the frame for the core, if any."""
+        streams = self._streams
+        match frame:
+            case Hello():
+                if not self._may_attach(channel, owner, frame, now):
+                    return None
+                if frame.version >= EXTENDED_VERSION:
+                    streams.open(channel, owner.number)
+            case Fragment():
+                return self._reassemble(channel, owner, frame, now)
+            case LiveFlow(paused=True) if channel in streams.channels:
+                streams.live_paused.add(channel)
+            case LiveFlow():
+                streams.live_paused.discard(channel)
+            case Detach():
+                streams.close(channel)
+        return frame
+
+    def _reassemble(self, channel: bytes, owner: Owner, fragment: Fragment, now: int) -> UpFrame | None:
+        """Return the message that the fragment completes, or else the fragment; None if it is invalid."""
+        reassembly = self._streams.channels.get(channel)
+        if reassembly is None:
+            self.send(channel, NoSession())
+            return None
+        try:
+            whole = reassembly.add(fragment)
+        except ValueError as error:
+            self._unreadable(channel, owner, now, DecodeError(0, str(error)))
+            return None
+        if whole is None:
+            return fragment
+        frame = self._read(channel, owner, whole, now)
+        if frame is None or isinstance(frame, Data | TopicData):
+            return frame
+        self._unreadable(channel, owner, now, DecodeError(0, f"{type(frame).__name__} must not be fragmented"))
+        return None
 
     def take_live(self, now: int, feed: Feed) -> None:
         """In an open tick, which began at `now`: feed live messages that wait, as many as there is time for."""
@@ -297,6 +351,10 @@ class HostPort:
         shared = zmq.Frame(data)
         send, failed = self._socket.send, self.failed
         left = self._not_failed(channels, prev) if failed else iter(channels)
+        if len(data) > FRAGMENT_BYTES:
+            left = self._send_fragments(left, data, prev)
+        elif self._streams.backlogs:
+            left = self._send_behind_backlogs(left, shared, prev)
         while True:
             channel = b""
             try:
@@ -306,11 +364,39 @@ class HostPort:
                 return
             except zmq.Again:
                 self._tally.count("eagain.hosts")
-                failed[channel] = Failure(False, prev)
+                if channel in self._streams.channels:
+                    self._stream(channel, (shared,), prev)
+                else:
+                    failed[channel] = Failure(False, prev)
             except zmq.ZMQError as error:
                 if error.errno != errno.EHOSTUNREACH:
                     raise
                 failed[channel] = Failure(True, prev)
+
+    def _send_fragments(self, channels: Iterable[bytes], data: bytes, prev: int | None) -> Iterator[bytes]:
+        """Send fragments to the channels that accept them; yield the others."""
+        fragments: list[zmq.Frame] = []
+        for channel in channels:
+            if channel in self._streams.channels:
+                fragments = fragments or [zmq.Frame(encode_down(fragment)) for fragment in split(data)]
+                self._stream(channel, fragments, prev)
+            else:
+                yield channel
+
+    def _send_behind_backlogs(self, channels: Iterable[bytes], frame: zmq.Frame, prev: int | None) -> Iterator[bytes]:
+        """Queue the frame for the channels that have a backlog; yield the others."""
+        for channel in channels:
+            if channel in self._streams.backlogs:
+                self._stream(channel, (frame,), prev)
+            else:
+                yield channel
+
+    def _stream(self, channel: bytes, frames: Sequence[zmq.Frame], prev: int | None) -> None:
+        if not self._streams.send(channel, frames):
+            self.failed[channel] = Failure(False, prev)
+
+    def _lose(self, channel: bytes) -> None:
+        self.failed[channel] = Failure(True, None)
 
     def deliver_live(self, channels: Sequence[bytes], data: bytes) -> None:
         """The same for a live message, which who does not take it now is not given, nor any other in this tick.
@@ -319,8 +405,9 @@ class HostPort:
         """
         shared = zmq.Frame(data)
         send, failed, crowded = self._socket.send, self.failed, self._crowded
+        backlogs, paused = self._streams.backlogs, self._streams.live_paused
         for channel in channels:
-            if channel in failed or channel in crowded:
+            if channel in failed or channel in crowded or channel in backlogs or channel in paused:
                 self._tally.count("live_untaken")
                 continue
             try:
@@ -336,8 +423,10 @@ class HostPort:
 
     def report(self, core: StationCore, now: int) -> None:
         """In an open tick: tell the core what channels did not take, and let it try again those that may by now."""
+        self._streams.retry(now)
         for channel, failure in self.failed.items():
             if failure.gone:
+                self._streams.close(channel)
                 core.channel_lost(channel)
             else:
                 core.channel_full(channel, failure.prev)
@@ -353,7 +442,8 @@ class HostPort:
         """When there is something to report, or a live message to take; None: nothing is due."""
         if self.failed:
             return now
-        dues = self._full.next_deadline(), self._share.admits_at() if self._live.size else None
+        live = self._share.admits_at() if self._live.size else None
+        dues = self._full.next_deadline(), self._streams.next_retry(), live
         return min((due for due in dues if due is not None), default=None)
 
     def _not_failed(self, channels: Iterable[bytes], prev: int | None) -> Iterator[bytes]:
@@ -371,6 +461,7 @@ class HostPort:
             self._live.drop(owner.number, channel)
         self._bad.pop(channel, None)
         self._busy.pop(channel, None)
+        self._streams.close(channel)
         self.dropped.add(channel, answer=answer)
 
     def configure(self, settings: Settings) -> None:
@@ -387,6 +478,7 @@ class HostPort:
         """The host was revoked: its channels are looked up again, and then not found."""
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
             del self._known[channel]
+            self._streams.close(channel)
         self._live.drop(number)
         self._attachments.forget(number)
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import errno
 import itertools
 import struct
-import time
 from collections.abc import Iterator
 from typing import Final
 
@@ -18,14 +17,13 @@ import zmq
 from roamcast.transport.curve import CurveKeys
 from roamcast.transport.errors import LibraryTooOld
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, DOWN_FRAME_BYTES_MAX
+from roamcast.transport.resolver import is_ipv6
 
 LIBZMQ_LEAST: Final = (4, 3, 2)
 """Below it: remote holes in CURVE and ZMTP (CVE-2019-6250, CVE-2019-13132)."""
 
 HANDSHAKE_MS: Final = 30_000
 """A CURVE handshake takes four round trips. This allows 3 s for each, and stalls in between."""
-PATIENCE_S: Final = 1.9
-"""An agent gives up a handshake after this: just before its attempt is over, so that it can say why."""
 CONNECT_MS: Final = 5_000
 HOST_QUEUE_FRAMES: Final = 128
 """So many frames of an agent wait in libzmq; what is live is dropped then, and all else waits behind them."""
@@ -78,14 +76,16 @@ def set_client(socket: zmq.Socket[bytes], keys: CurveKeys, server_key: str) -> N
 def connect_host(
     context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, station_key: str
 ) -> tuple[zmq.Socket[bytes], LinkMonitor]:
-    """A DEALER on its way to a station, for one session: it never reconnects. Close the monitor first.
+    """Connect a DEALER to a numeric address for one session; it never reconnects. Close the monitor first.
 
     Raises zmq.ZMQError: no such address or key can be; nothing is left open then.
     """
     socket = context.socket(zmq.DEALER)
-    monitor = LinkMonitor(socket, PATIENCE_S)
+    monitor = LinkMonitor(socket)
     try:
         set_client(socket, keys, station_key)
+        socket.setsockopt(zmq.IPV6, is_ipv6(endpoint))
+        socket.setsockopt(zmq.CONNECT_TIMEOUT, HANDSHAKE_MS)
         socket.setsockopt(zmq.RECONNECT_IVL, -1)
         socket.setsockopt(zmq.SNDHWM, HOST_QUEUE_FRAMES)
         socket.setsockopt(zmq.MAXMSGSIZE, DOWN_FRAME_BYTES_MAX + CURVE_OVERHEAD_BYTES)
@@ -123,10 +123,9 @@ class Monitor:
 class LinkMonitor(Monitor):
     """What becomes of the connection of a socket that connects. Make it before connect."""
 
-    def __init__(self, watched: zmq.Socket[bytes], patience_s: float = float("inf")) -> None:
+    def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched, _EVENTS)
         self._last = 0
-        self._by = time.monotonic() + patience_s
         self.reason = UNREACHABLE
         """Why it does not work, as far as known: what to say if one waits no longer."""
 
@@ -143,8 +142,6 @@ class LinkMonitor(Monitor):
             else:
                 self.reason = _meaning(event, value)
             self._last = event
-        if self.reason != CLOSED and time.monotonic() > self._by:
-            changes.append(self.reason)
         return changes
 
 

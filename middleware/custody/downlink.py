@@ -13,7 +13,7 @@ Sources: overview section 7; hot-path.md rules 4-10; causal-broadcast.md P4.
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import chain
+from itertools import chain, takewhile
 from operator import itemgetter
 
 from roamcast.middleware.custody.bodies import Bodies
@@ -29,6 +29,10 @@ Entry = Row | SpoolItem
 Entries = list[tuple[int, Entry]]
 Alike = tuple[int, list[int], list[Channel]]
 """Hosts that are given the same in a tick: the last position sent, positions beside those of broadcasts, channels."""
+
+FIRST_FRAME_BYTES = 2_048
+"""A backlog starts with frames of this size. Later ones hold a quarter of what the session has sent, up to
+`frame_bytes`: on a slow link the first messages arrive early, and a short session still delivers some."""
 
 
 class Downlink:
@@ -62,6 +66,7 @@ class Downlink:
         """Attached records by host number; a superseded session of the same host may still be among them."""
         self._served_to = self.position
         self._swept_at = self.position
+        self._bytes_since_sweep = 0
 
     # ---- hosts come and go ----
 
@@ -176,6 +181,7 @@ class Downlink:
             self._owners.update(dict.fromkeys(self._subscriptions.stripped))
         self._subscriptions.stripped.clear()
         if end != self._served_to:
+            self._sweep_bytes(end)
             broadcasts: Entries = list(table.broadcasts(max(self.position, self._served_to), end))
             self._fan_out(broadcasts, self._alike(bool(broadcasts)), end)
             self._sweep(end)
@@ -260,7 +266,7 @@ class Downlink:
             if positions:
                 own = [(position, row) for position in positions if (row := table.row_at(position)) is not None]
                 entries = sorted([*broadcasts, *own], key=itemgetter(0))
-            for last, part in self._cut(entries, self.ledger.settings.frame_bytes, end):
+            for last, part in self._cut(entries, end):
                 self.ledger.out.append(Deliver(channels, prev, last, part))
                 prev = last
             if not broadcasts:
@@ -274,20 +280,30 @@ class Downlink:
             beside.clear()
             self.position = end
 
-    @staticmethod
-    def _cut(entries: Entries, frame_bytes: int, end: int) -> list[tuple[int, Entries]]:
-        """Entries in frames of at most frame_bytes (or one position); the last frame reaches to `end`."""
+    def _cut(self, entries: Entries, end: int, record: Record | None = None) -> list[tuple[int, Entries]]:
+        """Group entries into frames, the last of which reaches to `end`. One position is never split.
+
+        record: the only receiver, whose frames start small; None for shared frames.
+        """
         frames: list[tuple[int, Entries]] = []
         part: Entries = []
         size = 0
+        limit = self._frame_bytes(record)
         for entry in entries:
-            if part and size + entry[1].size > frame_bytes and entry[0] > part[-1][0]:
+            if part and size + entry[1].size > limit and entry[0] > part[-1][0]:
                 frames.append((part[-1][0], part))
                 part, size = [], 0
+                limit = self._frame_bytes(record)
             part.append(entry)
             size += entry[1].size
+            if record is not None:
+                record.served_bytes += entry[1].size
         frames.append((end, part))
         return frames
+
+    def _frame_bytes(self, record: Record | None) -> int:
+        most = self.ledger.settings.frame_bytes
+        return most if record is None else min(most, max(FIRST_FRAME_BYTES, record.served_bytes // 4))
 
     # ---- hosts apart ----
 
@@ -299,7 +315,7 @@ class Downlink:
         entries, reached, stalled = self._next_entries(record)
         if entries:
             last = end if reached else entries[-1][0]
-            for cut, part in self._cut(entries, self.ledger.settings.frame_bytes, last):
+            for cut, part in self._cut(entries, last, record):
                 self.ledger.out.append(Deliver((channel,), record.sent, cut, part))
                 record.sent = cut
         elif reached and record.sent < self.position:
@@ -376,8 +392,29 @@ class Downlink:
         size = sum(entry.item.size for entry in spooled)
         if record.sent > after:
             entries += owed_count(self.ledger, record, after, record.sent)
-            size += table.bytes_between(after, record.sent)
+            logged = table.bytes_between(after, record.sent)
+            if logged > settings.window_bytes // 4:  # this bound includes other hosts' messages: count exactly
+                sent = takewhile(lambda entry: entry[0] <= record.sent, owed(self.ledger, record, after))
+                logged = sum(holder.size for _, holder in sent)
+            size += logged
         return settings.window_entries - entries, settings.window_bytes - size
+
+    def _sweep_bytes(self, end: int) -> None:
+        """Keep unacknowledged bytes within twice the window for the hosts that share frames.
+
+        They are checked once per quarter of a window, before the tick's frames. A host that could exceed the bound
+        before the next check is served by itself.
+        """
+        table, window = self.ledger.table, self.ledger.settings.window_bytes
+        added = table.bytes_between(self._served_to, end)
+        self._bytes_since_sweep += added
+        if self._bytes_since_sweep <= window // 4:
+            return
+        self._bytes_since_sweep = 0
+        limit = 2 * window - window // 4 - added
+        for channel, record in [*self._front.items(), *self._beside.items()]:
+            if record.spool_bytes + table.bytes_between(record.acked_c, self.sent_to(record)) > limit:
+                self.serve(channel)
 
     def _sweep(self, end: int) -> None:
         """Once per quarter of a window: hosts at the front that have not acknowledged for a window stand apart."""

@@ -91,6 +91,10 @@ class Record:
     spool_bytes: int = 0
     trimmed: bool = False
     """Spool entries went in memory that the store still has."""
+    served_bytes: int = 0
+    """Bytes sent in this session in frames of the host's own."""
+    extended: bool = False
+    """The session uses host link 1.2."""
     ping_us: int = 0
     heard: int = 0
     told_wait: int = 0

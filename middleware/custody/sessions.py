@@ -22,9 +22,11 @@ from roamcast.middleware.custody.subscriptions import Subscriptions
 from roamcast.middleware.delivery_log import ACK
 from roamcast.middleware.effects import Channel
 from roamcast.middleware.host_frames import (
+    EXTENDED_VERSION,
     JOINED_AT,
     PROTOCOL_VERSION,
     Hello,
+    LinkOptions,
     Move,
     Replaced,
     Reset,
@@ -311,6 +313,8 @@ class Sessions:
         record.base_c = record.acked_c = record.sent = at
         record.channel, record.heard = channel, ledger.now
         record.ping_us = frame.ping_s * SECOND
+        record.extended = frame.version >= EXTENDED_VERSION
+        record.served_bytes = 0
         record.away_since = 0
         ledger.channels[channel] = record
         if not record.join:
@@ -318,7 +322,7 @@ class Sessions:
         ledger.save(record, "open", *writes)
         settings, uncopied = ledger.settings, ledger.uncopied().get(record.mh)
         welcome = Welcome(
-            PROTOCOL_VERSION,
+            EXTENDED_VERSION if record.extended else PROTOCOL_VERSION,
             frame.e,
             record.lastseq if uncopied is None else uncopied.number - 1,
             record.gap,
@@ -331,6 +335,8 @@ class Sessions:
             self.subscriptions.untold(record),
             self.live.core.read(ledger.wall),
         )
+        if record.extended:
+            ledger.tell(channel, LinkOptions(settings.window_bytes))
         ledger.tell(channel, welcome)
         self.opened(record)
         self.live.opened(record)

@@ -22,19 +22,24 @@ from roamcast.middleware.host_frames import (
     Ack,
     Data,
     Detach,
+    Fragment,
     Heard,
     Hello,
     Leave,
     Left,
     LiveData,
+    LiveFlow,
     NoSession,
     Ping,
     Pong,
+    Progress,
+    Rejected,
     TopicData,
     Uack,
     UpFrame,
 )
 from roamcast.middleware.rows import Kind
+from roamcast.middleware.topics import PRESENCE_PREFIX
 from roamcast.middleware.vectors import covers
 from roamcast.middleware.writes import PutLastSeq
 
@@ -62,6 +67,8 @@ class Uplink:
         self.gate = gate
         self.sessions = sessions
         self._uack: dict[Channel, Record] = {}
+        self._progress: dict[Channel, None] = {}
+        """Channels on which fragments arrived in this tick."""
         self.silence_at = 0
         """When to look for silent channels next."""
         self._partly: dict[Channel, int] = {}
@@ -75,6 +82,11 @@ class Uplink:
         record = self.ledger.channels.get(channel)
         if record is None or record.mh[0] != host:
             self.ledger.tell(channel, NoSession())
+            return
+        if isinstance(frame, Fragment | LiveFlow):  # the driver acts on these
+            record.heard = self.ledger.now
+            if isinstance(frame, Fragment):
+                self._progress[channel] = None
             return
         late = "late_data" in self.ledger.mutants and isinstance(frame, (Data, TopicData))
         if (frame.e != record.sess or record.state != "open") and not late:
@@ -131,6 +143,9 @@ class Uplink:
 
     def flush(self) -> None:
         """UACKs of the tick: one per sending host, cumulative; what has no second copy yet waits for one."""
+        for channel in self._progress:
+            self.ledger.tell(channel, Progress())
+        self._progress.clear()
         waiting: dict[Channel, Record] = {}
         uncopied = self.ledger.uncopied() if self._uack else {}
         for channel, record in self._uack.items():
@@ -199,10 +214,10 @@ class Uplink:
         if not JOINED_AT <= frame.c <= self.downlink.sent_to(record):
             ledger.refuse(channel, "bad-number", f"DATA names position {frame.c}, which was not given out")
             return
-        if len(frame.body) > ledger.settings.message_bytes_max:
-            ledger.refuse(channel, "too-large", f"{len(frame.body)} bytes, limit {ledger.settings.message_bytes_max}")
-            return
-        if isinstance(frame, TopicData):
+        if len(frame.body) > (limit := ledger.settings.message_bytes_max):
+            reason = f"message body is too large: {len(frame.body)} bytes; settings/message-bytes-max is {limit}"
+            kind, addressee, body = Kind.REFUSED, record.mh[0], reason.encode()
+        elif isinstance(frame, TopicData):
             kind, addressee, body = self._on_topic(channel, record, frame)
         else:
             kind, addressee, body = self._addressed(record, frame)
@@ -218,6 +233,9 @@ class Uplink:
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
         )
+        if record.extended and kind in (Kind.REFUSED, Kind.NOSUB):
+            # The refusal in the host's stream may wait behind a full window, which the UACK does not.
+            ledger.tell(channel, Rejected(record.sess, frame.number, *record.last_id, body.decode()))
         self._uack[channel] = record
 
     def _addressed(self, record: Record, frame: Data) -> tuple[Kind, int, bytes]:
@@ -238,6 +256,8 @@ class Uplink:
         if frame.kind is Kind.UNSUB:
             return (Kind.UNSUB, number, b"") if number else (Kind.NOSUB, 0, b"no such topic")
         if frame.kind is Kind.SUB:
+            if frame.topic.startswith(PRESENCE_PREFIX) and not topics.presence:
+                return Kind.NOSUB, number, b"settings/presence is off; an operator can set it to on"
             if not known or not topics.may_receive(number, host):
                 return Kind.NOSUB, number, b"no right to receive" if known else b"no such topic"
             if not self.subscriptions.has_room(channel, number, self.ledger.settings.topics_max):

@@ -13,7 +13,7 @@ A station that is lost for good takes along what it knew of its hosts. The host'
 
 Reports: attached, session-ended, bad-frame (an alarm: one ended the session; not said again for the same reason),
 attempt-failed, paused, state-lost, replaced (an alarm: someone else holds this identity), ended, stations (a new list),
-live-refused (a live message was not taken, or dropped: code, text).
+live-refused (a live message was not taken, or dropped: code, text), idle-ping-shortened (seconds).
 
 Source: overview section 7, causal-broadcast.md 'MH rules', P10, P11, one-order.md O-3, composition.md L1-L8.
 """
@@ -30,7 +30,9 @@ from roamcast.middleware.host_frames import (
     Ask,
     Detach,
     DownFrame,
+    Fragment,
     Left,
+    LinkOptions,
     Move,
     Msg,
     NoSession,
@@ -43,7 +45,7 @@ from roamcast.middleware.host_frames import (
     Welcome,
 )
 from roamcast.middleware.mobile_host.attachment import Attachment, Phase
-from roamcast.middleware.mobile_host.effects import AgentEffect, Ended, Given, Receipt
+from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Ended, Given, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.journal import Journal
@@ -51,6 +53,7 @@ from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station
 from roamcast.middleware.rows import Kind
+from roamcast.middleware.settings import SECOND
 
 FINAL_CODES = ("version", "name", "gone", "revoked")
 """Codes of REFUSED after which no attempt can succeed."""
@@ -111,7 +114,7 @@ class AgentCore:
         session, before = self._session, self._now
         self._now = session.now = now
         if session.is_open and now - max(before, session.live.next_deadline()) > self._settings.freeze:
-            session.live.restart(now, bool(session.outbox))
+            session.live.restart(now)
             session.ping(self._settings.suspect_timeout)
 
     def expire(self) -> None:
@@ -119,13 +122,20 @@ class AgentCore:
         if self._link.phase is Phase.OPEN:
             reason = self._session.expire()
             if reason is not None:
-                self._session_over(reason)
+                self._connection_over(reason)
         else:
             self._link.expire()
 
     def next_deadline(self) -> int | None:
         """When `expire` is to be called next, monotonic microseconds; None: only on input."""
         return self._session.live.next_deadline() if self._link.phase is Phase.OPEN else self._link.next_deadline()
+
+    def next_wakeup(self) -> int | None:
+        """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
+        deadline = self.next_deadline()
+        if deadline is None or self._link.phase is not Phase.OPEN:
+            return deadline
+        return min(deadline, self._session.live.next_status_change(self._now))
 
     def flush(self) -> list[AgentEffect]:
         """Close the tick. Returns the ordered effects: one Save of all new facts first, then the rest."""
@@ -151,15 +161,17 @@ class AgentCore:
 
     def network_changed(self) -> None:
         """The present connection is worth nothing: reconnect at once."""
+        self._session.live.idle_ping.reset()
         if self._link.phase not in (Phase.OFF, Phase.ENDED):
             self._close("network changed")
+            self._link.abandon_handshakes()
             self._link.roaming.forget_failures()
             self._link.start_round(self._link.last)
 
     def move(self, station: int | str) -> None:
         """Attach at the station with this slot, or id, first. Raises LocalProtocolError for an unknown one."""
         link = self._link
-        slot = link.roaming.wanted(station)
+        slot = link.preferred = link.roaming.wanted(station)
         there = link.station == slot and link.phase in (Phase.OPEN, Phase.ATTACHING)
         if link.phase is not Phase.ENDED and not there:
             self._close("moved")
@@ -233,6 +245,11 @@ class AgentCore:
         return self._session
 
     @property
+    def connecting(self) -> bool:
+        """Whether a handshake or an attempt to attach is under way."""
+        return self._link.connecting
+
+    @property
     def drained(self) -> bool:
         """All own messages are stored, and two answers in a row said that the station owes nothing more.
 
@@ -246,28 +263,37 @@ class AgentCore:
         session, link = self._session, self._link
         wait = session.live.waiting if self._now < session.live.wait_until else None
         name = link.roaming.name_of
+        round_trip = session.live.delay.round_trip if session.is_open else None
         return {
             "state": link.phase.value,
             "station": name(link.station) if link.phase in (Phase.OPEN, Phase.ATTACHING) else None,
             "stations": [known for known, *_ in link.roaming.stations],
             "waiting": {"reason": wait.reason, "station": name(wait.station), "since": wait.since} if wait else None,
-            "problem": link.problem or (self._bad_frame if self._at_bad_frame else None),
+            "problem": link.problem or (self._bad_frame if self._at_bad_frame else session.problem),
             "outbox": len(session.outbox),
             "in_hand": session.inbox.in_hand,
             "unacknowledged": session.inbox.unacknowledged,
             "live": session.live_counts,
+            "round_trip": None if round_trip is None else round_trip / SECOND,
+            "ping_idle": session.live.idle_ping.interval / SECOND,
             "epoch": link.epoch,
             "incarnation": f"{session.incarnation & 0xFFFFFFFF:08x}",
         }
 
     # ---- the link ----
 
+    def connection_changed(self, event: ConnectionEvent) -> None:
+        """Process the driver's report on a handshake. A connection is reported as established before its frames."""
+        if (better := self._link.connection_changed(event)) is not None:
+            self._close("moved")
+            self._link.attempt(better)
+
     def link_lost(self, reason: str) -> None:
         """The present connection broke, or could not be made."""
         if self._link.deaf:
             return
         if self._link.phase is Phase.OPEN:
-            self._session_over(reason)
+            self._connection_over(reason)
         elif self._link.phase is Phase.ATTACHING:
             self._link.failed(reason)
 
@@ -276,6 +302,8 @@ class AgentCore:
         link = self._link
         if link.deaf or link.phase not in (Phase.ATTACHING, Phase.OPEN):
             return
+        if link.phase is Phase.ATTACHING:
+            link.heard()
         match frame:
             case Welcome():
                 if link.phase is Phase.ATTACHING and frame.e == link.epoch:
@@ -290,7 +318,12 @@ class AgentCore:
                 self._replaced(e)
             case Refused(code, text):
                 self._refused(code, text)
+            case LinkOptions():
+                self._session.options = frame
+            case Fragment() if link.phase is Phase.ATTACHING:
+                link.restart_timeout()
             case NoSession():
+                self._session.live.heard_at = self._now
                 self.link_lost("no session")
             case Left():
                 if self._leaving:
@@ -319,9 +352,7 @@ class AgentCore:
         elif self._session.outbox.went_back(frame.lastseq):
             self._lose_state("the own state went back in time")
         else:
-            link.phase = Phase.OPEN
-            link.last = link.station
-            link.problem = None
+            link.welcomed()
             joined = frame.at == JOINED_AT and self._session.inbox.le == 0  # there was an older incarnation
             self._session.open(frame, link.station, self._leaving, lost=joined and not self._identity.renewed)
             self._identity.renewed = False
@@ -352,7 +383,13 @@ class AgentCore:
     def _stop(self, phase: Phase, reason: str, polite: bool = False) -> None:
         self._close(reason)
         self._link.phase = phase
+        self._link.abandon_handshakes()
         self._link.disconnect(polite)
+
+    def _connection_over(self, reason: str) -> None:
+        live = self._session.live
+        live.idle_ping.connection_lost(self._link.station, self._now, live.idle_time(self._now))
+        self._session_over(reason)
 
     def _session_over(self, reason: str) -> None:
         self._close(reason)

@@ -6,8 +6,8 @@ told to the application. `flush` puts at most one `Save`, in front.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, Literal
 
 from roamcast.middleware.host_frames import LiveData, UpFrame
 from roamcast.middleware.mobile_host.state import Fact
@@ -25,22 +25,27 @@ class Save:
 
 @dataclass(slots=True)
 class Connect:
-    """Close the present connection, if any, and open a fresh one to the station `slot`.
+    """Make `connection` the present one, opening it unless it exists. Close all others except those in `keep`.
 
-    From here on only what comes from the new connection is fed in.
+    From here on, frames are sent and received on this connection only. A driver that never calls
+    `AgentCore.connection_changed` may ignore `connection` and `keep` and always open a new connection; it then attaches
+    only where the handshake takes less than `attach_timeout`.
     """
 
     slot: int
     endpoint: str
     key: bytes
     """CURVE public key, Z85."""
+    connection: int = field(default=0, compare=False)
+    keep: tuple[int, ...] = field(default=(), compare=False)
 
 
 @dataclass(slots=True)
 class Disconnect:
-    """Close the present connection. `polite`: let what was sent before leave first (a DETACH)."""
+    """Close all connections except those in `keep`. `polite`: let what was sent before leave first (a DETACH)."""
 
     polite: bool = False
+    keep: tuple[int, ...] = field(default=(), compare=False)
 
 
 @dataclass(slots=True)
@@ -87,6 +92,16 @@ class Report:
 
 
 AgentEffect = Save | Connect | Disconnect | SendUp | Receipt | Report
+
+
+@dataclass(slots=True, frozen=True)
+class ConnectionEvent:
+    """The driver's report on a connection that carries no frames yet."""
+
+    connection: int
+    state: Literal["pending", "established", "failed"]
+    reason: str = ""
+    """Why it is still pending, or has failed."""
 
 
 # ---- what the application is given ----

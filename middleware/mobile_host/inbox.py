@@ -109,6 +109,7 @@ class Inbox:
         self._live: deque[tuple[int, int, int, int, LiveDelivered]] = deque()
         """To be given once so many were in hand and are not any more, and so many notices given; until when, by the own
         clock and by the station's."""
+        self._live_bytes = 0
         self._age = LiveAge()
         self.live_given = self.live_expired = 0
         """Expired: they came, and were too old once the application took what was before them."""
@@ -167,6 +168,7 @@ class Inbox:
     def drop_hand(self) -> None:
         """The session has ended: what was not given will be replayed."""
         self._live.clear()
+        self._live_bytes = 0
         if "hand_kept" not in self._mutants:
             self._handed += len(self._hand)
             self._hand.clear()
@@ -246,18 +248,28 @@ class Inbox:
         sub.size = len(item.body)
         value.pos, value.le = sub.pos, self.le
 
-    def put_live(self, live: LiveDelivered, now: int, at: int, left: int) -> None:
-        """Give it behind all that is in hand, or not at all: within `left` from `at`, a reading of the station."""
+    def put_live(self, live: LiveDelivered, now: int, at: int, left: int) -> int:
+        """Queue a live message behind all that is in hand, until `left` after the station's time `at`.
+
+        Returns how long it was held up on its way, in microseconds.
+        """
         age = 0 if "live_age" in self._mutants else self._age.came(now, at)
-        while self._live and (self._live[0][2] < now or len(self._live) >= self._settings.live_in_hand):
-            self._live.popleft()
+        self._live_bytes += len(live.body)
+        while self._live and (
+            self._live[0][2] < now
+            or len(self._live) >= self._settings.live_in_hand
+            or self._live_bytes > self._settings.live_in_hand_bytes
+        ):
+            self._live_bytes -= len(self._live.popleft()[-1].body)
             self.live_expired += 1
         behind = self._handed + len(self._hand), self._told_notices + len(self._notices)
         self._live.append((*behind, now - age + left, at + left, live))
+        return age
 
     def _take_live(self, now: int) -> LiveDelivered | None:
         while self._live and self._live[0][0] <= self._handed and self._live[0][1] <= self._told_notices:
             _, _, by, until, live = self._live.popleft()
+            self._live_bytes -= len(live.body)
             if now <= min(by, until + self._age.least):  # what has come since may show that it was old
                 live.token = self._token
                 self.live_given += 1

@@ -1,101 +1,188 @@
-"""The clocks of one open session: when to ping, and when silence means that the session is over.
+"""Timers of an open session: when to ping, and when silence means that the connection is dead.
 
-A PING goes every 5 s while something is unacknowledged either way, and once within 5 s after traffic; else every 240 s.
-No new one goes while one is unanswered. PING and LEAVE unanswered, or DATA without progress, for 10 s: the session is
-over. While the last WAIT is under 15 s old no such timeout runs.
+A PING is sent every `ping_active` while something is unacknowledged and once after traffic, otherwise at the idle
+interval. At most one is outstanding. The session ends when a PING, DATA or LEAVE stays unanswered for `answer_timeout`
+plus the measured delay of the link.
+
+An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
+count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
+at the slowest rate: an occasional message must not hide a dead uplink. No timeout runs for `wait_grace` after a WAIT.
 """
 
 from __future__ import annotations
 
 from roamcast.middleware.host_frames import Wait
+from roamcast.middleware.mobile_host.idle_ping import IdlePing
+from roamcast.middleware.mobile_host.link_delay import LinkDelay
 from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.settings import SECOND
 
 FAR = 1 << 62
 """Never."""
 
+SLOWEST_BYTES_PER_S = 300
+"""A quarter of 10 kbit/s, which leaves room for stalls and for other traffic on the link."""
+
 
 class Liveness:
-    """All times are monotonic microseconds. `waiting` and `wait_until` also serve an attempt not welcomed yet."""
+    """All times are monotonic microseconds. `delay`, `waiting` and `wait_until` also apply before WELCOME."""
 
     def __init__(self, settings: AgentSettings) -> None:
         self._settings = settings
+        self.delay = LinkDelay(settings.allowance_max)
+        self.idle_ping = IdlePing(settings)
         self.waiting: Wait | None = None
         self.wait_until = 0
         self.ack_at = FAR
-        """When the acknowledgements not yet said are due."""
+        """When pending acknowledgements must be sent."""
         self.ping_at = FAR
+        self.heard_at = 0
+        """When the last frame arrived."""
         self._stirred = False
-        self._pong_by = FAR
-        self._uack_by = FAR
-        self._left_by = FAR
+        self._ping_timeout = settings.answer_timeout
+        self._ping_sent = 0
+        self._uplink_since = FAR
+        """Since when the station has confirmed nothing of the outstanding DATA."""
+        # Where each timeout starts; FAR if no answer is outstanding. Progress moves these forward.
+        self._ping_since = FAR
+        self._data_since = FAR
+        self._leave_since = FAR
+
+    def new_connection(self) -> None:
+        """Discard what was measured on the previous connection."""
+        self.stop_waiting()
+        self.delay = LinkDelay(self._settings.allowance_max)
 
     def open(self, now: int) -> None:
-        """A session begins."""
+        """Start the timers of a session."""
         self.stop_waiting()
-        self.ack_at = self._pong_by = self._uack_by = self._left_by = FAR
+        self.ack_at = self._ping_since = self._data_since = self._leave_since = self._uplink_since = FAR
         self._stirred = False
-        self.ping_at = now + self._settings.ping_idle
+        self.heard_at = now
+        self.ping_at = now + self.idle_ping.interval
 
     def wait(self, frame: Wait, now: int) -> None:
-        """The station said WAIT."""
+        """Suspend the timeouts: the station sent WAIT."""
         self.waiting = frame
-        self.wait_until = now + self._settings.wait_grace
+        self.heard_at = now
+        self.wait_until = now + self._settings.wait_grace + self.delay.allowance
 
     def stop_waiting(self) -> None:
-        """What was waited for has come."""
+        """Resume the timeouts."""
         self.waiting = None
         self.wait_until = 0
 
     def stir(self, now: int) -> None:
-        """There was traffic."""
+        """Record traffic, which a PING follows soon."""
         if not self._stirred:
             self._stirred = True
             self.ping_at = min(self.ping_at, now + self._settings.ping_active)
 
     def progress(self, now: int, outstanding: bool) -> None:
-        """DATA went out first, or was acknowledged; `outstanding`: some still is not."""
-        self._uack_by = now + self._settings.answer_timeout if outstanding else FAR
+        """Restart the DATA timeout, or stop it if nothing is `outstanding`."""
+        self._data_since = self._uplink_since = now if outstanding else FAR
+
+    def fragment_passed(self, now: int, uplink: bool) -> None:
+        """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station."""
+        if self._silent_since != FAR:
+            self.delay.add_gap(now - max(self._silent_since, self.heard_at))
+        if uplink and self._uplink_since != FAR:
+            self._uplink_since = now
+        self._extend(now, FAR)
+        self.stir(now)
+
+    def received(self, now: int, size: int) -> None:
+        """Extend all timeouts by the time for which `size` bytes may have occupied the downlink."""
+        self._extend(now, size * SECOND // SLOWEST_BYTES_PER_S)
+
+    def data_answered(self, now: int) -> None:
+        """Restart the timeouts of PING and LEAVE, which may be queued behind more DATA."""
+        self._ping_since = _later(self._ping_since, FAR, now)
+        self._leave_since = _later(self._leave_since, FAR, now)
 
     def leaving(self, now: int) -> None:
-        """LEAVE was sent."""
-        self._left_by = now + self._settings.answer_timeout
+        """Start the LEAVE timeout."""
+        self._leave_since = now
 
     def pinged(self, now: int, active: bool, timeout: int | None = None) -> None:
-        """A PING was sent; `active`: something is unacknowledged. `timeout` in place of the usual one."""
-        self._pong_by = now + (self._settings.answer_timeout if timeout is None else timeout)
+        """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
+        self._ping_since = self._ping_sent = now
+        self._ping_timeout = self._settings.answer_timeout if timeout is None else timeout
         self._stirred = active
-        self.ping_at = now + (self._settings.ping_active if active else self._settings.ping_idle)
+        self.schedule_ping(now)
 
-    def ponged(self) -> None:
-        """The PING was answered."""
-        self._pong_by = FAR
+    def schedule_ping(self, now: int) -> None:
+        """Set the next PING one interval from now."""
+        idle = self.idle_ping.interval
+        self.ping_at = now + (min(self._settings.ping_active, idle) if self._stirred else idle)
 
-    def restart(self, now: int, outstanding: bool) -> None:
-        """The process was frozen: what fell due meanwhile says nothing about the link."""
-        self.progress(now, outstanding)
-        if self._left_by != FAR:
-            self.leaving(now)
+    def ponged(self, now: int) -> None:
+        """Stop the PING timeout. The round trip is measured unless the PING or its answer was queued behind data."""
+        if self._ping_since == self._ping_sent:
+            self.delay.add_round_trip(now - self._ping_sent)
+        self._ping_since = FAR
+        self.idle_ping.answered(now)
+
+    def restart(self, now: int) -> None:
+        """Restart all timeouts: the process was frozen, so the time that passed says nothing about the link."""
+        self.progress(now, self._data_since != FAR)
+        self._extend(now, FAR)
+        self.heard_at = now
 
     @property
     def awaits_pong(self) -> bool:
         """Whether a PING is unanswered."""
-        return self._pong_by != FAR
+        return self._ping_since != FAR
 
     def ping_due(self, now: int) -> bool:
-        """Whether a PING is to be sent."""
+        """Return whether to send a PING."""
         return now >= self.ping_at and not self.awaits_pong
 
+    def idle_time(self, now: int) -> int:
+        """Return how long the connection had been idle before the first unanswered frame, or before now."""
+        return max(0, min(self._silent_since, now) - self.heard_at)
+
+    def stalled(self, now: int) -> bool:
+        """Return whether an answer is late enough to tell the application."""
+        return now >= self._stalled_at
+
     def overdue(self, now: int) -> str | None:
-        """Why the session is over, or None."""
-        if now < self.wait_until:
+        """Return why the session is over, or None."""
+        if now < self._over_at:
             return None
-        for due, reason in ((self._pong_by, "no answer"), (self._uack_by, "no progress"), (self._left_by, "no answer")):
-            if now >= due:
-                return reason
-        return None
+        ping_by = self._ping_since + self._ping_timeout + self.delay.allowance
+        return "no progress" if now < ping_by and self._data_since <= self._leave_since else "no answer"
 
     def next_deadline(self) -> int:
-        """When to look again."""
-        limit = max(min(self._pong_by, self._uack_by, self._left_by), self.wait_until)
-        ping = FAR if self.awaits_pong else self.ping_at
-        return min(limit, ping, self.ack_at)
+        """Return when the next timer is due."""
+        return min(self._over_at, FAR if self.awaits_pong else self.ping_at, self.ack_at)
+
+    def next_status_change(self, now: int) -> int:
+        """Return when the connection will count as stalled; FAR if it does already."""
+        at = self._stalled_at
+        return at if at > now else FAR
+
+    @property
+    def _silent_since(self) -> int:
+        return min(self._ping_since, self._data_since, self._leave_since)
+
+    @property
+    def _stalled_at(self) -> int:
+        settings = self._settings
+        late = min(self._silent_since + settings.stall_notice, self._uplink_since + settings.answer_timeout)
+        return max(late + self.delay.allowance, self.wait_until)
+
+    @property
+    def _over_at(self) -> int:
+        answer_by = min(self._data_since, self._leave_since) + self._settings.answer_timeout
+        return max(min(self._ping_since + self._ping_timeout, answer_by) + self.delay.allowance, self.wait_until)
+
+    def _extend(self, now: int, by: int) -> None:
+        self._ping_since = _later(self._ping_since, by, now)
+        self._data_since = _later(self._data_since, by, now)
+        self._leave_since = _later(self._leave_since, by, now)
+
+
+def _later(since: int, by: int, now: int) -> int:
+    """Move the start of a running timeout forward, at most to `now`."""
+    return FAR if since == FAR else min(since + by, now)

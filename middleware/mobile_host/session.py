@@ -15,14 +15,19 @@ from roamcast.middleware.host_frames import (
     Ack,
     Data,
     Fates,
+    Fragment,
     Heard,
     Leave,
+    LinkOptions,
     LiveData,
+    LiveFlow,
     LiveMsg,
     LiveRefused,
     Msg,
     Ping,
     Pong,
+    Progress,
+    Rejected,
     Seen,
     TopicData,
     Uack,
@@ -40,6 +45,11 @@ from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimm
 from roamcast.middleware.rows import PRESENCE_KINDS, VALUE_KINDS, Item, Kind
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
+FRAME_OVERHEAD = 48
+ITEM_OVERHEAD = 16
+"""Approximate wire bytes of a frame and of a message in it, without names and body."""
+
+SessionFrame = Msg | Uack | Pong | Wait | Fates | Unsubscribed | LiveMsg | LiveRefused | Fragment | Progress | Rejected
 
 
 class Session:
@@ -59,6 +69,12 @@ class Session:
         """Answers in a row that said that nothing more was owed."""
         self.live_sent = self.live_dropped = 0
         """Own live messages."""
+        self.options: LinkOptions | None = None
+        """Of the present connection; None if its station speaks host link 1.1."""
+        self._rejected: dict[int, Rejected] = {}
+        """Refusals by own number, until the UACK that makes them final."""
+        self._pongs_until_live = 0
+        """While positive, live delivery is paused. The PONG to a PING sent after the pause ends it."""
         self._live_number = 0
         self._name = name
         self._settings = settings
@@ -88,6 +104,8 @@ class Session:
         self.opened_at = self.now
         self.quiet = 0
         self._epoch = frame.e
+        self._rejected.clear()
+        self._pongs_until_live = 0
         self._window = frame.window_entries
         self._saved_c, self._c_dirty = frame.at, False
         self._journal.save(Welcomed(station, frame.e, frame.at, frame.gap, frame.lastseq, lost))
@@ -127,20 +145,47 @@ class Session:
 
     # ---- frames ----
 
-    def receive(self, frame: Msg | Uack | Pong | Wait | Fates | Unsubscribed | LiveMsg | LiveRefused) -> str | None:
-        """A frame of the station. Returns why the session is over, or None."""
+    def receive(self, frame: SessionFrame) -> str | None:
+        """Process a frame from the station. Return why the session is over, or None."""
+        reason = self._receive(frame)
+        live = self.live
+        live.heard_at = self.now
+        if reason is None and live.awaits_pong and self.now >= live.ping_at:
+            self.say_ack()  # the PONG is queued behind a long transfer, and the station hangs up on silent hosts
+            live.schedule_ping(self.now)
+        return reason
+
+    @property
+    def problem(self) -> str | None:
+        """Why nothing gets through although the session is open, or None."""
+        live = self.live
+        if not self.is_open:
+            return None
+        if live.stalled(self.now):
+            return "stalled: the station's answer is overdue"
+        if live.waiting is not None and self.now < live.wait_until:
+            return f"the station accepts no messages: {live.waiting.reason}"
+        return None
+
+    def _receive(self, frame: SessionFrame) -> str | None:
         match frame:
             case Msg():
                 return self.take_frame(frame)
             case Uack():
                 return self._uack(frame)
             case Pong(sent, safe, passed):
-                self.live.ponged()
+                self.live.ponged(self.now)
+                self._resume_live()
                 self.outbox.safe(safe)
                 self._passed(passed)
                 if sent > self.inbox.position:
                     return "frame lost"
                 self.quiet = 0 if self.inbox.unacknowledged else self.quiet + 1
+            case Fragment() | Progress():
+                self.live.fragment_passed(self.now, uplink=isinstance(frame, Progress))
+            case Rejected(e, number):
+                if e == self._epoch and number in self.outbox.entries:
+                    self._rejected[number] = frame
             case Wait():
                 self.live.wait(frame, self.now)
             case Fates(e, absent):
@@ -163,7 +208,9 @@ class Session:
         if frame.prev != inbox.position and "prev_ignored" not in self._mutants:
             return "frame lost"
         before, sub = frame.prev, None
+        size = FRAME_OVERHEAD
         for pos, item in frame.entries:
+            size += ITEM_OVERHEAD + len(item.sender) + len(item.topic) + len(item.body)
             own = self._is_own(item)
             if pos == before and sub is not None:
                 if item.kind not in VALUE_KINDS or item.topic != sub.topic:
@@ -182,6 +229,7 @@ class Session:
             return "bad frame"
         inbox.position = frame.last
         inbox.advance()
+        self.live.received(self.now, size)
         self.live.stir(self.now)
         self.quiet = 0
         if inbox.unacknowledged > self._window * self._settings.window_excess:
@@ -194,8 +242,27 @@ class Session:
             return "frame lost"
         sender = frame.sender, frame.incarnation32
         live = LiveDelivered(0, frame.id, *sender, frame.kind, frame.topic, frame.body)
-        self.inbox.put_live(live, self.now, frame.at, frame.left)
+        age = self.inbox.put_live(live, self.now, frame.at, frame.left)
+        if not self._pongs_until_live and age > self._settings.live_backlog and self.options is not None:
+            self._pause_live()
+        if self._pongs_until_live:
+            self.live.received(self.now, FRAME_OVERHEAD + ITEM_OVERHEAD + len(frame.body))
         return None
+
+    def _pause_live(self) -> None:
+        """Stop live messages that come faster than the link carries them; they have no window."""
+        self._journal.send(LiveFlow(paused=True))
+        self._pongs_until_live = 2 if self.live.awaits_pong else 1
+        if not self.live.awaits_pong:
+            self.ping()
+
+    def _resume_live(self) -> None:
+        if self._pongs_until_live:
+            self._pongs_until_live -= 1
+            if self._pongs_until_live:
+                self.ping()
+            else:
+                self._journal.send(LiveFlow(paused=False))
 
     def _is_own(self, item: Item) -> bool:
         """Sent by this host in its present incarnation; what a station says of its presence is not."""
@@ -216,6 +283,7 @@ class Session:
         if frame.lastseq > self.outbox.highest:
             return "bad frame"
         self.live.stir(self.now)
+        self.live.data_answered(self.now)
         self._taken(frame.lastseq, (frame.slot, frame.n) if frame.n else None)
         if self.live.waiting is not None:  # messages are taken again: what was sent meanwhile was not
             self.live.stop_waiting()
@@ -234,6 +302,9 @@ class Session:
         """Own numbers up to `lastseq` are stored, or else in `absent`; returns whether that is news."""
         gone = self.outbox.stored(lastseq, absent)
         for number in gone:
+            if (refusal := self._rejected.pop(number, None)) is not None:
+                self._journal.emit(Receipt(number, "refused", (refusal.slot, refusal.n), reason=refusal.reason))
+                continue
             state = "unknown" if number in absent else "stored"
             self._journal.emit(Receipt(number, state, last_id if number == lastseq else None))
         return bool(gone)
@@ -271,7 +342,7 @@ class Session:
         self.outbox.check(to, body, kind, LIVE_BYTES_MAX)
         self._live_number -= 1
         number = self._live_number
-        if not self.is_open or not room:
+        if not self.is_open or not room or self.live.stalled(self.now):
             return self.drop_live(number, "congested" if self.is_open else "not-attached")
         frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, max(1, int(deadline)), body, -number)
         self._journal.send_live(frame)
@@ -330,9 +401,12 @@ class Session:
         inbox = self.inbox
         if self.is_open and inbox.unsaid:
             enough = min(self._settings.ack_entries, max(1, self._window // 4))
+            enough_bytes = self._settings.ack_bytes
+            if self.options is not None:
+                enough_bytes = min(enough_bytes, self.options.window_bytes // 4)
             if (
                 inbox.unsaid >= enough
-                or inbox.unsaid_bytes >= self._settings.ack_bytes
+                or inbox.unsaid_bytes >= enough_bytes
                 or self._sent_data
                 or self.now >= self.live.ack_at
             ):

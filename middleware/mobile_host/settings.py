@@ -44,8 +44,13 @@ class AgentSettings:
     """... or this long after the first acknowledgement not yet said."""
     ping_active: int = 5 * SECOND
     ping_idle: int = 240 * SECOND
+    """The longest interval between pings on an idle connection. The agent shortens it behind a NAT."""
     answer_timeout: int = 10 * SECOND
     """A PING or LEAVE unanswered, or DATA without progress, for this long ends the session."""
+    allowance_max: int = 20 * SECOND
+    """The measured delay of the link is added to every timeout, up to this much."""
+    stall_notice: int = 3 * SECOND
+    """The status reports a problem when an answer is this late."""
     freeze: int = 10 * SECOND
     """The process was not run for this long beyond a deadline: the link is suspect."""
     suspect_timeout: int = 2 * SECOND
@@ -53,6 +58,11 @@ class AgentSettings:
     wait_grace: int = 15 * SECOND
     """After a WAIT no timeout runs for this long."""
     attach_timeout: int = 2 * SECOND
+    """Time for a handshake before the next station is tried too, and again for the answer to HELLO."""
+    redial: int = 5 * SECOND
+    """A second connection to a station is opened only when its handshake has been running for this long."""
+    handshake_timeout: int = 40 * SECOND
+    """A connection that is not in use after this long, name lookup included, is closed."""
     backoff: int = 500 * MS
     backoff_max: int = 8 * SECOND
     settled: int = 5 * SECOND
@@ -65,5 +75,9 @@ class AgentSettings:
     """STALE answers taken on one connection before the attempt counts as failed."""
     live_in_hand: int = 1_000
     """Live messages that came and were not taken; of more the oldest go."""
+    live_in_hand_bytes: int = 2 * MIB
+    """The same limit for their bodies."""
+    live_backlog: int = 2 * SECOND
+    """When a live message arrives this late, live delivery pauses until the link's queue is empty."""
     late_max: int = 4_096
     """Acknowledgements kept by message id at most (see inbox.py); the oldest go."""

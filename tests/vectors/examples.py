@@ -92,6 +92,8 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "seen-nothing": hf.Seen(1, (), 0, 0, ()),
     "heard": hf.Heard(9),
     "live-data": hf.LiveData(9, 43, "weather/\u96ea", True, 200_000, b"21.5", 7),
+    "up-fragment": hf.Fragment(4_096, 4_100, b"tail"),
+    "live-flow": hf.LiveFlow(paused=True),
 }
 DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "welcome": hf.Welcome((1, 0), 9, 40, False, -3, 262_144, 512),
@@ -120,6 +122,10 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "fates": hf.Fates(9, (38,)),
     "live-msg": hf.LiveMsg(70_003, (WALL, 3), "anna", 7, Kind.MAIL, "", 180_000, WALL + 20_000, b"now"),
     "live-refused": hf.LiveRefused("clock", "the clock of this station is 90 ms behind those of the others", 7),
+    "down-fragment": hf.Fragment(0, 200_000, b"head"),
+    "link-options": hf.LinkOptions(1 << 20),
+    "progress": hf.Progress(),
+    "rejected": hf.Rejected(9, 44, 3, 70_003, "no member host 'nobody'"),
     "unsubscribed": hf.Unsubscribed(9, ((5, 9, "weather/\u96ea"),)),
 }
 PEER_EXAMPLES: dict[str, sf.StationFrame] = {

@@ -150,10 +150,11 @@ def test_data_beyond_the_next_number_is_answered_and_not_taken(pair):
     untouched(net, a, b)
 
 
-def test_a_body_beyond_the_limit_takes_no_number(pair):
+def test_a_body_beyond_the_limit_is_refused_and_blocks_nothing(pair):
     net, a, b = pair
-    (word,) = a.say(Data(a.le, 1, 0, None, bytes(net.settings.message_bytes_max + 1)))
-    assert isinstance(word, Refused) and word.code == "too-large"
+    a.send(bytes(net.settings.message_bytes_max + 1))
+    assert a.got[-1] == b"refused" and not a.outbox and not a.words(Refused)
+    assert a.entries()[-1] == b"message body is too large: 262145 bytes; settings/message-bytes-max is 262144"
     a.send(b"small")
     assert b.got == [b"m", b"small"]
 

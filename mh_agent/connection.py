@@ -1,0 +1,107 @@
+"""Open one connection to a station: resolve its name, then try its addresses until a handshake succeeds."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from typing import Final
+
+import zmq
+
+from roamcast.transport.resolver import Lookup
+from roamcast.transport.sockets import UNREACHABLE, UP, LinkMonitor
+
+NEXT_ADDRESS_S: Final = 0.25
+"""The head start of each address over the next (RFC 8305, section 5)."""
+
+Monitored = tuple[zmq.Socket[bytes], LinkMonitor]
+
+
+class Connection:
+    """A connection that is being opened or is established. It never reconnects.
+
+    Args:
+        lookup: the resolution of the station's endpoint.
+        connect: opens a socket to a numeric address.
+    """
+
+    def __init__(self, lookup: Lookup, connect: Callable[[str], Monitored]) -> None:
+        self.dealer: zmq.Socket[bytes] | None = None
+        """The socket whose handshake succeeded."""
+        self.failure: str | None = None
+        """Why the connection could not be made, or has ended."""
+        self._lookup = lookup
+        self._connect = connect
+        self._sockets: list[Monitored] = []
+        self._tried = 0
+        self._next_address_at = 0.0
+        self._error = UNREACHABLE
+
+    @property
+    def stage(self) -> str:
+        """What the unfinished connection is waiting for, worded as a problem."""
+        if not self._lookup.done:
+            return f"name lookup for {self._lookup.host!r} has not finished"
+        return next((monitor.reason for _, monitor in self._sockets if monitor.reason != UNREACHABLE), self._error)
+
+    def register(self, poller: zmq.Poller) -> float:
+        """Watch the monitors. Return the seconds after which `advance` is due even without an event."""
+        for _, monitor in self._sockets:
+            poller.register(monitor.socket, zmq.POLLIN)
+        if self._lookup.done and not self._sockets:
+            return 0.0
+        return max(0.0, self._next_address_at - time.monotonic()) if self._has_next_address else math.inf
+
+    def advance(self) -> None:
+        """Process the sockets' events, and try the next address when it is due."""
+        for monitored in list(self._sockets):
+            if monitored in self._sockets:
+                self._process_events(monitored)
+        if not self._lookup.done:
+            return
+        while self._has_next_address and (not self._sockets or time.monotonic() >= self._next_address_at):
+            self._try_next_address()
+        if not self._sockets:
+            self.failure = f"no connection: {self._lookup.error}" if self._lookup.error else self._error
+
+    def close(self, linger_ms: int = 0) -> None:
+        """Close the connection. Frames already sent may take `linger_ms` to leave."""
+        for monitored in list(self._sockets):
+            self._close_socket(monitored, linger_ms if self.dealer is not None else 0)
+
+    @property
+    def _has_next_address(self) -> bool:
+        return self.dealer is None and self._tried < len(self._lookup.addresses)
+
+    def _try_next_address(self) -> None:
+        address = self._lookup.addresses[self._tried]
+        self._tried += 1
+        try:
+            self._sockets.append(self._connect(address))
+        except zmq.ZMQError as error:
+            self._error = f"no connection: {error}"
+        else:
+            self._next_address_at = time.monotonic() + NEXT_ADDRESS_S
+
+    def _process_events(self, monitored: Monitored) -> None:
+        dealer, monitor = monitored
+        for change in monitor.changes():
+            if change == UP:
+                self.dealer = dealer
+                for other in [one for one in self._sockets if one is not monitored]:
+                    self._close_socket(other)
+            elif dealer is self.dealer:
+                self.failure = change  # the socket stays open, because it may still hold received frames
+                return
+            else:
+                if change != UNREACHABLE:  # a refused key says more than another address's silence
+                    self._error = change
+                self._close_socket(monitored)
+                return
+
+    def _close_socket(self, monitored: Monitored, linger_ms: int = 0) -> None:
+        self._sockets.remove(monitored)
+        dealer, monitor = monitored
+        monitor.close()
+        dealer.close(linger=linger_ms)
