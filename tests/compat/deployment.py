@@ -1,0 +1,149 @@
+"""Run stations, agents and commands of one version of Roamcast as real processes."""
+
+from __future__ import annotations
+
+import json
+import os
+import pickle
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from compat.driver import TIMEOUT_S
+from demo.relay import free_port
+from harness import until
+
+import roamcast.middleware
+
+DRIVER = Path(__file__).with_name("driver.py")
+CURRENT_CODE = Path(roamcast.middleware.__file__).parents[1]
+
+
+def free_endpoint() -> str:
+    return f"tcp://127.0.0.1:{free_port()}"
+
+
+def endpoint_options() -> str:
+    return f"--hosts {free_endpoint()} --stations {free_endpoint()}"
+
+
+def wait(condition: Callable[[], object], what: str) -> None:
+    until(condition, what, TIMEOUT_S)
+
+
+class Deployment:
+    """Processes that work in the directory `home`. A context manager that kills them at the end.
+
+    Every process is checked to have imported Roamcast from the intended place and no other.
+
+    Args:
+        code: a directory that contains the package `roamcast`; None for the current code.
+        clock: where the wall clock of the processes starts; None for the real time.
+    """
+
+    def __init__(self, home: Path, code: Path | None = None, clock: datetime | None = None) -> None:
+        home.mkdir(exist_ok=True)
+        self.home = home
+        self._code = code
+        self._offset_ns = int(clock.timestamp() * 1e9) - time.time_ns() if clock else 0
+        self._stations: dict[str, subprocess.Popen[bytes]] = {}
+        self._driver = self._spawn("serve", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def __enter__(self) -> Deployment:
+        return self
+
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        try:
+            if error is None:
+                self._check_imports(self.call("imported"))
+        finally:
+            for process in (self._driver, *self._stations.values()):
+                with process:
+                    process.kill()
+
+    def call(self, method: str, *arguments: Any, **options: Any) -> Any:
+        """Call a method of `Driver` in the child process."""
+        pickle.dump((method, arguments, options), self._driver.stdin)
+        self._driver.stdin.flush()
+        result, failure = pickle.load(self._driver.stdout)
+        assert failure is None, failure
+        return result
+
+    def run(self, line: str) -> tuple[int, str, str]:
+        """Return the exit code, stdout and stderr of a command line."""
+        return self.call("command", *shlex.split(line))
+
+    def admin(self, arguments: str) -> str:
+        """Run an `mss-station` command that must succeed, and return its output."""
+        code, output, errors = self.run(f"mss-station {arguments}")
+        assert code == 0, f"mss-station {arguments}: exit code {code}\n{output}{errors}"
+        return output
+
+    def query(self, arguments: str) -> Any:
+        return json.loads(self.admin(f"{arguments} --json"))
+
+    def start(self, *stations: str) -> None:
+        """Start stations and wait until they serve hosts."""
+        for station in stations:
+            self._stations[station] = self._spawn("station", station)
+        wait(lambda: all(map(self._serves, stations)), f"{stations} serve hosts")
+        for station in stations:
+            report = self.home / f"{station}.imports"
+            self._check_imports(json.loads(report.read_text()))
+            report.unlink()
+
+    def stop(self, *stations: str) -> None:
+        for station in stations:
+            self._stations[station].terminate()
+            assert self._stations[station].wait(TIMEOUT_S) == 0
+
+    def create_group(self, *hosts: str) -> None:
+        """Start the stations north and south, with the topic `weather` on which only ada may send, and enrol hosts."""
+        self.admin(f"init north --id north --group fleet {endpoint_options()}")
+        self.start("north")
+        self.admin("topics add north weather --send ada")
+        self.admin(f"join south {self.query('invite north')['token']} --id south {endpoint_options()}")
+        self.start("south")
+        for host in hosts:
+            self.admin(f"hosts enrol north {host} --out {host}.toml")
+        wait(lambda: all(host in self.admin("hosts list south") for host in hosts), "south knows the hosts")
+
+    def attach(self, host: str, station: str, **options: Any) -> None:
+        self.call("open", host, **options)
+        self.move(host, station)
+
+    def move(self, host: str, station: str) -> None:
+        def attached() -> bool:
+            status = self.call("status", host)
+            if status["station"] != station:
+                self.call("invoke", host, "move", station)
+            return status["state"] == "open" and status["station"] == station
+
+        wait(attached, f"{host} is attached at {station}")
+
+    def receive_until(self, host: str, last: bytes) -> list[tuple[Any, ...]]:
+        """Return all events before the message with the body `last`."""
+        events = []
+        while (event := self.call("receive", host))[-1] != last:
+            events.append(event)
+        return events
+
+    def _serves(self, station: str) -> bool:
+        assert self._stations[station].poll() is None, f"{station} has exited; its log is on stderr"
+        code, output, _ = self.run(f"mss-station status {station} --json")
+        return code == 0 and json.loads(output)["group"]["serving"]
+
+    def _spawn(self, *arguments: str, **pipes: int) -> subprocess.Popen[bytes]:
+        path = os.pathsep.join(str(folder) for folder in (self._code, DRIVER.parents[1]) if folder)
+        command = [sys.executable, "-P", str(DRIVER), str(self._offset_ns), *arguments]
+        return subprocess.Popen(command, cwd=self.home, env={**os.environ, "PYTHONPATH": path}, **pipes)
+
+    def _check_imports(self, files: list[str]) -> None:
+        expected = self._code or CURRENT_CODE
+        foreign = [file for file in files if not Path(file).is_relative_to(expected)]
+        assert files and not foreign, f"expected code from {expected}, but the process imported {foreign}"

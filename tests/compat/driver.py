@@ -1,0 +1,115 @@
+"""The child process of a `Deployment`. It runs whichever Roamcast is on its path, with a shifted wall clock.
+
+``driver.py OFFSET_NS station DIR`` runs a station. ``driver.py OFFSET_NS serve`` answers pickled calls of `Driver`
+methods from stdin. Roamcast is imported late, after the clock is shifted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import io
+import json
+import pickle
+import sys
+import time
+import traceback
+from pathlib import Path
+from typing import Any
+
+TIMEOUT_S = 60
+PROGRAMS = {
+    "mss-station": "roamcast.mss_station.cli",
+    "mh-agent": "roamcast.mh_agent.cli",
+    "roamcast-audit": "roamcast.analytics.cli",
+    "roamcast-simulate": "roamcast.middleware.simulator.cli",
+}
+
+
+class Driver:
+    """Commands and agents. Arguments and results are plain data, so the two sides may run different versions."""
+
+    def __init__(self) -> None:
+        self._agents: dict[str, Any] = {}
+
+    def command(self, program: str, *arguments: str) -> tuple[int, str, str]:
+        """Return the exit code, stdout and stderr of a command."""
+        output = io.StringIO()
+        errors = io.StringIO()
+        with contextlib.redirect_stdout(output), contextlib.redirect_stderr(errors):
+            try:
+                code = importlib.import_module(PROGRAMS[program]).main(list(arguments))
+            except SystemExit as stop:
+                code = stop.code
+        return code, output.getvalue(), errors.getvalue()
+
+    def function(self, module: str, name: str, *arguments: Any) -> Any:
+        return getattr(importlib.import_module(module), name)(*arguments)
+
+    def open(self, host: str, **options: Any) -> None:
+        from roamcast.mh_agent import Agent
+
+        self._agents[host] = Agent(f"{host}.toml", **options)
+
+    def status(self, host: str) -> dict[str, Any]:
+        return dict(self._agents[host].status)
+
+    def invoke(self, host: str, method: str, *arguments: Any, **options: Any) -> None:
+        """Call a method of an agent and discard the result."""
+        getattr(self._agents[host], method)(*arguments, **options)
+
+    def submit(self, host: str, method: str, *arguments: Any, expect: str = "stored", **options: Any) -> str:
+        """Call a sending method, wait until its receipt has the state `expect`, and return the receipt's reason."""
+        agent = self._agents[host]
+        receipt = getattr(agent, method)(*arguments, **options)
+        assert agent.wait_for(lambda: receipt.state == expect, TIMEOUT_S), (receipt.state, agent.status)
+        return getattr(receipt, "reason", "")
+
+    def receive(self, host: str) -> tuple[Any, ...]:
+        """Return the next event as a tuple that starts with its kind."""
+        event = self._agents[host].receive(TIMEOUT_S)
+        assert event is not None, f"{host} received nothing in {TIMEOUT_S} s: {self.status(host)}"
+        match type(event).__name__:
+            case "Message" if getattr(event, "topic", None):
+                return "retained" if event.retained else "topic", event.topic, event.sender, event.body
+            case "Message":
+                return "mail" if event.mail else "broadcast", event.sender, event.body
+            case "Subscription":
+                return event.state, event.topic
+            case other:
+                return (other,)
+
+    def imported(self) -> list[str]:
+        """Return the file of every Roamcast module that this process has imported."""
+        return [module.__file__ for name, module in list(sys.modules.items()) if name.startswith("roamcast.")]
+
+
+def shift_wall_clock(offset_ns: int) -> None:
+    real_ns = time.time_ns
+    time.time_ns = lambda: real_ns() + offset_ns
+    time.time = lambda: time.time_ns() / 1e9
+
+
+def serve() -> None:
+    driver = Driver()
+    with contextlib.suppress(EOFError):
+        while True:
+            method, arguments, options = pickle.load(sys.stdin.buffer)
+            try:
+                answer = getattr(driver, method)(*arguments, **options), None
+            except Exception:
+                answer = None, traceback.format_exc()
+            pickle.dump(answer, sys.stdout.buffer)
+            sys.stdout.buffer.flush()
+
+
+def run_station(directory: str) -> int:
+    from roamcast.mss_station.cli import main
+
+    Path(f"{directory}.imports").write_text(json.dumps(Driver().imported()))
+    return main(["run", directory])
+
+
+if __name__ == "__main__":
+    shift_wall_clock(int(sys.argv[1]))
+    sys.exit(serve() if sys.argv[2] == "serve" else run_station(sys.argv[3]))

@@ -1,0 +1,59 @@
+"""Describe the subcommands and options of the imported Roamcast's four programs."""
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import importlib
+from collections.abc import Iterator
+from unittest import mock
+
+from compat.driver import PROGRAMS
+from compat.surface import REQUIRES, Surface
+
+from roamcast.middleware.simulator.campaign import SCENARIOS, draw
+
+
+class _ParserFound(BaseException):
+    pass
+
+
+def describe() -> Surface:
+    surface = {}
+    for program, module in PROGRAMS.items():
+        surface.update(_commands(program, _parser_of(module)))
+    for scenario in SCENARIOS:
+        options = dataclasses.fields(draw(scenario, 1, {}))
+        surface[f"roamcast-simulate --scenario {scenario}"] = [f"--set {option.name}" for option in options]
+    return surface
+
+
+def _parser_of(module: str) -> argparse.ArgumentParser:
+    """Run the program until it starts to parse its arguments."""
+
+    def stop(parser: argparse.ArgumentParser, *_: object) -> None:
+        raise _ParserFound(parser)
+
+    try:
+        with mock.patch.object(argparse.ArgumentParser, "parse_known_args", stop):
+            importlib.import_module(module).main([])
+    except _ParserFound as found:
+        return found.args[0]
+    raise AssertionError(f"{module} does not use argparse")
+
+
+def _commands(name: str, parser: argparse.ArgumentParser) -> Iterator[tuple[str, list[str]]]:
+    traits = []
+    positionals = [action for action in parser._actions if not action.option_strings]
+    for action in parser._actions:
+        for label in action.option_strings or [f"argument {positionals.index(action) + 1}"]:
+            traits.append(f"{label} as a flag" if action.nargs == 0 else f"{label} with a value")
+            traits += [f"{label} = {choice}" for choice in action.choices or ()]
+            if action.nargs in ("*", "+") or isinstance(action, argparse._AppendAction):
+                traits.append(f"{label} with several values")
+            if action.required and action.nargs != "*":
+                traits.append(REQUIRES + label)
+        if isinstance(action, argparse._SubParsersAction):
+            for word, child in action.choices.items():
+                yield from _commands(f"{name} {word}", child)
+    yield name, traits

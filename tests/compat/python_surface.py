@@ -1,0 +1,132 @@
+"""Describe the public Python names of the imported Roamcast: signatures, attributes and base classes."""
+
+from __future__ import annotations
+
+import dis
+import importlib
+import inspect
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from compat.surface import REQUIRES, Surface
+
+MODULES = (
+    "mh_agent",
+    "mss_station",
+    "middleware.errors",
+    "mss_station.errors",
+    "transport.errors",
+    "transport.codec",
+    "transport.segment",
+    "mss_station.store",
+    "mss_station.directory",
+    "middleware.fifo_broadcast.core",
+)
+NAMES = (
+    "analytics.cli:main",
+    "mss_station.cli:main",
+    "mss_station.control:ControlError",
+    "middleware.mobile_host.settings:AgentSettings",
+    "middleware.mobile_host.core:AgentCore",
+    "middleware.station.core:StationCore",
+    "middleware.lan_update.node:LanNode",
+    "middleware.delta_causal.station:LiveStation",
+    "middleware.causal_unicast.station:MailStation",
+    "middleware.fifo_broadcast.claims:ClaimMatrix",
+    "middleware.fifo_broadcast.layout:Layout",
+)
+CREATED_BY_ROAMCAST = (
+    "Discontinuity",
+    "Live",
+    "MailLoss",
+    "Message",
+    "Presence",
+    "Receipt",
+    "StateLost",
+    "StationMessage",
+    "Subscription",
+)
+"""Applications only receive these, so their constructors are not public."""
+
+
+def public_names() -> list[str]:
+    """Return every public name as ``module:name``."""
+    names = list(NAMES)
+    for path in MODULES:
+        module = importlib.import_module(f"roamcast.{path}")
+        defined = [name for name, value in vars(module).items() if inspect.getmodule(value) is module]
+        names += [f"{path}:{name}" for name in getattr(module, "__all__", defined) if _is_public(name)]
+    return sorted(names)
+
+
+def describe(names: Iterable[str]) -> Surface:
+    """Describe those of `names` that exist, and their members as ``module:name.member``."""
+    surface = {}
+    for name in names:
+        path, _, attribute = name.partition(":")
+        module = importlib.import_module(f"roamcast.{path}")
+        if not hasattr(module, attribute):
+            continue
+        value = getattr(module, attribute)
+        surface[name] = ["exported"] if attribute in getattr(module, "__all__", ()) else []
+        surface[name] += _traits(value)
+        if inspect.isclass(value):
+            for member in _members(value):
+                found = getattr(value, member, None)
+                surface[f"{name}.{member}"] = list(_traits(found)) if callable(found) else []
+    return surface
+
+
+def _is_public(name: str) -> bool:
+    return not name.startswith("_") and name != "mutants"
+
+
+def _members(kind: type) -> list[str]:
+    names = set()
+    for owner in kind.__mro__:
+        if owner.__module__.startswith("roamcast."):
+            names.update(vars(owner), inspect.get_annotations(owner))
+            for method in filter(inspect.isfunction, vars(owner).values()):
+                names.update(_assigned_attributes(method))
+    protocols = {f"__{prefix}{name}__" for prefix in ("", "a") for name in ("enter", "exit", "iter", "next")}
+    return sorted(name for name in names if _is_public(name) or name in protocols)
+
+
+def _assigned_attributes(method: Any) -> Iterator[str]:
+    loaded = None
+    for instruction in dis.get_instructions(method):
+        if instruction.opname == "STORE_ATTR" and loaded == "self":
+            yield instruction.argval
+        # From Python 3.13 one instruction may load two variables.
+        argument = instruction.argval
+        loaded = argument[-1] if isinstance(argument, tuple) and argument else argument
+
+
+def _traits(value: Any) -> Iterator[str]:
+    if inspect.isclass(value):
+        yield from (f"subclass of {base.__name__}" for base in value.__mro__[1:-1] if _is_public(base.__name__))
+        if value.__name__ not in CREATED_BY_ROAMCAST:
+            # The defaults of timers and limits may be tuned.
+            yield from _parameters(value.__init__, with_defaults=value.__name__ != "AgentSettings")
+    elif inspect.isroutine(value) and not value.__name__.startswith("__"):
+        yield "coroutine" if inspect.iscoroutinefunction(value) else "function"
+        yield from _parameters(value, with_defaults=True)
+    elif isinstance(value, str):
+        yield f"value {value}"
+
+
+def _parameters(function: Any, with_defaults: bool) -> Iterator[str]:
+    if not getattr(function, "__module__", "").startswith("roamcast."):
+        return
+    parameters = [one for one in inspect.signature(function).parameters.values() if one.name not in ("self", "mutants")]
+    for position, one in enumerate(parameters):
+        if one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD):
+            continue
+        if one.kind is not one.KEYWORD_ONLY:
+            yield f"{one.name} at position {position}"
+        if one.kind is not one.POSITIONAL_ONLY:
+            yield f"keyword {one.name}"
+        if one.default is one.empty:
+            yield REQUIRES + one.name
+        elif with_defaults and isinstance(one.default, int | float | str | None):
+            yield f"default {one.name}={one.default!r}"

@@ -1,0 +1,57 @@
+"""The current audit reads recorded segments, journals, keys and carried state, and reaches the recorded results."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from compat.archives import RECORDED_AT, unpack
+from compat.deployment import Deployment
+from compat.plain_values import without_additions
+from compat.surface import Surface, breaking_changes, json_traits
+from pyarrow import parquet
+
+FIRST_DAY = str(RECORDED_AT.date())
+SECOND_DAY = str(RECORDED_AT.date() + timedelta(days=1))
+
+
+@pytest.fixture
+def auditor(tmp_path: Path) -> Iterator[Deployment]:
+    with Deployment(unpack("audit", tmp_path), clock=RECORDED_AT + timedelta(days=2)) as deployment:
+        yield deployment
+
+
+def outputs(directory: Path, day: str) -> Surface:
+    """Describe the keys of a day's report and the columns and sizes of its tables."""
+    surface = {"report.json": json_traits(json.loads((directory / day / "report.json").read_text()))}
+    for path in directory.rglob("*.parquet"):
+        if day in (name := str(path.relative_to(directory))):
+            columns = [f"column {field.name} of {field.type}" for field in parquet.read_schema(path)]
+            surface[name] = [*columns, f"{parquet.read_metadata(path).num_rows} rows"]
+    return surface
+
+
+def check_audit(auditor: Deployment, day: str, keys: str) -> None:
+    command = f"roamcast-audit --logs uploaded --out new --date {day} --engine local --deliveries {keys}"
+    code, output, errors = auditor.run(command)
+    assert code == 0, output + errors
+    recorded = json.loads((auditor.home / "audit" / day / "report.json").read_text())
+    current = json.loads((auditor.home / "new" / day / "report.json").read_text())
+    for key in ("verdict", "provisional", "counts", "findings", "stations", "hosts", "latency"):
+        assert without_additions(current[key], recorded[key]) == recorded[key], key
+    assert breaking_changes(outputs(auditor.home / "audit", day), outputs(auditor.home / "new", day)) == []
+
+
+def test_the_first_night_with_uploaded_keys(auditor: Deployment) -> None:
+    check_audit(auditor, FIRST_DAY, keys="")
+
+
+def test_the_second_night_continues_from_the_recorded_state(auditor: Deployment) -> None:
+    shutil.copytree(auditor.home / "audit" / FIRST_DAY, auditor.home / "new" / FIRST_DAY)
+    # Only the carried state says that this segment is settled and no longer needed.
+    min(auditor.home.glob("uploaded/fleet/north-*/*.rclog")).unlink()
+    check_audit(auditor, SECOND_DAY, keys="--keys keys.json")

@@ -1,0 +1,65 @@
+"""Everything that the release offered to programs and scripts still exists."""
+
+from __future__ import annotations
+
+from importlib.metadata import distribution
+from pathlib import Path
+
+import pytest
+from compat import option_surface, output_surface, python_surface
+from compat.archives import RECORDED_AT, load
+from compat.deployment import Deployment
+from compat.driver import PROGRAMS
+from compat.surface import breaking_changes, json_traits
+
+from roamcast.mh_agent import Agent, AsyncAgent
+
+
+def test_python_names_and_signatures() -> None:
+    recorded = load("python")
+    names = [name for name in recorded if "." not in name.partition(":")[2]]
+    assert breaking_changes(recorded, python_surface.describe(names)) == []
+
+
+def test_async_agent_accepts_the_options_of_agent() -> None:
+    AsyncAgent("ada.toml", state=None, acknowledge="manual", on_status=None, settings=None, journal=None)
+
+
+def test_programs_and_extras() -> None:
+    installed = distribution("roamcast")
+    assert all(callable(installed.entry_points[program].load()) for program in PROGRAMS)
+    assert {"station", "audit", "dev"} <= set(installed.metadata.get_all("Provides-Extra"))
+
+
+def test_commands_and_options() -> None:
+    assert breaking_changes(load("options"), option_surface.describe()) == []
+
+
+def test_exit_codes_and_json_keys(tmp_path: Path) -> None:
+    with Deployment(tmp_path, clock=RECORDED_AT) as group:
+        assert breaking_changes(load("output"), output_surface.describe(group)) == []
+
+
+@pytest.mark.parametrize(
+    ("move", "compatible"),
+    [
+        (lambda self, station, wait=False: None, True),
+        (lambda self, station=None: None, True),
+        (lambda self, station, wait: None, False),
+        (lambda self, target: None, False),
+        (lambda self, *, station: None, False),
+    ],
+)
+def test_signature_changes_are_classified(move: object, compatible: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    recorded = {"mh_agent:Agent.move": load("python")["mh_agent:Agent.move"]}
+    move.__module__ = Agent.__module__
+    monkeypatch.setattr(Agent, "move", move)
+    assert (not breaking_changes(recorded, python_surface.describe(["mh_agent:Agent"]))) == compatible
+
+
+def test_additions_pass_and_removals_fail() -> None:
+    recorded = {"list": json_traits([{"name": "ada"}])}
+    assert not breaking_changes(recorded, {"list": json_traits([{"name": "bob", "new": 1}]), "new": []})
+    assert breaking_changes(recorded, {"list": json_traits([{"host": "ada"}])})
+    assert breaking_changes(recorded, {"list": json_traits([{"name": 1}])})
+    assert breaking_changes(recorded, {})

@@ -1,0 +1,57 @@
+"""The current code opens the directories and files of earlier releases, and delivers all that is in them."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from compat.archives import RECORDED_AT, unpack
+from compat.deployment import Deployment, endpoint_options
+from compat.interrupted_group import EXPECTED, LARGE, resume
+from compat.relocation import relocate
+
+from roamcast.mss_station.peers_seen import PeersSeen
+
+NEXT_DAY = RECORDED_AT + timedelta(days=1)
+
+
+def test_an_interrupted_group_continues(tmp_path: Path) -> None:
+    with Deployment(unpack("group", tmp_path), clock=NEXT_DAY) as group:
+        assert resume(group) == EXPECTED
+        group.call("open", "bob", journal="journal")
+        assert group.call("submit", "bob", "broadcast", b"not permitted", topic="weather", expect="refused")
+        group.call("invoke", "bob", "close")
+
+        # The invitation is still valid, and the new station accepts the old signed configuration.
+        group.admin(f"join east {(tmp_path / 'invitation.token').read_text()} --id east {endpoint_options()}")
+        group.start("east")
+        assert group.admin("config get east settings/spool-grace").split()[0] == "100ms"
+
+        # The delivery logs and the journal continue the recorded ones.
+        group.stop("north", "south", "east")
+        for station in ("north", "south", "east"):
+            group.admin(f"logs verify {station}")
+            group.admin(f"logs upload {station} uploaded")
+        (tmp_path / "uploaded/fleet/journals").mkdir()
+        (tmp_path / "journal").rename(tmp_path / "uploaded/fleet/journals/bob")
+        code, output, errors = group.run("roamcast-audit --logs uploaded --out audit --date all --engine local")
+        assert code == 0, output + errors
+
+
+def test_peers_seen_is_read(tmp_path: Path) -> None:
+    """A station replaces this file if it cannot read it, so a running group would not show the failure."""
+    assert PeersSeen(unpack("group", tmp_path) / "south").seen[1].starts >= 2
+
+
+@pytest.mark.parametrize("version", [1, 2, 3])
+def test_an_older_store_is_migrated(version: int, tmp_path: Path) -> None:
+    relocate(unpack(f"store-{version}", tmp_path))
+    user_version = int.from_bytes((tmp_path / "north/station.db").read_bytes()[60:64])
+    assert user_version == version
+    with Deployment(tmp_path, clock=NEXT_DAY) as group:
+        group.start("north")
+        group.attach("ada", "north")
+        group.attach("bob", "north")
+        group.call("submit", "ada", "send", "bob", b"end")
+        assert group.receive_until("bob", b"end") == [("broadcast", "ada", b"to all"), ("mail", "ada", LARGE)]
