@@ -14,6 +14,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from demo import interrupts
 from demo.cluster import CommandFailed
 from demo.crew import WorkerFailed
+from demo.link_profiles import PROFILES
 from demo.run import Options, Run
 from demo.sites import STATIONS_MIN
 
@@ -37,6 +38,12 @@ def options(arguments: list[str]) -> tuple[Options, Path | None]:
     parser.add_argument("--hosts", type=int, default=12, help="number of hosts (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=30.0, help="length of the load (default %(default)s)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="work in DIR, which must not exist, and keep it")
+    parser.add_argument(
+        "--network",
+        choices=PROFILES,
+        help="give every link between a host and a station the delay, rates, jitter and stalls of this network; "
+        "agents keep their default settings (default: unshaped loopback)",
+    )
     parser.add_argument(
         "--clusters",
         action="store_true",
@@ -67,7 +74,7 @@ def options(arguments: list[str]) -> tuple[Options, Path | None]:
         parser.error(f"--keep: {given.keep} exists already")
     seed = random.SystemRandom().randrange(1_000_000) if given.seed is None else given.seed
     sizes = {"stations": given.stations, "hosts": given.hosts, "seconds": given.seconds}
-    return Options(seed=seed, audit=given.audit, clusters=given.clusters, **sizes), given.keep
+    return Options(seed=seed, audit=given.audit, clusters=given.clusters, network=given.network, **sizes), given.keep
 
 
 def main(arguments: list[str]) -> int:

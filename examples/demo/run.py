@@ -12,8 +12,9 @@ from demo import interrupts
 from demo.auditing import audit, upload
 from demo.checker import judge
 from demo.cluster import Cluster, Station
-from demo.crew import Worker
+from demo.crew import Worker, WorkerFailed
 from demo.history import load
+from demo.link_profiles import PROFILES, LinkProfile
 from demo.operating import CREW, OPEN_TOPICS, Operator
 from demo.progress import Progress
 from demo.relay import Gate, Relay
@@ -33,6 +34,8 @@ TUNE_S = 4.0
 """Mean time between two calls of a host that subscribe to an open topic, or unsubscribe."""
 ROAM_S = 4.0
 """Mean time a host stays at a station."""
+ROAM_ROUND_TRIPS = 10
+"""Added to that on a shaped network, so that a host usually attaches before it moves again."""
 CUT_S = 0.8
 """Mean time between two faults of links."""
 DOWN_S = 4.0
@@ -42,6 +45,8 @@ SET_S = 1.5
 REMARK = """  A host moves while its former station is up or back again: the slowest handoffs, and the latencies behind
   them, waited for the killed station. The host that slept is not counted in the times."""
 HEAL_S_MAX = 40.0
+HEAL_ROUND_TRIPS = 50
+"""Added to that on a shaped network."""
 STEP_S = 0.05
 ASK_S = 0.2
 """How often the stations are asked whether all is at rest, by what waits for that."""
@@ -59,6 +64,8 @@ class Options:
     """The engine that audits the delivery logs at the end; None: they are not audited."""
     clusters: bool = False
     """Two sites, joined by a gateway with a standby."""
+    network: str | None = None
+    """The profile of all links between hosts and stations; None: they are not shaped."""
 
 
 @dataclass(slots=True)
@@ -127,6 +134,8 @@ class Run:
         self.sites: Sites | None = None
         self.slept = False
         self._begun = 0.0
+        self._network = PROFILES[options.network] if options.network else LinkProfile()
+        self._wait_s_max = HEAL_S_MAX + HEAL_ROUND_TRIPS * self._network.round_trip_s
 
     def close(self) -> None:
         """End every process and the relay, whatever state they are in."""
@@ -190,14 +199,31 @@ class Run:
             self.say(self.sites.story())
         first, *joined = self._stations()
         self.cluster.enrol(self.names)
+        if options.network:
+            self.say(f"network {options.network}: {self._network}")
+            for gate in self.cluster.host_gates.values():
+                gate.shape(self._network, seed=self.rng.getrandbits(32))
         for worker in self.workers:
             worker.start()
         for i, name in enumerate(self.names):
             worker = self._worker(i)
             journal = {"journal": str(self._journals() / name)} if options.audit else {}
             worker.open(name, self.cluster.credentials[name], seed=options.seed, **journal)
+        if options.network:
+            self._wait_attached()
         made = f"{first.id} is made by init" + (f", {len(joined)} more by invite and join" if joined else "")
         self.say(f"{made}; hosts are enrolled; the load begins")
+
+    def _wait_attached(self) -> None:
+        """Wait until all hosts are attached, so that the first faults of the run hit open sessions."""
+        begun = time.monotonic()
+        for i, name in enumerate(self.names):
+            while (status := self._worker(i).status(name))["state"] != "open":
+                if time.monotonic() - begun > self._wait_s_max:
+                    raise WorkerFailed(f"{name} did not attach within {self._wait_s_max:.0f} s: {status['problem']}")
+                time.sleep(STEP_S)
+                interrupts.check()
+        self.say(f"all hosts are attached after {time.monotonic() - begun:.1f} s")
 
     def _worker(self, i: int) -> Worker:
         return self.workers[i % len(self.workers)]
@@ -239,12 +265,13 @@ class Run:
 
     def _send_and_roam(self, workers: list[Worker]) -> None:
         left = self.options.seconds
+        roam_s = ROAM_S + ROAM_ROUND_TRIPS * self._network.round_trip_s
         talk = {"topics": [*OPEN_TOPICS, CREW], "topical": TOPICAL, "tunes": OPEN_TOPICS, "tune_s": TUNE_S}
         for worker in workers:
             for name in worker.hosts:
                 others = [other for other in self.names if other != name]
                 worker.ask(
-                    "load", name, rate=RATE, mail=MAIL if others else 0, to=others, roam_s=ROAM_S, stations=None,
+                    "load", name, rate=RATE, mail=MAIL if others else 0, to=others, roam_s=roam_s, stations=None,
                     until=left, **talk,
                 )  # fmt: skip
 
@@ -267,19 +294,20 @@ class Run:
     def _wait_delivered(self) -> None:
         healed = time.monotonic()
         quiet_since = healed
+        quiet_s = 1.0 + 2 * self._network.round_trip_s + self._network.stall_s
 
         def done() -> bool:
             nonlocal quiet_since
             now = time.monotonic()
             if self.progress.missing() or self.operator.awaited:
                 quiet_since = now
-            return now - quiet_since > 1.0 or now - healed > HEAL_S_MAX
+            return now - quiet_since > quiet_s or now - healed > self._wait_s_max
 
         self._follow(done)
         if self.progress.missing():
-            self.say(f"not delivered within {HEAL_S_MAX:.0f} s of healing: {self.progress.missing()}")
+            self.say(f"not delivered within {self._wait_s_max:.0f} s of healing: {self.progress.missing()}")
         for what in self.operator.awaited:
-            self.say(f"within {HEAL_S_MAX:.0f} s of healing it has not come: {what}")
+            self.say(f"within {self._wait_s_max:.0f} s of healing it has not come: {what}")
 
     def _follow(self, done: Callable[[], bool]) -> None:
         """Do what is due and tell once a second how things are, until `done`."""

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from demo.link_profiles import PROFILES
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 
@@ -81,6 +82,16 @@ def test_demo_kills_the_gateway_between_two_sites(seed: int) -> None:
     assert re.search(".*".join(SITES), done.stdout, re.S), done.stdout
 
 
+def test_demo_runs_on_a_shaped_network(seed: int) -> None:
+    command = [sys.executable, str(EXAMPLES / "demo"), "--network", "3g", "--hosts", "4", "--seconds", "6"]
+    done = subprocess.run([*command, "--seed", str(seed)], capture_output=True, text=True, timeout=180)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.stdout.rstrip().endswith("lost 0, doubled 0, out of order 0")
+    latency = re.search(r"latency p50 +([\d,.]+) ms", done.stdout)
+    assert latency, done.stdout
+    assert float(latency[1].replace(",", "")) >= 1000 * PROFILES["3g"].round_trip_s, "hosts bypassed the shaped links"
+
+
 def tell_the_story(text: str) -> None:
     """All that an operator did has come to its end."""
     told = re.search(".*".join(STORY), text, re.S)
@@ -90,7 +101,14 @@ def tell_the_story(text: str) -> None:
 
 @pytest.mark.parametrize(
     "arguments",
-    [["--hosts", "0"], ["--stations", "99"], ["--seconds", "x"], ["--no-such"], ["--clusters", "--stations", "4"]],
+    [
+        ["--hosts", "0"],
+        ["--stations", "99"],
+        ["--seconds", "x"],
+        ["--no-such"],
+        ["--clusters", "--stations", "4"],
+        ["--network", "5g"],
+    ],
 )
 def test_demo_tells_wrong_use(arguments: list[str]) -> None:
     done = subprocess.run([sys.executable, str(EXAMPLES / "demo"), *arguments], capture_output=True, text=True)
