@@ -17,6 +17,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -26,15 +27,19 @@ VENV = ROOT / ".venv"
 PYTHON = VENV / "bin" / "python"
 STAMP = VENV / "roamcast-stamp"
 TYPING_ROOT = ROOT / ".typing-root"
+MOSQUITTO = VENV / "mosquitto"
 PYTHON_MIN = (3, 11)
 
 COMMANDS = {
-    "demo": ("stations, roaming hosts, cut links and a crash, live, with a verdict", [["python", "examples/demo"]]),
+    "demo": (
+        "stations, roaming hosts, cut links and a crash, with a verdict; --network lan|lte|3g|edge|satellite",
+        [["python", "examples/demo"]],
+    ),
     "chat": ("rooms, presence and roaming in one terminal; --join: from one more", [["python", "examples/chat"]]),
     "positions": ("live positions of moving hosts, on a page in your browser", [["python", "examples/positions"]]),
     "test": ("all that CI runs, through tox (one part: -e lint|types|agent59|tests|integration)", [["tox", "run"]]),
     "bench": (
-        "costs, beside bare pyzmq; instead: --lan, --log, --audit, --topics, --live, --clusters",
+        "costs, beside bare pyzmq; instead: --links, --lan, --log, --audit, --topics, --live, --clusters",
         [["python", "tests/bench"]],
     ),
     "fuzz": ("random and mutated frames against the decoders", [["python", "tests/fuzz"]]),
@@ -152,6 +157,32 @@ def provide_browser() -> None:
             return
 
 
+def provide_mosquitto() -> None:
+    """Unpack the system's mosquitto package into .venv, where apt-get can. Installing it would start a service."""
+    search_path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", str(MOSQUITTO / "usr/sbin")])
+    if shutil.which("mosquitto", path=search_path) or shutil.which("apt-get") is None:
+        return
+    say("unpacking mosquitto into .venv with apt-get, for the link benchmark")
+    if os.geteuid() == 0:
+        subprocess.call(["apt-get", "-qq", "update"])
+    with tempfile.TemporaryDirectory(dir=VENV) as scratch:
+
+        def output_of(*argv: str) -> str:
+            return subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=True).stdout
+
+        try:
+            plan = output_of("apt-get", "install", "--simulate", "--no-install-recommends", "mosquitto")
+            packages = [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
+            output_of("apt-get", "download", *packages)
+            for package in Path(scratch).glob("*.deb"):
+                output_of("dpkg-deb", "--extract", package.name, "unpacked")
+        except subprocess.CalledProcessError as error:
+            say(f"mosquitto could not be fetched; run `apt-get update` as root, or install it.\n{error.stderr}")
+            return
+        shutil.rmtree(MOSQUITTO, ignore_errors=True)
+        Path(scratch, "unpacked").rename(MOSQUITTO)
+
+
 def program(name: str) -> str:
     """Return the path of a program of the environment."""
     return str(VENV / "bin" / name)
@@ -197,6 +228,10 @@ def main(argv: list[str]) -> int:
         shutil.rmtree(ROOT / "build", ignore_errors=True)  # setuptools would put its stale files into the wheel
         if "-e" not in options or any("integration" in option for option in options):
             provide_browser()
+        if "-e" not in options or any("tests" in option.split(",") for option in options):
+            provide_mosquitto()
+    if name == "bench" and any(option.startswith("--links") for option in options):
+        provide_mosquitto()
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     become(COMMANDS[name][1], options)
     return 0

@@ -9,6 +9,8 @@ load, and floods; ``--publish`` broadcasts between stations on DEALERs and by PU
 of header or what is logged of a message depend on the number of hosts, or the bytes of header on that of topics, a
 message was lost, a live one late, stations do not come to hold the same, or an audit takes more than its gate; 3 it
 could not be run.
+
+``--links`` compares Roamcast with MQTT on shaped links; it exits with 1 if a Roamcast transfer fails.
 """
 
 from __future__ import annotations
@@ -39,6 +41,8 @@ from bench import (
     lan,
     lan_tables,
     latency,
+    link_tables,
+    links,
     live_flood,
     live_load,
     live_tables,
@@ -105,6 +109,14 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--clusters", action="store_true", help="instead: one flat cluster beside composite ones, for many stations"
     )
+    parser.add_argument(
+        "--links",
+        nargs="*",
+        choices=list(links.LINKS),
+        metavar="PROFILE",
+        help="instead: attach time, goodput and reconnects on shaped links, beside paho-mqtt with mosquitto "
+        f"(default: all of {', '.join(links.LINKS)})",
+    )
     parser.add_argument("--json", type=Path, default=Path("bench.json"), metavar="FILE", help="default %(default)s")
     given = parser.parse_args(arguments)
     try:
@@ -149,6 +161,9 @@ def measure(home: Path, plan: Plan) -> Json:
 
 def chosen(given: argparse.Namespace) -> tuple[Measure, Callable[[Json], str], Callable[[Json], bool]]:
     """What is measured, its tables, and whether it is as it should be."""
+    if given.links is not None:
+        names = given.links or list(links.LINKS)
+        return lambda home, plan: links.measure(home, plan, names, given.quick), link_tables.report, links.is_good
     if given.lan:
         return measure_lan, lan_tables.report, lambda found: True
     if given.log:
