@@ -14,6 +14,7 @@ UNSENT_RETRY = 200 * MS
 """A Link that the DEALER could not take (no connection) is said again after this, without doubling."""
 
 PROBE = 5 * SECOND
+PROBE_OVERDUE = PROBE + SECOND
 PROBES_MAX, PROBES_MAX_HEARD = 3, 12
 """So many without an answer: the connection is dead; if the peer is heard on its own one, this one may only be slow."""
 
@@ -30,6 +31,12 @@ class LinkPeer:
     retry: int = RETRY_MIN
     said_at: int | None = None
     heard_at: int | None = None
+    replied_at: int = 0
+    """When the peer was last sent a Link on its own connection."""
+    waiting_since: int | None = None
+    """When the first unanswered Link of this connection was sent."""
+    first_round_trip: int = 0
+    version: tuple[int, int] = (0, 0)
     refusal: str = ""
     unanswered: int = 0
     """How often a linked peer was asked since its last answer."""
@@ -42,6 +49,8 @@ class LinkPeer:
         if now < self.due:
             return False
         if not self.answered:
+            if self.waiting_since is None:
+                self.waiting_since = now
             self.due, self.retry = now + self.retry, min(2 * self.retry, RETRY_MAX)
             return True
         self.due = now + PROBE
@@ -53,6 +62,7 @@ class LinkPeer:
     def begin(self, now: int) -> None:
         """The connection is new, or not linked any more."""
         self.answered, self.due, self.retry, self.unanswered, self.mute = False, now, RETRY_MIN, 0, False
+        self.waiting_since = None
 
     def end(self) -> None:
         """The connection is lost."""
@@ -62,10 +72,14 @@ class LinkPeer:
         """Link could not be sent. On a connection that is linked that is like no answer."""
         if not self.answered:
             self.due, self.retry = now + UNSENT_RETRY, RETRY_MIN
+            self.waiting_since = None
 
     def take_answer(self, now: int) -> None:
         """Link was answered."""
         if not self.answered:
             self.due = now + PROBE
+        if self.waiting_since is not None:
+            self.first_round_trip = now - self.waiting_since
+            self.waiting_since = None
         self.answered = self.ever_answered = True
         self.refusal, self.unanswered, self.mute = "", 0, False

@@ -26,7 +26,6 @@ from collections.abc import Callable, Mapping, Sequence
 
 from roamcast.middleware.effects import Channel, Notice, Reject
 from roamcast.middleware.errors import ensure
-from roamcast.middleware.host_frames import PROTOCOL_VERSION
 from roamcast.middleware.link_effects import (
     Answer,
     Identity,
@@ -40,9 +39,17 @@ from roamcast.middleware.link_effects import (
     Seen,
     Stop,
 )
-from roamcast.middleware.link_peer import RETRY_MAX, RETRY_MIN, LinkPeer
+from roamcast.middleware.link_peer import PROBE_OVERDUE, RETRY_MAX, RETRY_MIN, LinkPeer
 from roamcast.middleware.settings import MS, SECOND
-from roamcast.middleware.station_frames import Link, NoLink, Refusal, StationFrame, WentBack
+from roamcast.middleware.station_frames import (
+    FRAGMENTS_SINCE,
+    LINK_VERSION,
+    Link,
+    NoLink,
+    Refusal,
+    StationFrame,
+    WentBack,
+)
 
 NOLINK_INTERVAL = 200 * MS
 SETTLE = SECOND
@@ -131,6 +138,14 @@ class Links:
         """Whether the connection of the DEALER to `slot`, which was linked, is dead: it has to be made anew."""
         return self._peers[slot].mute
 
+    def takes_fragments(self, slot: int) -> bool:
+        """Return whether a linked peer understands `Fragment` and `Mark`."""
+        return self._peers[slot].version >= FRAGMENTS_SINCE
+
+    def first_round_trip(self, slot: int) -> int:
+        """Return how long a linked peer took to answer the first Link on this connection."""
+        return self._peers[slot].first_round_trip
+
     def ahead(self, slot: int) -> int:
         """How far the clock of a linked peer was ahead of the own one when it was linked, microseconds."""
         return self._peers[slot].skew
@@ -172,8 +187,19 @@ class Links:
         self._peers[slot].unsent(now)
 
     def heard(self, slot: int, now: int) -> None:
-        """A frame of `slot` came on a bound channel."""
+        """Note a frame that `slot` has published."""
         self._peers[slot].heard_at = now
+
+    def received(self, channel: Channel, now: int, wall: int) -> list[LinkEffect]:
+        """Note a frame on a bound channel, and answer unasked if the peer's probe is overdue.
+
+        The probe is then queued behind data. The answer shows the peer that its connection makes progress.
+        """
+        peer = self._peers[self._slots[channel]]
+        peer.heard_at = now
+        if now - peer.replied_at >= PROBE_OVERDUE:
+            self._reply(channel, peer, now, wall)
+        return self._take()
 
     def stray(self, channel: Channel, now: int) -> list[LinkEffect]:
         """A frame other than Link on an unbound channel: dropped, and answered NoLink now and then."""
@@ -206,7 +232,7 @@ class Links:
             return self._take()
         self._passed(peer, frame, now, wall)
         self._bind(channel, peer)
-        self._effects.append(Answer(channel, self._link(peer, wall)))
+        self._reply(channel, peer, now, wall)
         return self._take()
 
     def answered(self, slot: int, frame: StationFrame, now: int, wall: int) -> list[LinkEffect]:
@@ -226,6 +252,10 @@ class Links:
         return self._take()
 
     # ---- the rules ----
+
+    def _reply(self, channel: Channel, peer: LinkPeer, now: int, wall: int) -> None:
+        peer.replied_at = now
+        self._effects.append(Answer(channel, self._link(peer, wall)))
 
     def _answer(self, peer: LinkPeer, frame: Link, now: int, wall: int) -> None:
         refusal = self._mismatch(peer.member, frame)
@@ -250,6 +280,7 @@ class Links:
             self._effects.append(Remember(frame.slot, seen))
             self._again(peer, now)  # a new life: what was said to the one before is void
         peer.heard_at = now
+        peer.version = frame.version
         was_near, peer.skew = abs(peer.skew) <= SKEW_MAX, frame.wall - wall
         if was_near and abs(peer.skew) > SKEW_MAX:
             self._notice("warning", "clock_skew", peer, frame)
@@ -262,8 +293,8 @@ class Links:
             peer.due, peer.retry = now, RETRY_MIN
 
     def _mismatch(self, member: Member, frame: Link) -> Refusal | None:
-        if frame.version[0] != PROTOCOL_VERSION[0]:
-            return Refusal("version", f"yours {_dotted(frame.version)}, mine {_dotted(PROTOCOL_VERSION)}")
+        if frame.version[0] != LINK_VERSION[0]:
+            return Refusal("version", f"yours {_dotted(frame.version)}, mine {_dotted(LINK_VERSION)}")
         if frame.group != self._me.group:
             return Refusal("group", f"yours {frame.group!r}, mine {self._me.group!r}")
         if (frame.slot, frame.id) != (member.slot, member.id):
@@ -330,7 +361,7 @@ class Links:
 
     def _link(self, peer: LinkPeer, wall: int) -> Link:
         return Link(
-            version=PROTOCOL_VERSION,
+            version=LINK_VERSION,
             group=self._me.group,
             id=self._me.id,
             slot=self._me.slot,

@@ -13,6 +13,11 @@ from roamcast.middleware.publication import PublishFrame
 from roamcast.middleware.rows import MH, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.writes import HostEntry, LastValue, RecordImage
 
+LINK_VERSION = (1, 2)
+"""Version of the station link. Peers must agree on the major number."""
+FRAGMENTS_SINCE = (1, 2)
+"""`Fragment` and `Mark` are sent only to peers of this version or later."""
+
 
 @dataclass(slots=True, frozen=True)
 class Link:
@@ -60,6 +65,30 @@ class Refusal:
 
     code: str
     text: str
+
+
+@dataclass(slots=True, frozen=True)
+class Fragment:
+    """The bytes from `offset` on of an encoded frame that has `size` bytes in all."""
+
+    size: int
+    offset: int
+    data: bytes
+
+
+@dataclass(slots=True, frozen=True)
+class Mark:
+    """Asks for a `MarkEcho` once everything before it on this connection has been processed."""
+
+    time: int
+    """The sender's monotonic clock, microseconds."""
+
+
+@dataclass(slots=True, frozen=True)
+class MarkEcho:
+    """Answers the newest `Mark`."""
+
+    time: int
 
 
 @dataclass(slots=True, frozen=True)
@@ -392,4 +421,4 @@ CustodyFrame = (
 LinkFrame = Link | WentBack | NoLink | Refusal
 LiveFrame = LiveCast | LiveClock
 PeerFrame = DataBatch | Claims | Nack | BodyFrame | CustodyFrame | GroupFrame | LanFrame | LiveCast
-StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | PublishFrame
+StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | PublishFrame | Fragment | Mark | MarkEcho

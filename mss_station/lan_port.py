@@ -54,16 +54,27 @@ class LanPort:
         image: what the store holds of the configuration; taken over.
         directory: fed with every change.
         send: sends one frame to a peer.
+        in_transit: whether the last packet to this slot is still queued on its connection.
     """
 
     def __init__(
-        self, own: StationCard, image: LanImage, signer: Signer, directory: LanDirectory, tally: Tally, send: Send
+        self,
+        own: StationCard,
+        image: LanImage,
+        signer: Signer,
+        directory: LanDirectory,
+        tally: Tally,
+        send: Send,
+        in_transit: Callable[[int], bool],
     ) -> None:
         self._own = own
         self._signer = signer
         self._directory = directory
         self._tally = tally
         self._send = send
+        self._in_transit = in_transit
+        self._sent_to: dict[str, int] = {}
+        """Slots, by id, of the peers to which a packet may be in transit."""
         self._started = False
         self._failed: list[tuple[str, int]] = []
         self._sends: list[SendLan | Acknowledge] = []
@@ -119,6 +130,9 @@ class LanPort:
 
     def flush(self) -> tuple[list[LanWrite], list[Change]]:
         """Close the tick: what is to be made durable, and what the directory has learned. `sent` after the commit."""
+        self._sent_to = {peer: slot for peer, slot in self._sent_to.items() if self._in_transit(slot)}
+        for peer in self._sent_to:
+            self._node.in_transit(peer)
         self._node.expire()
         writes: list[LanWrite] = []
         changes: list[Change] = []
@@ -150,7 +164,9 @@ class LanPort:
                 continue
             if sent is None and peer is not None:
                 self._waiting[effect.peer] = effect.packet
-            elif not sent:
+            elif sent and peer is not None:
+                self._sent_to[effect.peer] = peer.slot
+            else:
                 self._failed.append((effect.peer, effect.packet.number))
 
     def next_deadline(self) -> int | None:

@@ -18,6 +18,7 @@ from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.causal_unicast.station import MailStation
 from roamcast.middleware.delivery_log import Logged
 from roamcast.middleware.effects import Notice, Reject
+from roamcast.middleware.in_transit import payload_keys
 from roamcast.middleware.links import REMEDY
 from roamcast.middleware.membership.view import View
 from roamcast.middleware.settings import MIB
@@ -213,7 +214,8 @@ class MailService:
         for slot, said in frames.items():
             if peers.links.is_linked(slot):  # else it is repeated anyway when the link is there
                 for frame in _frames(self._own.slot, slot, said):
-                    peers.send(slot, encode_peer(frame))
+                    if (new := peers.without_copies(slot, frame)) is not None:
+                        peers.send(slot, encode_peer(new), payload_keys(new))
         for slot, word in words:
             if isinstance(word, MailQuery) or self._is_done_with(slot):
                 peers.send(slot, encode_peer(word))

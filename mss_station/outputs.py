@@ -25,6 +25,7 @@ from roamcast.middleware.effects import (
     SlotGiven,
 )
 from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.in_transit import payload_keys
 from roamcast.middleware.live_frames import LiveCast
 from roamcast.middleware.rows import Row, SpoolItem
 from roamcast.middleware.station_frames import AdoptPart, Body, DataBatch, PeerFrame, Snapshot, SpoolPart
@@ -130,9 +131,10 @@ class Outputs:
             self._hosts.deliver_live(cast(Sequence[bytes], effect.channels), encode_down(effect.frame))
 
     def _send_peer(self, effect: SendPeer) -> None:
-        frame = self._with_items(effect.frame)
+        new = self._peers.without_copies(effect.slot, effect.frame)
+        frame = None if new is None else self._with_items(new)
         if frame is not None:
-            self._peers.send(effect.slot, encode_peer(frame))
+            self._peers.send(effect.slot, encode_peer(frame), payload_keys(frame))
 
     def _broadcast(self, effect: Broadcast) -> None:
         if isinstance(effect.frame, LiveCast):
@@ -141,7 +143,7 @@ class Outputs:
             return
         frame = self._with_items(effect.frame)
         if frame is not None:
-            self._peers.broadcast(encode_peer(frame), effect.to)
+            self._peers.broadcast(encode_peer(frame), effect.to, payload_keys(frame))
 
     def _close(self, effect: CloseChannel) -> None:
         self._tally.count("channels_closed")

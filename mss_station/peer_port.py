@@ -10,20 +10,25 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable
-from typing import Any, Final, TypeGuard
+from typing import Any, Final, TypeGuard, TypeVar
 
 import zmq
 
 from roamcast.middleware.causal_unicast.frames import MailLinkFrame
 from roamcast.middleware.effects import Notice, Reject
+from roamcast.middleware.in_transit import Keys
 from roamcast.middleware.lan_update.records import LanAck, LanPacket
 from roamcast.middleware.link_effects import Answer, Linked, LinkEffect, Remember, SayLink, Seen, Stop
 from roamcast.middleware.links import Links
 from roamcast.middleware.live_frames import LiveCast, LiveClock
+from roamcast.middleware.peer_fragments import FIRST_FRAGMENT_BYTES, Reassembly
 from roamcast.middleware.publication import Audience, PublishFrame
 from roamcast.middleware.station_frames import (
+    Fragment,
     Link,
     LinkFrame,
+    Mark,
+    MarkEcho,
     NoLink,
     PeerFrame,
     Refusal,
@@ -32,19 +37,23 @@ from roamcast.middleware.station_frames import (
 )
 from roamcast.mss_station.join_port import JoinPort, Take
 from roamcast.mss_station.live_port import LIVE_CAST, LivePort
+from roamcast.mss_station.peer_sender import PeerSender, write
 from roamcast.mss_station.publish_port import PublishPort
 from roamcast.mss_station.tally import Tally
 from roamcast.mss_station.user_id import brought_id, kind_and_name
 from roamcast.transport.errors import DecodeError, OtherVersion
 from roamcast.transport.sockets import UP, LinkMonitor
-from roamcast.transport.station_codec import decode_peer, encode_peer
+from roamcast.transport.station_codec import PEER, decode_peer, encode_peer
 
 NOBLOCK: Final = int(zmq.NOBLOCK)
 SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
-LINK_FRAMES: Final = (Link, WentBack, NoLink, Refusal)
+UNEXPECTED: Final = (Link, WentBack, NoLink, Refusal, LiveClock, Fragment)
+"""Frames that belong on a DEALER, or are never the content of fragments."""
+LAN_PACKET: Final = PEER.mark(LanPacket)
 RETIRED: Final = "retired"
 """Code of the Refusal that tells a station that the group has ended its membership."""
 
+F = TypeVar("F", bound=StationFrame)
 Feed = Callable[[int, PeerFrame | MailLinkFrame], None]
 """(slot of the peer, frame) from a linked channel."""
 
@@ -81,6 +90,17 @@ class PeerPort:
         """By slot: the channel on which the peer has last said Link."""
         self.reasons: dict[int, str] = {}
         """By slot: why the DEALER's connection ended or does not come about; absent while it stands."""
+        self._senders: dict[int, PeerSender] = {}
+        """By slot, for linked peers that understand fragments and marks."""
+        self._flush_at: dict[int, int] = {}
+        """By slot: when its sender has work to do; absent while it is idle."""
+        self._arriving: dict[int, Reassembly] = {}
+        self._marks: dict[int, Mark] = {}
+        self._echoes: dict[int, MarkEcho] = {}
+        self.round_trips: dict[int, int] = {}
+        """By slot, for the peers in `_senders`; microseconds."""
+        self.transferring: set[int] = set()
+        """Peers from which bulk data has arrived; the server empties the set."""
         self.links = links
         self.live = live
         self.published = published
@@ -92,6 +112,7 @@ class PeerPort:
         self.newly_linked: list[int] = []
         """Peers that have come to be linked since the server last looked."""
         published.send = self.send
+        published.round_trips = self.round_trips
         self.stop_text: str | None = None
         """Why this process must end, once a peer has shown that the store went back."""
         self.retired_text: str | None = None
@@ -105,9 +126,25 @@ class PeerPort:
         """Do not use the DEALER to `slot` any more."""
         del self._dealers[slot], self._monitors[slot]
         self.reasons.pop(slot, None)
+        self._drop_sender(slot)
+
+    def _drop_sender(self, slot: int) -> None:
+        """Forget what was in transit on a connection that has ended, so that it can be retransmitted."""
+        for by_slot in (self._senders, self._flush_at, self._echoes, self.round_trips):
+            by_slot.pop(slot, None)
+
+    def _linked(self, slot: int) -> None:
+        self.newly_linked.append(slot)
+        self._drop_sender(slot)
+        if self.links.takes_fragments(slot):
+            sender = PeerSender(self._dealers[slot], self.links.first_round_trip(slot))
+            self._senders[slot] = sender
+            self._flush_at[slot] = 0
+            self.round_trips[slot] = sender.in_transit.round_trip
 
     def dismiss(self, slot: int, station: str) -> None:
         """Tell a station whose membership has ended so on its own connection: it need not ask."""
+        self._arriving.pop(slot, None)
         over = self._retired(station)
         if over is not None and slot in self._channels:
             self._answer(self._channels.pop(slot), Refusal(RETIRED, over))
@@ -153,15 +190,30 @@ class PeerPort:
             elif slot is None:
                 self._tally.count("frames_without_link")
                 self._perform(self.links.stray(channel, now), now)
-            elif isinstance(frame, LINK_FRAMES):
-                self._tally.reject(Reject(slot, "unexpected", f"{type(frame).__name__} on the ROUTER"))
             else:
-                self.links.heard(slot, now)
-                if isinstance(frame, PublishFrame):
-                    self.published.take(slot, frame)
-                else:
-                    feed(slot, frame)
+                self._perform(self.links.received(channel, now, wall), now)
+                if len(data) >= FIRST_FRAGMENT_BYTES:
+                    self.transferring.add(slot)
+                whole = self._reassemble(slot, channel, frame) if isinstance(frame, Fragment) else frame
+                if whole is not None:
+                    self._dispatch(slot, whole, feed)
         return limit
+
+    def _reassemble(self, slot: int, channel: bytes, fragment: Fragment) -> StationFrame | None:
+        data = self._arriving.setdefault(slot, Reassembly()).add(channel, fragment)
+        return None if data is None else self._decode(data, slot, None)
+
+    def _dispatch(self, slot: int, frame: StationFrame, feed: Feed) -> None:
+        if isinstance(frame, UNEXPECTED):
+            self._tally.reject(Reject(slot, "unexpected", f"{type(frame).__name__} on the ROUTER"))
+        elif isinstance(frame, Mark):
+            self._marks[slot] = frame
+        elif isinstance(frame, MarkEcho):
+            self._echoes[slot] = frame
+        elif isinstance(frame, PublishFrame):
+            self.published.take(slot, frame)
+        else:
+            feed(slot, frame)
 
     def _take_cast(self, user: int | None, data: bytes, feed: Feed) -> None:
         if self.live.share.admits_peer():
@@ -219,6 +271,8 @@ class PeerPort:
             if isinstance(frame, LanPacket | LanAck):
                 if self.links.is_linked(slot):
                     feed(slot, frame)
+            elif isinstance(frame, MarkEcho):
+                self._echoes[slot] = frame
             elif isinstance(frame, Refusal) and frame.code == RETIRED:
                 self.retired_text = frame.text
             elif frame is not None:
@@ -227,6 +281,7 @@ class PeerPort:
     def watch_dealer(self, slot: int, now: int) -> None:
         """See what became of the connection of the DEALER to `slot`; a reason that is new is told."""
         for change in self._monitors[slot].changes():
+            self._drop_sender(slot)
             if change == UP:
                 self.reasons.pop(slot, None)
                 self.links.connected(slot, now)
@@ -242,23 +297,64 @@ class PeerPort:
 
     # ---- out ----
 
-    def broadcast(self, data: bytes, to: Audience = None) -> None:
+    def flush(self, now: int) -> None:
+        """Echo marks, apply echoes and send what is queued.
+
+        Call it between ticks only: an echo must follow the acknowledgements of the frames before its mark, and must
+        take effect after the requests before it have been answered.
+        """
+        while self._marks:
+            slot, mark = self._marks.popitem()
+            self.send_lan(slot, encode_peer(MarkEcho(mark.time)))
+        while self._echoes:
+            slot, echo = self._echoes.popitem()
+            if (sender := self._senders.get(slot)) is not None:
+                sender.in_transit.confirm(echo, now)
+                self.round_trips[slot] = sender.in_transit.round_trip
+        for slot in [slot for slot, due in self._flush_at.items() if due <= now]:
+            if (due := self._senders[slot].flush(now)) is None:
+                del self._flush_at[slot]
+            else:
+                self._flush_at[slot] = due
+
+    def next_deadline(self) -> int | None:
+        """Return when `expire` or `flush` has something to do next."""
+        due = self.links.next_deadline()
+        return due if due is None or not self._flush_at else min(due, *self._flush_at.values())
+
+    def without_copies(self, slot: int, frame: F) -> F | None:
+        """Return `frame` without the payloads that are in transit to `slot`, or None if nothing is left."""
+        sender = self._senders.get(slot)
+        new = frame if sender is None else sender.in_transit.without_copies(frame)
+        if new is not frame:
+            self._tally.count("retransmissions_suppressed")
+            self._flush_at[slot] = 0
+        return new
+
+    def is_lan_in_transit(self, slot: int) -> bool:
+        """Return whether a packet of the LAN update layer is in transit to `slot`."""
+        return slot in self._senders and LAN_PACKET in self._senders[slot].in_transit
+
+    def broadcast(self, data: bytes, to: Audience = None, keys: Keys = ()) -> None:
         """Send the same bytes to every linked peer of the audience that takes them now, by PUB/SUB to who hears it."""
         targets = tuple(self._dealers) if to is None else [slot for slot in to if slot in self._dealers]
         for slot in self.published.broadcast(data, to, targets):
-            self.send(slot, data)
+            self.send(slot, data, keys)
 
-    def send(self, slot: int, data: bytes) -> bool:
-        """Send to one peer, if it is linked and takes it now; returns whether it did."""
+    def send(self, slot: int, data: bytes, keys: Keys = ()) -> bool:
+        """Send to one peer, if it is linked and takes it now; returns whether it did. `keys` name the payloads."""
         if not self.links.is_linked(slot):
             self._tally.count("unsent.unlinked")
             return False
-        try:
-            self._dealers[slot].send(data, NOBLOCK)
-        except zmq.Again:
+        if (sender := self._senders.get(slot)) is None:
+            sent = write(self._dealers[slot], data)
+        else:
+            sent = sender.send(data, keys)
+            if sender.is_blocked or (keys and slot not in self._flush_at):
+                self._flush_at[slot] = 0
+        if not sent:
             self._tally.count("eagain.stations")
-            return False
-        return True
+        return sent
 
     def send_lan(self, slot: int, data: bytes) -> bool | None:
         """The same for a frame of the LAN update layer; a peer that is not linked gets it on its own connection.
@@ -266,7 +362,7 @@ class PeerPort:
         None: there is no such connection.
         """
         if self.links.is_linked(slot):
-            return self.send(slot, data)
+            return self.send(slot, data, (LAN_PACKET,) if data.startswith(LAN_PACKET, 1) else ())
         channel = self._channels.get(slot)
         if channel is None or self.links.slot_of(channel) != slot:
             return None
@@ -276,9 +372,7 @@ class PeerPort:
         for effect in effects:
             match effect:
                 case SayLink(slot, frame):
-                    try:
-                        self._dealers[slot].send(encode_peer(frame), NOBLOCK)
-                    except zmq.Again:
+                    if slot not in self._dealers or not write(self._dealers[slot], encode_peer(frame)):
                         self.links.unsent(slot, now)
                 case Answer(channel, answer):
                     self._answer(channel, answer)
@@ -286,7 +380,7 @@ class PeerPort:
                     self._remember(slot, seen)
                     self.published.lives_anew(slot)
                 case Linked(slot):
-                    self.newly_linked.append(slot)
+                    self._linked(slot)
                 case Stop(text):
                     self.stop_text = text
                 case Notice():

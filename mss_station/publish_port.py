@@ -10,7 +10,7 @@ Sockets are opened and closed in `look` and `check` alone, never while one is re
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
@@ -27,6 +27,7 @@ from roamcast.middleware.publication import (
     Reception,
     deaf,
 )
+from roamcast.middleware.settings import MS
 from roamcast.middleware.station_frames import Claims, DataBatch, StationFrame
 from roamcast.mss_station.clock import Clock
 from roamcast.mss_station.many_sockets import ManySockets
@@ -46,6 +47,8 @@ from roamcast.transport.station_files import StationConfig
 NOBLOCK: Final = int(zmq.NOBLOCK)
 FRAMES_MAX: Final = 64
 """Taken from one peer until the others have had their turn."""
+ROUND_TRIP_MAX: Final = 500 * MS
+"""A peer on a slower link is not offered PUB/SUB, which has neither fragments nor marks."""
 
 Feed = Callable[[int, Any], None]
 Socket = zmq.Socket[bytes]
@@ -139,6 +142,8 @@ class PublishPort:
         """Keys under which anybody may have connected to the PUB socket."""
         self.send: Callable[[int, bytes], bool] = lambda slot, data: False
         """Sends to one linked peer."""
+        self.round_trips: Mapping[int, int] = {}
+        """Measured round trips by slot, microseconds."""
         self.feed: Feed = lambda slot, frame: None
         """Takes what peers have published."""
 
@@ -241,7 +246,8 @@ class PublishPort:
         now = self._now()
         self.check()
         if self._publisher is not None and self._publication is not None:
-            for slot, frame in self._publication.offers(filter(self._links.is_linked, self._peers), now):
+            near = (slot for slot in self._peers if self.round_trips.get(slot, 0) <= ROUND_TRIP_MAX)
+            for slot, frame in self._publication.offers(filter(self._links.is_linked, near), now):
                 self.send(slot, encode_peer(frame))
             for number in self._publication.numbers():
                 if number not in self._fresh:

@@ -162,6 +162,8 @@ class Server:
                 self._house_at = now + IDLE_US
                 self._keep_house(now)
             self._advance(self.clock.now())
+            if not self._tick_open:
+                self.peers.flush(self.clock.now())
             self._control.send()  # what a command was waiting for may be durable now
             self.log.look()
             if self._end is not None:
@@ -195,7 +197,7 @@ class Server:
     def _next_due(self, now: int) -> int:
         if self.guard.state == "closed":
             return self._house_at
-        links, log, desk = self.peers.links.next_deadline(), self.log.next_deadline(), self._desk.waits_until()
+        links, log, desk = self.peers.next_deadline(), self.log.next_deadline(), self._desk.waits_until()
         due = [self._house_at, self._core_due, links, log, desk, self.hosts.next_report(now)]
         if not self._greeted:
             due.append(now)
@@ -267,6 +269,7 @@ class Server:
         self._read_at = now = self.clock.now()
         wall = self.clock.wall()
         core.begin(now, wall)
+        core.set_round_trips(self.peers.round_trips)
         self.lan.begin(now, wall)
         self.mail.begin(now)
         if not self._greeted:
@@ -326,6 +329,8 @@ class Server:
             self.core.receive_peer(slot, Claims(False, (), (), (), 0, 0, want=(self._slot,)))
 
     def _close_tick(self, now: int) -> None:
+        while self.peers.transferring:
+            self.core.peer_transferring(self.peers.transferring.pop())
         self.mail.tell_obstacles()
         self.core.expire()
         lan_writes, changes = self.lan.flush()

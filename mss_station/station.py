@@ -318,7 +318,7 @@ class Station:
         calls = self._call(connect_peer, sockets.context), self._call(connect_live, sockets.context)
         connections = PeerConnections(server, peers, *calls, self._config.routes, seen.seen, directory.keys)
         stack.callback(connections.close)
-        lan = LanPort(card, opened.image.lan, self._signer, directory, tally, peers.send_lan)
+        lan = LanPort(card, opened.image.lan, self._signer, directory, tally, peers.send_lan, peers.is_lan_in_transit)
         self._log.heads = lambda: read_heads(lan.entries)
         own_head = OwnHead(card, self._log, server.open_tick, lan.put, tally)
         own_record = OwnRecord(self._path, card, directory.own_value, server.open_tick, lan.put, tally)

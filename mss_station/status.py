@@ -39,6 +39,8 @@ def build(
     for link in links:
         slot = int(str(link["slot"]))
         link["reason"] = server.peers.reasons.get(slot, "")
+        round_trip = server.peers.round_trips.get(slot)
+        link["round_trip_s"] = None if round_trip is None else round_trip / SECOND
         link["published_to"], link["published_from"] = slot in to, slot in heard
     return {
         "station": {

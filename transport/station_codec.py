@@ -99,6 +99,7 @@ _ROWS = Field(lambda reader: (), _plain_rows)
 _WANT = array(SLOT, limits.STATIONS_MAX)
 _BEYOND = optional(record(Beyond, integer(1, MARK_MAX), PAIRS, PAIRS, PAIRS, SLOTS))
 _AUDIENCES = ascending(integer(0, limits.UINT32_MAX), AUDIENCES_MAX, int)
+_FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE, _TEXT = sentence(limits.CODE_BYTES_MAX), sentence(limits.TEXT_BYTES_MAX)
 
 PEER: Final[Link[frames.StationFrame]] = Link(
@@ -139,6 +140,9 @@ PEER: Final[Link[frames.StationFrame]] = Link(
     Layout(61, frames.Claimed, MH, NATURAL),
     Layout(62, frames.Noted, MH, NATURAL),
     Layout(63, frames.GroupQuery, MH, NATURAL),
+    Layout(84, frames.Fragment, _FRAME_BYTES, _FRAME_BYTES, octets(1, limits.BODY_BYTES_MAX)),
+    Layout(85, frames.Mark, NATURAL),
+    Layout(86, frames.MarkEcho, NATURAL),
     *LAN_LAYOUTS,
     *MAIL_LAYOUTS,
     *GROUP_LAYOUTS,

@@ -176,7 +176,7 @@ class Bodies:
                 sizes[target] = asked + wanted.row.size
                 rounds.setdefault((target, ident[0]), []).append(wanted.row)
                 wanted.tries += 1
-                wanted.due = now + wanted.delay
+                wanted.due = now + wanted.delay + ledger.fifo.timing.allowance(target)
                 wanted.delay = min(2 * wanted.delay, ledger.settings.pull_retry_max)
             else:
                 wanted.due = now + ledger.settings.pull_retry
@@ -195,6 +195,8 @@ class Bodies:
         """The origin; after two tries whoever lives in turn, for any may have it. None: nobody is left to be asked."""
         fifo, origin = self.ledger.fifo, wanted.row.slot
         if origin in fifo.peers:
+            if fifo.timing.is_transferring(origin, self.ledger.now):
+                return origin
             others = [i for i in fifo.peers if i != origin and fifo.is_live(i, self.ledger.now)]
             ring = [origin, *others] if wanted.tries >= 2 and "origin_alone" not in self.ledger.mutants else [origin]
         else:

@@ -112,10 +112,16 @@ class Announcing:
         if now < standing.progress + standing.patience or "no_poll" in standing.mutants:
             return ()
         want = tuple(self._lagging(now))
-        if want:
-            standing.progress = now
-            standing.patience = min(2 * standing.patience, standing.settings.poll_timeout_max)
+        if not want or now < self._poll_due(want):
+            return ()
+        standing.progress = now
+        standing.patience = min(2 * standing.patience, standing.settings.poll_timeout_max)
         return want
+
+    def _poll_due(self, lagging: Sequence[int]) -> int:
+        """Return when the nearest of the lagging peers should have acknowledged."""
+        standing = self._standing
+        return standing.progress + standing.patience + min(map(standing.timing.allowance, lagging))
 
     def next_deadline(self, now: int) -> int:
         """When `tick` has something to do next."""
@@ -123,8 +129,8 @@ class Announcing:
         due = [self.full_due]
         if standing.dirty or self.owe_full or self._want_all or self._owed_far:
             due.append(self._claims_at + standing.settings.claims_tick)
-        if "no_poll" not in standing.mutants and self._lagging(now):
-            due.append(standing.progress + standing.patience)
+        if "no_poll" not in standing.mutants and (lagging := self._lagging(now)):
+            due.append(self._poll_due(lagging))
         return min(due)
 
     # ---- what ----

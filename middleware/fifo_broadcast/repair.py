@@ -21,6 +21,8 @@ class _Request:
     due: int
     tries: int = 0
     asked_to: int = 0
+    target: int | None = None
+    """The station that was asked last."""
 
 
 class Repair:
@@ -72,21 +74,40 @@ class Repair:
     def ask(self, now: int, early: Mapping[int, Collection[int]]) -> list[Effect]:
         """The requests that are due. `early`, by origin: the numbers that came out of order."""
         due = [item for item in sorted(self._requests.items()) if item[1].due <= now]
-        asked = [self._ask(origin, request, early[origin], now) for origin, request in due]
-        return [effect for effect in asked if effect is not None]
+        return [effect for origin, request in due for effect in self._ask(origin, request, early[origin], now)]
 
-    def _ask(self, origin: int, request: _Request, early: Collection[int], now: int) -> Effect | None:
+    def _ask(self, origin: int, request: _Request, early: Collection[int], now: int) -> list[Effect]:
         standing, settings = self._standing, self._standing.settings
         first = standing.table.origins[origin].stored + 1
-        last = min(standing.known[origin], first + settings.nack_rows_max - 1)
+        missing_to = standing.known[origin]
         if early:
-            last = min(last, max(first, min(early) - 1))
-        target = self._target(origin, request, first, now)
+            missing_to = min(missing_to, max(first, min(early) - 1))
+        last = min(missing_to, first + settings.nack_rows_max - 1)
+        if request.target is not None and self._is_answering(request.target, origin, first, now):
+            target = request.target
+        else:
+            target = self._target(origin, request, first, now)
         if target != origin:
             self._asked_third[origin] = target
+        allowance = standing.timing.allowance(target)
         delay = min(settings.nack_timeout << min(request.tries, 16), settings.poll_timeout_max)
-        self._requests[origin] = _Request(now + delay, request.tries + 1, last)
-        return None if target == standing.own else SendPeer(target, Nack(origin, first, last))
+        self._requests[origin] = _Request(now + delay + allowance, request.tries + 1, last, target)
+        if target == standing.own:
+            return []
+        nacks = [Nack(origin, first, last)]
+        if allowance > settings.nack_timeout:  # ask ahead, or a long link would idle for a round trip per answer
+            end = min(missing_to, first + settings.out_of_order_max - 1)
+            step = settings.nack_rows_max
+            nacks += [Nack(origin, start, min(end, start + step - 1)) for start in range(last + 1, end + 1, step)]
+        return [SendPeer(target, nack) for nack in nacks]
+
+    def _is_answering(self, station: int, origin: int, first: int, now: int) -> bool:
+        """Return whether `station` has the rows and is busy sending, so that asking another would fetch them twice."""
+        standing = self._standing
+        if not standing.timing.is_transferring(station, now) or station not in standing.peers:
+            return False
+        claims = standing.accepted.claims.get(station)
+        return station == origin or (claims is not None and claims[origin] >= first)
 
     def _target(self, origin: int, request: _Request, first: int, now: int) -> int:
         """Whom to ask; this station itself: nobody for now."""

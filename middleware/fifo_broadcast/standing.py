@@ -12,6 +12,7 @@ from roamcast.middleware.fifo_broadcast.place import Place
 from roamcast.middleware.fifo_broadcast.stamps import Stamps
 from roamcast.middleware.membership.view import View
 from roamcast.middleware.message_table import MessageTable
+from roamcast.middleware.peer_timing import PeerTiming
 from roamcast.middleware.settings import Settings
 
 GUARD = -1
@@ -44,6 +45,7 @@ class Standing:
         self.known = table.vector("stored")
         self.stamps = Stamps(own, table)
         self.last_heard: dict[int, int] = {}
+        self.timing = PeerTiming()
         self.down: dict[int, tuple[int, ...]] = {}
         """By gateway near: whom it sees and does not hear."""
         self.deaf: dict[int, tuple[int, tuple[int, ...]]] = {}

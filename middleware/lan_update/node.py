@@ -207,6 +207,10 @@ class LanNode:
         """The packet could not be sent. (One that is not acknowledged in time fails by itself.)"""
         self._talks.failed(peer, number)
 
+    def in_transit(self, peer: str) -> None:
+        """Restart the timeout of the unacknowledged packet to `peer`, which is still queued on a working link."""
+        self._talks.postpone(peer)
+
     def heard(self, peer: str, ahead: int | None = None) -> None:
         """Any other sign of life of a linked peer: if packets to it had failed, the exchange begins again.
 

@@ -6,6 +6,7 @@ One packet at most is under way to a peer. A stranger (no member that is known h
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from roamcast.middleware.lan_update.effects import SendLan
@@ -159,6 +160,13 @@ class Talks:
         for key in flight.keys if "kept_forgotten" not in self._mutants else ():
             if self._has_room(talk, key, talk.kept):
                 talk.kept[key] = None
+
+    def postpone(self, peer: str) -> None:
+        """Restart the timeout of the packet to `peer`, if it has run out."""
+        talk = self.talks.get(peer)
+        now = self._replica.now
+        if talk is not None and talk.flight is not None and talk.flight.due <= now:
+            talk.flight = replace(talk.flight, due=now + self._settings.packet_timeout)
 
     def heard(self, peer: str) -> None:
         """A sign of life of a peer, no packet: a lapsed one is told the sums, at most once in a packet's time-out."""

@@ -6,7 +6,7 @@ must be durable before anything behind it leaves the process. Source: overview s
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from roamcast.middleware import station_frames as sf
@@ -160,9 +160,7 @@ class StationCore:
         if slot not in ledger.fifo.peers:
             self.group.stranger(slot)
             return
-        if ledger.fifo.hear(slot, ledger.now):
-            self.asking.peer_is_back(slot)
-            self.handoff.peer_is_back(slot)
+        self._hear(slot)
         if isinstance(frame, LiveCast):
             self.live.receive(slot, frame)
         elif isinstance(frame, sf.DataBatch):
@@ -182,6 +180,22 @@ class StationCore:
             self.bodies.receive(slot, frame)
         elif not isinstance(frame, LanFrame):
             self._receive_group(slot, frame)
+
+    def peer_transferring(self, slot: int) -> None:
+        """Note that bulk data is arriving from `slot`: it is alive, although its heartbeats may be queued."""
+        fifo = self.ledger.fifo
+        if self.newcomer is None and slot in fifo.peers:
+            fifo.timing.transfer_at[slot] = self.ledger.now
+            self._hear(slot)
+
+    def set_round_trips(self, round_trips: Mapping[int, int]) -> None:
+        """Set the measured round trips to linked peers, by slot, in microseconds."""
+        self.ledger.fifo.timing.round_trips = round_trips
+
+    def _hear(self, slot: int) -> None:
+        if self.ledger.fifo.hear(slot, self.ledger.now):
+            self.asking.peer_is_back(slot)
+            self.handoff.peer_is_back(slot)
 
     def _receive_group(self, slot: int, frame: sf.CustodyFrame | sf.GroupFrame) -> None:
         """What stations say to each other about hosts and about the group."""

@@ -47,7 +47,9 @@ class Station:
         self.sent: list[LanPacket | LanAck] = []
         self.takes: bool | None = True
         self.now = 0
-        self.port = LanPort(card, self.copy(), Signer(SECRETS[id], "g"), self.directory, self.tally, self.send)
+        self.port = LanPort(
+            card, self.copy(), Signer(SECRETS[id], "g"), self.directory, self.tally, self.send, lambda slot: False
+        )
 
     def copy(self) -> LanImage:
         disk = self.disk
