@@ -77,7 +77,7 @@ class Access:
             self._bans[name] = until
 
     def allow(self, domain: str, key: str, address: str) -> str | None:
-        """The User-Id for a key that asks to come in at `domain`; TRY_LATER: too often; None: refused.
+        """The User-Id for a key that asks to come in at `domain`; TRY_LATER: not now; None: an unknown key.
 
         A station whose membership has ended comes in to be told so.
         """
@@ -99,10 +99,10 @@ class Access:
             return f"join:{key}"
         return None if host is None else self._allow_host(host)
 
-    def _allow_host(self, host: HostCard) -> str | None:
+    def _allow_host(self, host: HostCard) -> str:
         if self._bans.get(host.name, 0) > self._now():
             self._tally.count("refused.banned")
-            return None
+            return TRY_LATER
         self._bans.pop(host.name, None)
         if self._out_of_files():
             self._tally.count("refused.out_of_files")
@@ -111,7 +111,7 @@ class Access:
                 "out_of_files",
                 f"this process may open {self._files_max} files; hosts are refused until some are free",
             )
-            return None
+            return TRY_LATER
         return f"host:{host.name}"
 
     def report(self, domain: str, count: int, key: str, address: str) -> None:

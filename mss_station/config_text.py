@@ -123,7 +123,8 @@ def shown(entry: Entry) -> str:
         return one.show(value)
     if isinstance(value, list) and all(isinstance(name, str) for name in value):
         return topic_schema.shown_who(value)
-    return json.dumps(value, ensure_ascii=False)
+    text = json.dumps(value, ensure_ascii=False)
+    return text if text.isprintable() else json.dumps(value)
 
 
 def time_of(version: Version) -> str:

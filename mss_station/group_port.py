@@ -22,6 +22,7 @@ from roamcast.mss_station.errors import RetirementDone, StationRetired
 from roamcast.mss_station.schema import ACTIVE, ENDED, LOST, RETIRED, RETIRING, StationRecord
 from roamcast.mss_station.server import Server
 from roamcast.mss_station.tally import Tally
+from roamcast.transport.endpoints import advertised
 from roamcast.transport.station_files import StationCard
 
 OBSTACLES_SHOWN: Final = 100
@@ -132,7 +133,7 @@ class GroupPort:
         if view.serving and not view.retiring:
             serving.add(self._slot)
         return tuple(
-            (record.id, record.slot, record.hosts, record.key_for_hosts.encode())
+            (record.id, record.slot, advertised(record.hosts), record.key_for_hosts.encode())
             for record in self._directory.members()
             if record.state == ACTIVE and record.slot in serving and record.slot not in view.closed
         )

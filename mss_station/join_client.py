@@ -9,8 +9,9 @@ was interrupted, at whatever point, goes on when the same command is given again
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -27,15 +28,18 @@ from roamcast.mss_station.lock import DirectoryLock
 from roamcast.mss_station.rotation import recover
 from roamcast.mss_station.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.signing import verify
+from roamcast.transport.address_cycle import AddressCycle
+from roamcast.transport.endpoints import BadEndpoint, normalise
 from roamcast.transport.errors import DecodeError, KeyFileError
 from roamcast.transport.join_codec import decode_join_answer, encode_join
 from roamcast.transport.join_token import Token, parse, utc
-from roamcast.transport.rekeying import rekey_dealer
-from roamcast.transport.sockets import NOT_NOW, UNKNOWN_KEY, UP, WRONG_KEY, LinkMonitor, new_context
+from roamcast.transport.plain_text import printable
+from roamcast.transport.sockets import UNKNOWN_KEY, UP, WRONG_KEY, LinkMonitor, new_context
 from roamcast.transport.station_files import STATION_FILE, StationCard, StationConfig
 from roamcast.transport.station_sockets import connect_peer
 
 REPEAT_S: Final = 3.0
+LOOKUP_POLL_S: Final = 0.05
 TIMEOUT_S: Final = 600.0
 GO_ON: Final = "the same command with the same token goes on from here"
 KEPT: Final = "; the keys that were made here are kept: put it right, and give the command again"
@@ -49,6 +53,9 @@ Fill = Callable[[StationCard, int, tuple[Entry, ...]], None]
 class JoinError(Error):
     """The station is not counted in; the text says why, and what to do."""
 
+    def __init__(self, text: str) -> None:
+        super().__init__(printable(text))  # it may quote the token or the sponsor
+
 
 @dataclass(frozen=True, slots=True)
 class Names:
@@ -59,6 +66,8 @@ class Names:
     """Endpoint at which hosts reach it."""
     stations: str
     """Endpoint at which stations reach it."""
+    binds: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """Addresses to listen on, by their keys in station.toml."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +117,12 @@ def join(
             joined = _Asking(token, draft, tell).ask(timeout_s)
             sponsor = check_answer(token, draft, joined)
             return complete(
-                directory, draft, joined.slot, joined.group, lambda card: fill(card, sponsor.slot, joined.entries)
+                directory,
+                draft,
+                joined.slot,
+                joined.group,
+                lambda card: fill(card, sponsor.slot, joined.entries),
+                who.binds if isinstance(who, Names) else None,
             )
         except KeyboardInterrupt:
             raise JoinError(f"interrupted; {GO_ON}") from None
@@ -194,70 +208,91 @@ class _Asking:
         self._up = False
         self._reached = False
         """It has shown that it has the key of the token: what looks like another key is a link that broke."""
-        self._again = False
         self._due = 0.0
 
     def ask(self, timeout_s: float) -> Joined:
         """The sponsor's answer. Raises JoinError."""
+        token = self._token
+        try:
+            normalise(token.endpoint)
+        except BadEndpoint as error:
+            raise JoinError(
+                f"{token.sponsor} at {token.endpoint}: the address must be {error}; correct the key stations in its "
+                "station.toml, restart it, and ask for a new token"
+            ) from None
+        end = time.monotonic() + timeout_s
+        addresses = AddressCycle(token.endpoint)
+        failures: set[str] = set()
         context = new_context()
         try:
-            try:
-                dealer, monitor = connect_peer(context, self._token.endpoint, self._token.keys, self._token.key)
-            except zmq.ZMQError as error:
-                raise JoinError(f"{self._token.sponsor} at {self._token.endpoint}: {error.strerror}") from None
-            try:
-                return self._converse(dealer, monitor, timeout_s)
-            finally:
-                monitor.close()
+            while time.monotonic() < end:
+                address = addresses.next()
+                if address is None:
+                    if addresses.error is not None:
+                        self._tell(f"{token.sponsor} at {token.endpoint}: {addresses.error}")
+                    time.sleep(LOOKUP_POLL_S)
+                    continue
+                outcome = self._attempt(context, address, end)
+                if isinstance(outcome, Joined):
+                    return outcome
+                if outcome is None:
+                    break
+                failures.add(outcome)
+                if outcome == UNKNOWN_KEY or addresses.is_round_over:
+                    self._check_failures(failures)
+                    failures.clear()
+                    self._tell(f"{token.sponsor} at {token.endpoint}: {outcome}")
+                    time.sleep(max(0, min(REPEAT_S / 3, end - time.monotonic())))
         finally:
             context.destroy(0)
+        raise JoinError(f"not counted in within {timeout_s:g} s: {self._told}; {GO_ON}")
 
-    def _converse(self, dealer: zmq.Socket[bytes], monitor: LinkMonitor, timeout_s: float) -> Joined:
+    def _attempt(self, context: zmq.Context[zmq.Socket[bytes]], address: str, end: float) -> Joined | str | None:
+        """Ask on one connection. Return the answer, or why the connection ended, or None when the time is up."""
+        token = self._token
+        try:
+            dealer, monitor = connect_peer(context, address, token.keys, token.key)
+        except zmq.ZMQError as error:
+            raise JoinError(f"{token.sponsor} at {token.endpoint}: {error.strerror}") from None
+        self._up = False
+        with dealer, closing(monitor):
+            return self._converse(dealer, monitor, end)
+
+    def _converse(self, dealer: zmq.Socket[bytes], monitor: LinkMonitor, end: float) -> Joined | str | None:
         poller = zmq.Poller()
         for socket in (dealer, monitor.socket):
             poller.register(socket, zmq.POLLIN)
-        end = time.monotonic() + timeout_s
         while (now := time.monotonic()) < end:
             if now >= self._due:
                 self._due = now + REPEAT_S
-                self._say(dealer)
+                if self._up:
+                    with suppress(zmq.Again):  # the connection has just ended, which the monitor reports
+                        dealer.send(self._join, zmq.NOBLOCK)
             poller.poll(1 + int(1_000 * (min(self._due, end) - now)))
-            for change in monitor.changes():
-                self._see(change)
             if (joined := self._hear(dealer)) is not None:
                 return joined
-        raise JoinError(f"not counted in within {timeout_s:g} s: {self._told}; {GO_ON}")
+            for change in monitor.changes():
+                if change != UP:
+                    return change
+                self._up = True
+                self._reached = True
+                self._due = 0.0
+                self._tell(f"{self._token.sponsor} is reached, and asked")
+        return None
 
-    def _say(self, dealer: zmq.Socket[bytes]) -> None:
-        if self._again:
-            self._again = False
-            rekey_dealer(dealer, self._token.endpoint, self._token.keys, self._token.key)
-        elif self._up:
-            try:
-                dealer.send(self._join, zmq.NOBLOCK)
-            except zmq.Again:  # the connection has just ended: the monitor tells
-                return
-
-    def _see(self, change: str) -> None:
+    def _check_failures(self, failures: set[str]) -> None:
+        """Raise JoinError if the failures of one round over all addresses show that retrying is useless."""
         token = self._token
-        self._up = change == UP
-        if change == UP:
-            self._reached = True
-            self._due = 0.0
-            self._tell(f"{token.sponsor} is reached, and asked")
-            return
-        if change == UNKNOWN_KEY:
+        if UNKNOWN_KEY in failures:
             raise JoinError(
                 f"{token.sponsor} does not let this token in: it was used by another station, or withdrawn, or it has "
                 f"expired there (it was good until {utc(token.expires_s)}); ask for a new token"
             )
-        if change == WRONG_KEY and not self._reached:
+        if WRONG_KEY in failures and not self._reached:
             raise JoinError(
                 f"at {token.endpoint} there is not the {token.sponsor} of this token, or it has changed its key since, "
                 "or it ended just now: try once more, then ask for a new token"
             )
-        self._again = change in (NOT_NOW, WRONG_KEY)
-        self._tell(f"{token.sponsor} at {token.endpoint}: {change}")
 
     def _hear(self, dealer: zmq.Socket[bytes]) -> Joined | None:
         while True:
@@ -281,4 +316,4 @@ class _Asking:
     def _tell(self, text: str) -> None:
         if text != self._told:
             self._told = text
-            self._show(text)
+            self._show(printable(text))

@@ -16,7 +16,7 @@ import json
 import os
 import re
 import tomllib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -150,13 +150,19 @@ def _home_of(directory: Path, name: str) -> Path:
 
 
 def complete(
-    directory: Path, draft: Draft, slot: int, group: str, fill: Callable[[StationCard], None]
+    directory: Path,
+    draft: Draft,
+    slot: int,
+    group: str,
+    fill: Callable[[StationCard], None],
+    binds: Mapping[str, str] | None = None,
 ) -> StationConfig:
     """The newcomer is counted in: make it a station.
 
     Args:
         fill: makes the store and puts into it what the sponsor told. After a crash it is called again, for a store that
             it has made, full or not.
+        binds: the bind addresses for a new station.toml, by key.
 
     Raises:
         KeyFileError: a file cannot be written.
@@ -168,7 +174,7 @@ def complete(
         _set_aside(directory, directory / draft.aside)
         _change_keys(directory)
     fill(card)
-    config = _rename(directory, card) if draft.aside else write_station(directory, card)
+    config = _rename(directory, card) if draft.aside else write_station(directory, card, binds)
     _forget(directory)
     return config
 

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 import zmq
 
 from roamcast.middleware.settings import SECOND
 from roamcast.transport.curve import CurveKeys
-from roamcast.transport.sockets import UP, LinkMonitor, connect_host
+from roamcast.transport.sockets import UP, LinkMonitor
+from roamcast.transport.station_sockets import connect_peer
 
 PAUSE: Final = 10 * SECOND
 """Until a peer that did not let the key in is asked again."""
 
-PeerAddress = tuple[str, str]
-"""(endpoint for stations, CURVE public key under which that is served, Z85)."""
+PeerAddress = tuple[str | None, str]
+"""(numeric address for stations or None if none is known, CURVE public key under which that is served, Z85)."""
 
 
 class KeyProbes:
@@ -47,10 +49,12 @@ class KeyProbes:
         self._let_in &= set(peers)
         waiting = [id for id in sorted(peers) if id not in self._let_in]
         for id in waiting:
+            address, key = peers[id]
             if id in self._open:
                 self._see(id, now)
-            elif now >= self._due.get(id, now):
-                self._open[id] = connect_host(self._context, peers[id][0], self._keys, peers[id][1])
+            elif address is not None and now >= self._due.get(id, now):
+                with suppress(zmq.ZMQError):  # out of files; the next look tries again
+                    self._open[id] = connect_peer(self._context, address, self._keys, key)
         return [id for id in waiting if id not in self._let_in]
 
     def close(self) -> None:

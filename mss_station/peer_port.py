@@ -42,7 +42,7 @@ from roamcast.mss_station.publish_port import PublishPort
 from roamcast.mss_station.tally import Tally
 from roamcast.mss_station.user_id import brought_id, kind_and_name
 from roamcast.transport.errors import DecodeError, OtherVersion
-from roamcast.transport.sockets import UP, LinkMonitor
+from roamcast.transport.sockets import CLOSED, UP, LinkMonitor
 from roamcast.transport.station_codec import PEER, decode_peer, encode_peer
 
 NOBLOCK: Final = int(zmq.NOBLOCK)
@@ -90,6 +90,8 @@ class PeerPort:
         """By slot: the channel on which the peer has last said Link."""
         self.reasons: dict[int, str] = {}
         """By slot: why the DEALER's connection ended or does not come about; absent while it stands."""
+        self.failures: dict[int, str] = {}
+        """By slot: why the latest attempt to connect failed, until that is acted on or an attempt succeeds."""
         self._senders: dict[int, PeerSender] = {}
         """By slot, for linked peers that understand fragments and marks."""
         self._flush_at: dict[int, int] = {}
@@ -125,7 +127,7 @@ class PeerPort:
     def remove(self, slot: int) -> None:
         """Do not use the DEALER to `slot` any more."""
         del self._dealers[slot], self._monitors[slot]
-        self.reasons.pop(slot, None)
+        self.failures.pop(slot, None)
         self._drop_sender(slot)
 
     def _drop_sender(self, slot: int) -> None:
@@ -284,12 +286,19 @@ class PeerPort:
             self._drop_sender(slot)
             if change == UP:
                 self.reasons.pop(slot, None)
+                self.failures.pop(slot, None)
                 self.links.connected(slot, now)
                 continue
             self.links.disconnected(slot)
-            if self.reasons.get(slot) != change:
-                self.reasons[slot] = change
-                self._tally.notice(Notice("warning", "no_connection", {"slot": slot, "reason": change}))
+            if change != CLOSED:
+                self.failures[slot] = change
+            self.report(slot, change)
+
+    def report(self, slot: int, reason: str) -> None:
+        """Record why there is no connection to `slot`, and log it if the reason is new."""
+        if self.reasons.get(slot) != reason:
+            self.reasons[slot] = reason
+            self._tally.notice(Notice("warning", "no_connection", {"slot": slot, "reason": reason}))
 
     def expire(self, now: int, wall: int) -> None:
         """Say the Links that are due."""

@@ -32,10 +32,10 @@ from roamcast.middleware.station_frames import Claims, DataBatch, StationFrame
 from roamcast.mss_station.clock import Clock
 from roamcast.mss_station.many_sockets import ManySockets
 from roamcast.mss_station.tally import Tally
+from roamcast.transport.endpoints import at_port
 from roamcast.transport.errors import CannotBind, DecodeError
 from roamcast.transport.publish_sockets import (
     PREFIX_BYTES,
-    at_port,
     bind_publisher,
     connect_subscriber,
     prefix,
@@ -68,19 +68,24 @@ class PublishSockets:
 
     Args:
         config: the station as it is configured now; its keys may be others later.
+        addresses: the numeric addresses at which the station listens for stations.
     """
 
-    def __init__(self, context: zmq.Context[Socket], config: Callable[[], StationConfig]) -> None:
+    def __init__(
+        self, context: zmq.Context[Socket], config: Callable[[], StationConfig], addresses: Sequence[str]
+    ) -> None:
+        self._addresses = addresses
         self._context = context
         self._config = config
 
     def bind(self) -> tuple[Socket, int]:
         """The PUB socket, and its port. Raises CannotBind."""
         config = self._config()
-        return bind_publisher(self._context, at_port(config.bind_stations, config.publish_port), config.keys)
+        addresses = [at_port(address, config.publish_port) for address in self._addresses]
+        return bind_publisher(self._context, addresses, config.keys)
 
     def subscribe(self, endpoint: str, key: str, offer: Publish) -> Socket:
-        """A SUB socket to the peer with this CURVE key, whose endpoint for stations is given."""
+        """A SUB socket to the peer with this CURVE key, whose numeric address for stations is given."""
         where = at_port(endpoint, offer.port)
         return connect_subscriber(self._context, where, self._config().keys, key, offer.token, offer.audiences)
 
@@ -273,7 +278,11 @@ class PublishPort:
             peer.open.state.said(frame, now)
 
     def _open(self, slot: int, peer: _Peer, offer: Publish, now: int) -> None:
-        socket = self._sockets.subscribe(peer.endpoint, peer.key, offer)
+        try:
+            socket = self._sockets.subscribe(peer.endpoint, peer.key, offer)
+        except zmq.ZMQError as error:
+            self._tally.line(30, "cannot_subscribe", f"to slot {slot}: {error}; its ordinary link is used", slot)
+            return
         peer.open = _Subscription(socket, Reception(offer, now, now))
         self._many.add(socket, lambda: self._drain(slot, peer))
 

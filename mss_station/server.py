@@ -176,6 +176,11 @@ class Server:
         self._stopping = True
         self.wake_up.ring()
 
+    def maintain_soon(self) -> None:
+        """Run the once-a-second work without waiting for its turn; may be called by another thread."""
+        self._house_at = 0
+        self.wake_up.ring()
+
     def end(self, error: Error) -> None:
         """The process must end for this reason, once the present tick is over."""
         self._end = error

@@ -21,7 +21,7 @@ from roamcast.mss_station.invitations import VALID, VALID_MAX
 from roamcast.mss_station.join_client import Names, Rejoin, join
 from roamcast.mss_station.own_record import wanted_record
 from roamcast.mss_station.stopped import StoppedStation
-from roamcast.transport.station_files import create_station
+from roamcast.transport.station_files import create_station, typed_endpoint
 from roamcast.transport.units import DURATIONS, read_number, show_number
 
 CODES: Final = "exit codes: 0 done, 2 wrong use (also a token that is none), 3 not counted in: the last line says why"
@@ -40,8 +40,7 @@ def add_parsers(commands: Any) -> None:
     one.add_argument("--id", required=True)
     one.add_argument("--slot", default=1, type=int, help="small number, given once, never again (1)")
     one.add_argument("--group", required=True)
-    one.add_argument("--hosts", required=True, metavar="ENDPOINT", help="where hosts reach it")
-    one.add_argument("--stations", required=True, metavar="ENDPOINT", help="where other stations reach it")
+    _add_addresses(one, required=True)
     one.set_defaults(action=init)
 
     one = commands.add_parser(
@@ -67,8 +66,7 @@ def add_parsers(commands: Any) -> None:
     one.add_argument("dir", type=Path, metavar="DIR")
     one.add_argument("token", metavar="TOKEN", help="of mss-station invite; - reads it from standard input")
     one.add_argument("--id")
-    one.add_argument("--hosts", metavar="ENDPOINT", help="where hosts reach it")
-    one.add_argument("--stations", metavar="ENDPOINT", help="where other stations reach it")
+    _add_addresses(one, required=False)
     one.add_argument(
         "--rejoin",
         action="store_true",
@@ -95,16 +93,42 @@ def add_parsers(commands: Any) -> None:
     one.set_defaults(action=rotate)
 
 
+def _add_addresses(parser: argparse.ArgumentParser, *, required: bool) -> None:
+    group = parser.add_argument_group("addresses", "ENDPOINT is HOST:PORT or [IPV6]:PORT, with or without tcp://")
+    group.add_argument("--hosts", required=required, metavar="ENDPOINT", help="where hosts reach it")
+    group.add_argument("--stations", required=required, metavar="ENDPOINT", help="where other stations reach it")
+    for role in ("hosts", "stations"):
+        group.add_argument(
+            f"--bind-{role}",
+            metavar="ENDPOINT",
+            help=f"where it listens, if not at --{role} (NAT, container); '*:PORT' means all local addresses",
+        )
+
+
+def _addresses(options: argparse.Namespace) -> tuple[str, str, dict[str, str]]:
+    """Return --hosts, --stations and the bind addresses by their keys in station.toml, all in normal form."""
+    hosts = typed_endpoint("hosts", options.hosts)
+    stations = typed_endpoint("stations", options.stations)
+    typed = {"bind-hosts": options.bind_hosts, "bind-stations": options.bind_stations}
+    binds = {key: typed_endpoint(key, value, bind=True) for key, value in typed.items() if value is not None}
+    listens_at = binds.get("bind-hosts", hosts)
+    if binds and listens_at == binds.get("bind-stations", stations):
+        raise WrongUse(f"the station would listen for hosts and stations at {listens_at}: each needs a port of its own")
+    return hosts, stations, binds
+
+
 def init(options: argparse.Namespace) -> str:
     """Make the directory of a group's first station."""
     directory: Path = options.dir
+    hosts, stations, binds = _addresses(options)
     config = create_station(
         directory,
         id=options.id,
         slot=options.slot,
         group=options.group,
-        hosts=options.hosts,
-        stations=options.stations,
+        hosts=hosts,
+        stations=stations,
+        binds=binds,
     )
     found(directory, Clock().wall())
     return f"station {config.card.id} made in {directory}: the first one of group {config.card.group}"
@@ -127,16 +151,17 @@ def join_group(options: argparse.Namespace) -> str:
     """Ask the sponsor to be counted in, until it answers."""
     directory: Path = options.dir
     named = (options.id, options.hosts, options.stations)
-    if options.rejoin and (options.hosts or options.stations):
+    if options.rejoin and (options.hosts or options.stations or options.bind_hosts or options.bind_stations):
         raise WrongUse("--rejoin keeps the endpoints; change them in station.toml")
     if not (options.rejoin or all(named)):
         raise WrongUse("--id, --hosts and --stations are needed, or --rejoin")
+    who = Rejoin(options.id) if options.rejoin else Names(options.id, *_addresses(options))
     token = sys.stdin.read() if options.token == "-" else options.token
     wall = Clock().wall()
     config = join(
         directory,
         token,
-        Rejoin(options.id) if options.rejoin else Names(*named),
+        who,
         fill=partial(fill, directory, wall=wall),
         wall=wall,
         tell=lambda text: sys.stderr.write(f"{text}\n"),

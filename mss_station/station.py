@@ -62,6 +62,8 @@ from roamcast.mss_station.sponsor import Sponsor
 from roamcast.mss_station.status import build
 from roamcast.mss_station.tally import Tally
 from roamcast.mss_station.topic_updates import past_topics
+from roamcast.transport.endpoints import BadEndpoint, normalise
+from roamcast.transport.listener import Listener
 from roamcast.transport.rekeying import rekey_router
 from roamcast.transport.sockets import new_context
 from roamcast.transport.station_files import read_signing_key, read_station
@@ -88,8 +90,8 @@ class _Sockets:
 
     context: zmq.Context[zmq.Socket[bytes]]
     zap: ZapResponder
-    hosts: zmq.Socket[bytes]
-    stations: zmq.Socket[bytes]
+    hosts: Listener
+    stations: Listener
     handshakes: tuple[tuple[str, HandshakeMonitor], ...]
 
 
@@ -213,6 +215,7 @@ class Station:
     def _compose(self, stack: ExitStack) -> Server:
         if (kind := network_filesystem(self._path)) is not None:
             _log.warning("network_filesystem: %s is on %s; its locks are not safe there", self._path, kind)
+        self._warn_of_bad_addresses()
         opened = stack.enter_context(open_store(self._path, self._config))
         self._store, self._directory = opened.store, opened.directory
         check_membership(self._config.card, self._directory.own_record(), opened.image.view)
@@ -231,6 +234,15 @@ class Station:
         self._upload = self._make_uploader(stack)
         self._connect(stack, server, opened)
         return server
+
+    def _warn_of_bad_addresses(self) -> None:
+        """station.toml may hold addresses that `init` would refuse."""
+        card = self._config.card
+        for key, endpoint in ((HOSTS, card.hosts), (STATIONS, card.stations)):
+            try:
+                normalise(endpoint)
+            except BadEndpoint as error:
+                _log.warning("bad_address: %s = %r in station.toml should be %s", key, endpoint, error)
 
     def _make_uploader(self, stack: ExitStack) -> Uploader | None:
         if self._config.log_upload is None:
@@ -308,7 +320,8 @@ class Station:
         desk = MailDesk(mail, server, self._door)
         links = self._make_links(server, seen, mail)
         live = LivePort(links, tally, server.clock)
-        making, own = PublishSockets(sockets.context, lambda: self._config), card.slot
+        making = PublishSockets(sockets.context, lambda: self._config, sockets.stations.addresses)
+        own = card.slot
         most_alone = partial(group_value, directory, "publish-peers")
         published = PublishPort(links, tally, server, making, own, lambda: int(most_alone()), directory.peer_keys)
         hosts = HostPort(sockets.hosts, server.settings, tally, access.number_of, access.ban, live.share)
@@ -316,7 +329,7 @@ class Station:
         known = access.slot_of, access.retired, seen.remember
         peers = PeerPort(sockets.stations, links, tally, *known, sponsor.join, live, published)
         calls = self._call(connect_peer, sockets.context), self._call(connect_live, sockets.context)
-        connections = PeerConnections(server, peers, *calls, self._config.routes, seen.seen, directory.keys)
+        connections = PeerConnections(server, peers, *calls, self._config.routes, seen.seen, directory.keys, tally)
         stack.callback(connections.close)
         lan = LanPort(card, opened.image.lan, self._signer, directory, tally, peers.send_lan, peers.is_lan_in_transit)
         self._log.heads = lambda: read_heads(lan.entries)
@@ -375,7 +388,7 @@ class Station:
         return lambda endpoint, key: connect(context, endpoint, self._config.keys, key)
 
     def _take_over(
-        self, router: zmq.Socket[bytes], connections: PeerConnections, own_record: OwnRecord, sponsor: Sponsor
+        self, router: Listener, connections: PeerConnections, own_record: OwnRecord, sponsor: Sponsor
     ) -> None:
         """Use the keys for the links and for signatures that are in the directory now."""
         self._log.cut()
@@ -386,7 +399,7 @@ class Station:
         connections.reconnect()
         _log.info("keys_rotated: stations know %s by its new keys", self._config.card.id)
 
-    def _rotate_hosts(self, router: zmq.Socket[bytes], own_record: OwnRecord) -> None:
+    def _rotate_hosts(self, router: Listener, own_record: OwnRecord) -> None:
         rekey_router(router, rotate_hosts(self._path))
         own_record.announce()
 

@@ -16,6 +16,7 @@ from roamcast.mss_station.store import Store
 from roamcast.mss_station.tables import columns
 from roamcast.mss_station.tally import Tally
 from roamcast.mss_station.topic_status import totals
+from roamcast.transport.plain_text import printable
 from roamcast.transport.station_files import StationCard
 from roamcast.transport.station_sockets import HandshakeMonitor
 from roamcast.transport.zap import ZapResponder
@@ -59,6 +60,7 @@ def build(
         "configuration": {**server.lan.status(), "found": _read(store.found_count)},
         "store": _store(server, store, tally),
         "refused_keys": dict(zap.refused),
+        "connections_ended": {domain: monitor.ended for domain, monitor in handshakes},
         "handshakes_failed": {domain: dict(monitor.failed) for domain, monitor in handshakes},
         "channels_dropped": len(server.hosts.dropped),
         "counters": dict(sorted(tally.counters.items())),
@@ -102,7 +104,7 @@ def table(status: Json) -> str:
     lines = [
         f"station {station['id']} (slot {station['slot']}) of group {station['group']}, start {station['starts']}, "
         f"process {station['process']}",
-        f"hosts at {station['hosts']}, stations at {station['stations']}{publishes}",
+        printable(f"hosts at {station['hosts']}, stations at {station['stations']}{publishes}"),
         f"messages of hosts: {'taken' if status['uplinks'] == 'open' else 'not taken: ' + status['uplinks']}",
         f"position {status['position']}, {status['rows']} rows of {_bytes(status['row_bytes'])} in the log"
         + _held(status, names),

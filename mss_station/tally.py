@@ -10,6 +10,7 @@ from collections import deque
 from typing import Final
 
 from roamcast.middleware.effects import Notice, Reject
+from roamcast.transport.plain_text import printable
 
 LINE_INTERVAL_S: Final = 10.0
 """Between two lines of one event; how many were left out is said in the next."""
@@ -78,4 +79,4 @@ class Tally:
             self._lines.clear()
         self._lines[name] = (now, 0)
         more = f" ({left_out} more since the last line)" if left_out else ""
-        _log.log(level, "%s: %s%s", event, text, more)
+        _log.log(level, "%s: %s%s", event, printable(text), more)

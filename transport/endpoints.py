@@ -1,4 +1,9 @@
-"""The endpoints that a station tells others: not every one that can be bound can be reached."""
+"""Validate and normalise the addresses of stations.
+
+The normal form is ``tcp://HOST:PORT``. HOST is an IPv4 address, an IPv6 address in brackets, or a DNS name. Everything
+that is typed goes through `normalise`. Stored addresses may predate these rules and are never refused for breaking
+them, so they must be escaped before they are shown.
+"""
 
 from __future__ import annotations
 
@@ -6,17 +11,72 @@ import ipaddress
 import re
 from typing import Final
 
+from roamcast.transport.limits import ENDPOINT_BYTES_MAX, PORT_MAX
+from roamcast.transport.plain_text import printable
+
+HOST_CHARS_MAX: Final = 240
 REACHED_WANTED: Final = (
-    "an address at which others reach this station, no wildcard; what it binds is bind-hosts and bind-stations in "
-    "station.toml"
+    "an address at which others reach this station, not a wildcard; set the addresses to listen on with bind-hosts and "
+    "bind-stations (options of init and join, and keys of station.toml)"
 )
+FORM_WANTED: Final = f"of the form tcp://ADDRESS:PORT, PORT from 1 to {PORT_MAX}"
 ZERO: Final = re.compile(r"0(?:x0|0)*(?:\.0(?:x0|0)*){0,3}", re.IGNORECASE)
 """0.0.0.0 in all the forms in which resolvers take it."""
+
+_TYPED: Final = re.compile(r"(?:tcp://)?(?P<host>[^/]+):(?P<port>[0-9]{1,5})/*", re.IGNORECASE)
+_LABEL: Final = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)")
+"""With underscores, which container names use."""
+_NUMBER: Final = re.compile(r"[0-9]+|0x[0-9a-f]*", re.IGNORECASE)
+_ZONE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
+
+
+class BadEndpoint(ValueError):
+    """A malformed address. The text completes the sentence "It must be ..."."""
+
+
+def normalise(typed: str, *, bind: bool = False) -> str:
+    """Return the normal form of an address. The scheme is optional; outer spaces and a trailing slash are dropped.
+
+    Args:
+        bind: the address is one to listen on, so it may be a wildcard or the name of a network interface.
+
+    Raises:
+        BadEndpoint: it is malformed.
+    """
+    match = _TYPED.fullmatch(typed.strip())
+    if match is None or not 1 <= int(match["port"]) <= PORT_MAX:
+        raise BadEndpoint(FORM_WANTED)
+    host = match["host"]
+    endpoint = f"tcp://{host}:{int(match['port'])}"
+    if is_wildcard(endpoint) and not bind:
+        raise BadEndpoint(REACHED_WANTED)
+    if ":" in host or host.startswith("["):
+        if not _is_ipv6(host):
+            raise BadEndpoint(f"{FORM_WANTED}; write an IPv6 address in brackets, as in tcp://[2001:db8::1]:7001")
+    elif not (host == "*" or _is_ipv4(host) or _is_name(host)):
+        hint = "" if host.isascii() else " in its ASCII form (xn--...)"
+        raise BadEndpoint(f"{FORM_WANTED}, where ADDRESS is an IP address or a DNS name{hint}")
+    return endpoint
+
+
+def advertised(stored: str) -> str:
+    """Return a stored address as hosts may be told it. A malformed one must not make their frames undecodable."""
+    return printable(stored).encode()[:ENDPOINT_BYTES_MAX].decode(errors="ignore")
+
+
+def host_of(endpoint: str) -> str:
+    """Return the HOST of ``tcp://HOST:PORT``, without brackets."""
+    return endpoint.removeprefix("tcp://").rpartition(":")[0].removeprefix("[").removesuffix("]")
+
+
+def at_port(endpoint: str, port: int | None) -> str:
+    """Return the endpoint with another port. None stands for any free port, to be bound."""
+    return f"{endpoint.rpartition(':')[0]}:{'*' if port is None else port}"
 
 
 def is_wildcard(endpoint: str) -> bool:
     """Whether an endpoint tcp://ADDRESS:PORT can be bound but not be reached: `*`, 0.0.0.0, [::]."""
-    host = endpoint.removeprefix("tcp://").rpartition(":")[0].removeprefix("[").removesuffix("]")
+    host = host_of(endpoint)
     if host == "*" or ZERO.fullmatch(host):
         return True
     try:
@@ -25,3 +85,27 @@ def is_wildcard(endpoint: str) -> bool:
         return False
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     return (mapped or address).is_unspecified
+
+
+def _is_ipv4(host: str) -> bool:
+    try:
+        ipaddress.IPv4Address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_ipv6(host: str) -> bool:
+    if not (host.startswith("[") and host.endswith("]")):
+        return False
+    try:
+        zone = ipaddress.IPv6Address(host[1:-1]).scope_id
+    except ValueError:
+        return False
+    return zone is None or _ZONE.fullmatch(zone) is not None
+
+
+def _is_name(host: str) -> bool:
+    """A name whose last label is a number is a mistyped IPv4 address."""
+    labels = host.removesuffix(".").split(".")
+    return len(host) <= HOST_CHARS_MAX and all(map(_LABEL.fullmatch, labels)) and not _NUMBER.fullmatch(labels[-1])

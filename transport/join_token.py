@@ -28,6 +28,7 @@ from roamcast.transport.endpoints import is_wildcard
 from roamcast.transport.errors import DecodeError, KeyFileError
 from roamcast.transport.layout import NAME, NATURAL, SLOT, group, octets, text
 from roamcast.transport.limits import ENDPOINT_BYTES_MAX
+from roamcast.transport.plain_text import printable
 from roamcast.transport.strict import read_whole
 from roamcast.transport.toml_files import ENDPOINT
 from roamcast.transport.toml_files import NAME as NAME_FORM
@@ -131,8 +132,9 @@ def _read(content: bytes) -> Token:
         raise TokenError("the token is none of this release: a name or an endpoint in it is not acceptable")
     if is_wildcard(endpoint):
         raise TokenError(
-            f"nobody can reach {sponsor} at {endpoint}, which the token names: set stations in its station.toml to an "
-            "address that others reach, and bind-stations to this one, start it again, and ask for a new token"
+            f"nobody can reach {sponsor} at {printable(endpoint)}, which the token names: set stations in its "
+            "station.toml to an address that others reach, and bind-stations to this one, start it again, and ask "
+            "for a new token"
         )
     one_time = z85.encode(secret)
     keys = CurveKeys(zmq.curve_public(one_time).decode(), one_time.decode())

@@ -12,6 +12,11 @@ def plain(data: bytes) -> str:
     return "".join(sign if sign.isprintable() and sign != "\\" else _escaped(sign) for sign in text)
 
 
+def printable(text: str) -> str:
+    """Escape the characters that do not print. Backslashes stay, so text that is already escaped does not change."""
+    return text if text.isprintable() else "".join(char if char.isprintable() else _escaped(char) for char in text)
+
+
 def _escaped(sign: str) -> str:
     code = ord(sign)
     if 0xDC80 <= code <= 0xDCFF:

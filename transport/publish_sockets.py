@@ -8,7 +8,7 @@ CURVE proves the publisher's key to the subscriber, ZAP that of the subscriber t
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import zmq
@@ -16,6 +16,7 @@ import zmq
 from roamcast.transport.curve import CurveKeys
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.limits import PEER_FRAME_BYTES_MAX
+from roamcast.transport.listener import new_listener
 from roamcast.transport.sockets import HANDSHAKE_MS, KEEPALIVE
 from roamcast.transport.station_sockets import BACKLOG, PEER_QUEUE_FRAMES, connect_socket
 
@@ -38,16 +39,11 @@ def read_prefix(data: bytes) -> tuple[int, int] | None:
     return _PREFIX.unpack_from(data) if len(data) >= PREFIX_BYTES else None
 
 
-def at_port(endpoint: str, port: int | None) -> str:
-    """The endpoint tcp://HOST:PORT with another port; None: any that is free, to be bound."""
-    return f"{endpoint.rpartition(':')[0]}:{'*' if port is None else port}"
-
-
 def bind_publisher(
-    context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys
+    context: zmq.Context[zmq.Socket[bytes]], addresses: Sequence[str], keys: CurveKeys
 ) -> tuple[zmq.Socket[bytes], int]:
     """A PUB socket, and the port at which it is. A subscriber whose queue is full misses frames. Raises CannotBind."""
-    socket = context.socket(zmq.PUB)
+    socket = new_listener(context, zmq.PUB)
     socket.curve_server = True
     socket.curve_secretkey = keys.secret.encode()
     socket.zap_domain = PUBLISH.encode()
@@ -62,11 +58,11 @@ def bind_publisher(
     ):
         socket.setsockopt(option, value)
     try:
-        socket.bind(endpoint)
+        socket.listen(addresses)
     except zmq.ZMQError as error:
         socket.close()
-        raise CannotBind(f"{endpoint} for {PUBLISH}: {error.strerror}") from error
-    return socket, int(socket.getsockopt_string(zmq.LAST_ENDPOINT).rpartition(":")[2])
+        raise CannotBind(f"{', '.join(addresses)} for {PUBLISH}: {error.strerror}") from error
+    return socket, socket.port
 
 
 def connect_subscriber(

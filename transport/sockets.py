@@ -34,7 +34,7 @@ NO_HANDSHAKE: Final = "no handshake: something is there, but it does not answer"
 BROKEN_OFF: Final = "closed before the handshake was done"
 WRONG_KEY: Final = "authentication failed: wrong station key configured here, or the link broke during the handshake"
 UNKNOWN_KEY: Final = "unknown key: the key of this side was withdrawn, or is not known at that station yet"
-NOT_NOW: Final = "not now: too many connections with this key, or the station cannot check keys"
+NOT_NOW: Final = "not now: the station is out of files, or this key connected too often or sent bad frames"
 CLOSED: Final = "connection lost"
 
 KEEPALIVE: Final = ((zmq.TCP_KEEPALIVE, 1), (zmq.TCP_KEEPALIVE_IDLE, 240), (zmq.TCP_KEEPALIVE_INTVL, 20))

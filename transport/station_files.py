@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.middleware.settings import DAY, SECOND
 from roamcast.transport.credential import Credential, read_keys
 from roamcast.transport.curve import CurveKeys, generate
-from roamcast.transport.endpoints import REACHED_WANTED, is_wildcard
+from roamcast.transport.endpoints import REACHED_WANTED, BadEndpoint, is_wildcard, normalise
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import INT64_MAX, PORT_MAX, SLOT_MAX
 from roamcast.transport.toml_files import ENDPOINT, ENDPOINT_WANTED, FORMAT, NAME, NAME_WANTED, Table, read_table
@@ -158,18 +158,22 @@ def sync_folder(folder: Path) -> None:
         os.close(opened)
 
 
+def typed_endpoint(what: str, typed: str, *, bind: bool = False) -> str:
+    """Return the normal form of the address given for `what`. Raises KeyFileError."""
+    try:
+        return normalise(typed, bind=bind)
+    except BadEndpoint as error:
+        raise KeyFileError(f"{what} {typed!r} must be {error}") from None
+
+
 def check_station(*, id: str, group: str, hosts: str, stations: str) -> None:
-    """Raise KeyFileError if a name or an endpoint of a station is not acceptable."""
-    for what, value, pattern, wanted in (
-        ("id", id, NAME, NAME_WANTED),
-        ("group", group, NAME, NAME_WANTED),
-        ("hosts", hosts, ENDPOINT, ENDPOINT_WANTED),
-        ("stations", stations, ENDPOINT, ENDPOINT_WANTED),
-    ):
-        if not pattern.fullmatch(value):
-            raise KeyFileError(f"{what} {value!r} must be {wanted}")
-        if pattern is ENDPOINT and is_wildcard(value):
-            raise KeyFileError(f"{what} {value!r} must be {REACHED_WANTED}")
+    """Raise KeyFileError if a name of a station is not acceptable, or an endpoint is not in normal form."""
+    for what, name in (("id", id), ("group", group)):
+        if not NAME.fullmatch(name):
+            raise KeyFileError(f"{what} {name!r} must be {NAME_WANTED}")
+    for what, endpoint in (("hosts", hosts), ("stations", stations)):
+        if typed_endpoint(what, endpoint) != endpoint:
+            raise KeyFileError(f"{what} {endpoint!r} must be {ENDPOINT_WANTED}")
     if hosts == stations:
         raise KeyFileError(f"hosts and stations are both {hosts}: each needs a port of its own")
 
@@ -202,8 +206,11 @@ def signing_text(key: Ed25519PrivateKey) -> str:
     return toml_text({"public": key.public_key().public_bytes_raw().hex(), "secret": key.private_bytes_raw().hex()})
 
 
-def write_station(directory: Path, card: StationCard) -> StationConfig:
+def write_station(directory: Path, card: StationCard, binds: Mapping[str, str] | None = None) -> StationConfig:
     """Write station.toml, which makes the directory that of a station.
+
+    Args:
+        binds: the keys `bind-hosts` and `bind-stations`, as far as they are set.
 
     Raises:
         KeyFileError: a station is there already.
@@ -215,6 +222,7 @@ def write_station(directory: Path, card: StationCard) -> StationConfig:
         "generation": card.generation,
         "hosts": card.hosts,
         "stations": card.stations,
+        **(binds or {}),
     }
     write_new(directory / STATION_FILE, toml_text(own))
     return read_station(directory)
@@ -225,7 +233,16 @@ def new_generation() -> int:
     return secrets.randbits(63) or 1
 
 
-def create_station(directory: Path, *, id: str, slot: int, group: str, hosts: str, stations: str) -> StationConfig:
+def create_station(
+    directory: Path,
+    *,
+    id: str,
+    slot: int,
+    group: str,
+    hosts: str,
+    stations: str,
+    binds: Mapping[str, str] | None = None,
+) -> StationConfig:
     """Make a station's directory: keys, station.toml (written last).
 
     Raises:
@@ -238,7 +255,7 @@ def create_station(directory: Path, *, id: str, slot: int, group: str, hosts: st
         raise KeyFileError(f"{directory} holds a station already")
     keys, signing_key = make_keys(directory)
     card = StationCard(id, slot, group, new_generation(), hosts, stations, keys.public, signing_key)
-    return write_station(directory, card)
+    return write_station(directory, card, binds)
 
 
 def write_credential(path: Path, credential: Credential) -> None:
@@ -267,8 +284,17 @@ def _station_card(table: Table, key: str, signing_key: str) -> StationCard:
     )
 
 
+def _endpoint(table: Table, key: str) -> str:
+    """Read an address in any form that may be typed, or in the looser form that release 0.1.0 accepted."""
+    value = table.values.get(key)
+    try:
+        return normalise(value if isinstance(value, str) else "", bind=True)
+    except BadEndpoint as error:
+        return table.text(key, ENDPOINT, str(error))
+
+
 def _reached(table: Table, key: str) -> str:
-    endpoint = table.endpoint(key)
+    endpoint = _endpoint(table, key)
     if is_wildcard(endpoint):
         raise table.wrong(key, REACHED_WANTED)
     return endpoint
@@ -284,8 +310,8 @@ def read_station(directory: Path) -> StationConfig:
     return StationConfig(
         card,
         keys,
-        table.endpoint("bind-hosts") if "bind-hosts" in table.values else card.hosts,
-        table.endpoint("bind-stations") if "bind-stations" in table.values else card.stations,
+        _endpoint(table, "bind-hosts") if "bind-hosts" in table.values else card.hosts,
+        _endpoint(table, "bind-stations") if "bind-stations" in table.values else card.stations,
         table.text("durability", DURABILITY, "'power' or 'process'") if "durability" in table.values else None,
         table.integer("spacing-us", 0, 1_000_000) if "spacing-us" in table.values else None,
         _routes(table),
@@ -302,7 +328,7 @@ def _routes(table: Table) -> dict[str, str]:
     routes = Table(table.path, values, "routes: ")
     if wrong := [id for id in values if not NAME.fullmatch(id)]:
         raise routes.wrong(repr(wrong[0]), "the id of a station")
-    return {id: routes.endpoint(id) for id in values}
+    return {id: _endpoint(routes, id) for id in values}
 
 
 def _log_upload(table: Table) -> LogUpload | None:

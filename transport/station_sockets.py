@@ -7,9 +7,11 @@ which nobody answers ZAP lets nobody in.
 from __future__ import annotations
 
 import ctypes
+import errno
 import itertools
 import resource
 import secrets
+from contextlib import ExitStack, closing
 from typing import Final
 
 import zmq
@@ -17,6 +19,9 @@ import zmq
 from roamcast.transport.curve import CurveKeys
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, PEER_FRAME_BYTES_MAX, UP_FRAME_BYTES_MAX
+from roamcast.transport.listener import NOT_LOCAL, Listener, bind_candidates, new_listener
+from roamcast.transport.plain_text import printable
+from roamcast.transport.resolver import is_ipv6
 from roamcast.transport.sockets import HANDSHAKE_MS, KEEPALIVE, LinkMonitor, Monitor, set_client
 
 HOSTS: Final = "hosts"
@@ -76,8 +81,8 @@ def raise_limits(context: zmq.Context[zmq.Socket[bytes]]) -> int:
 
 def _bind_router(
     context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, domain: str, frame_bytes: int, queue: int
-) -> zmq.Socket[bytes]:
-    socket = context.socket(zmq.ROUTER)
+) -> Listener:
+    socket = new_listener(context, zmq.ROUTER)
     socket.curve_server = True
     socket.curve_secretkey = keys.secret.encode()
     socket.zap_domain = domain.encode()
@@ -95,28 +100,44 @@ def _bind_router(
     ):
         socket.setsockopt(option, value)
     try:
-        socket.bind(endpoint)
-    except zmq.ZMQError as error:
+        socket.listen(bind_candidates(endpoint))
+    except (zmq.ZMQError, CannotBind) as error:
         socket.close()
-        raise CannotBind(f"{endpoint} for {domain}: {error.strerror}") from error
+        raise CannotBind(printable(f"{endpoint} for {domain}: {_bind_failure(error, endpoint, domain)}")) from error
     return socket
 
 
-def bind_hosts(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> zmq.Socket[bytes]:
+def _bind_failure(error: zmq.ZMQError | CannotBind, endpoint: str, domain: str) -> str:
+    """Describe the cause and the remedy."""
+    cause = zmq.strerror(error.errno or 0) if isinstance(error, zmq.ZMQError) else str(error)
+    if isinstance(error, CannotBind) or error.errno in NOT_LOCAL:
+        return (
+            f"{cause}. If this is not an address of this machine (NAT, container), set "
+            f'bind-{domain} = "tcp://*:{endpoint.rpartition(":")[2]}" in station.toml; '
+            f"init and join take it as --bind-{domain}"
+        )
+    if error.errno == errno.EADDRINUSE:
+        return f"{cause}. Stop the program that listens there, or choose another port in station.toml"
+    return f"{cause}. Check {domain} and bind-{domain} in station.toml"
+
+
+def bind_hosts(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> Listener:
     """The ROUTER to which hosts connect. Raises CannotBind."""
     return _bind_router(context, endpoint, keys, HOSTS, UP_FRAME_BYTES_MAX, HOST_QUEUE_FRAMES)
 
 
-def bind_stations(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> zmq.Socket[bytes]:
+def bind_stations(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> Listener:
     """The ROUTER to which peers connect. Raises CannotBind."""
     return _bind_router(context, endpoint, keys, STATIONS, PEER_FRAME_BYTES_MAX, PEER_QUEUE_FRAMES)
 
 
 class HandshakeMonitor(Monitor):
-    """Counts the handshakes that failed at a bound socket, before or without ZAP."""
+    """Counts the handshakes that failed at a bound socket, before or without ZAP, and the connections that ended."""
 
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
-        super().__init__(watched, sum(REASONS))
+        super().__init__(watched, sum(REASONS) | zmq.EVENT_DISCONNECTED)
+        self.ended = 0
+        """Includes those that libzmq dropped for an oversize frame; it does not report why a connection ended."""
         self.failed: dict[str, int] = {}
         """By reason, since the start."""
 
@@ -124,6 +145,9 @@ class HandshakeMonitor(Monitor):
         """Take what has happened since the last call; returns how many connections failed."""
         taken = 0
         for event, _ in itertools.islice(self.events(), HANDSHAKES_MAX):
+            if event == zmq.EVENT_DISCONNECTED:
+                self.ended += 1
+                continue
             taken += 1
             self.failed[REASONS[event]] = self.failed.get(REASONS[event], 0) + 1
         return taken
@@ -132,10 +156,16 @@ class HandshakeMonitor(Monitor):
 def connect_peer(
     context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, peer_key: str
 ) -> tuple[zmq.Socket[bytes], LinkMonitor]:
-    """A DEALER to a peer. It reconnects by itself, once the system or `Links` has found it dead."""
-    socket = context.socket(zmq.DEALER)
-    monitor = LinkMonitor(socket)
-    connect_socket(socket, endpoint, keys, peer_key, PEER_QUEUE_FRAMES)
+    """A DEALER to a peer. It reconnects by itself, once the system or `Links` has found it dead.
+
+    Raises:
+        zmq.ZMQError: the address is unusable, or the process is out of files. Nothing is left open.
+    """
+    with ExitStack() as on_error:
+        socket = on_error.enter_context(context.socket(zmq.DEALER))
+        monitor = on_error.enter_context(closing(LinkMonitor(socket)))
+        connect_socket(socket, endpoint, keys, peer_key, PEER_QUEUE_FRAMES)
+        on_error.pop_all()
     return socket, monitor
 
 
@@ -156,9 +186,10 @@ def connect_socket(
     queue: int,
     frame_bytes: int = PEER_FRAME_BYTES_MAX,
 ) -> None:
-    """Connect a socket to a peer for as long as it is open: it comes back by itself."""
+    """Connect a socket to a peer's numeric address for as long as it is open: it comes back by itself."""
     set_client(socket, keys, peer_key)
     for option, value in (
+        (zmq.IPV6, is_ipv6(endpoint)),
         (zmq.SNDHWM, queue),
         (zmq.RCVHWM, PEER_QUEUE_FRAMES),
         (zmq.MAXMSGSIZE, frame_bytes + CURVE_OVERHEAD_BYTES),

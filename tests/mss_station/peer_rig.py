@@ -70,7 +70,7 @@ class Rig:
         self.fed: list[tuple[int, Any]] = []
         me = Identity("g", card.id, slot, card.generation, 1_000 * starts + slot, starts)
         self.links = Links(me, [], {}, lambda slot: 0, False)
-        sockets = PublishSockets(self.context, lambda: self.config)
+        sockets = PublishSockets(self.context, lambda: self.config, self.router.addresses)
         keys_of_peers = lambda: frozenset(self.members)  # noqa: E731
         self.published = PublishPort(self.links, self.tally, self, sockets, slot, lambda: self.above, keys_of_peers)
         live = LivePort(self.links, self.tally, self.clock)
@@ -139,6 +139,7 @@ class Rig:
             if polled in ready:
                 read()
         self.port.expire(self.clock.now(), self.clock.wall())
+        self.port.flush(self.clock.now())
         if time.monotonic() - self._looked >= LOOK_S:
             self._looked = time.monotonic()
             self.published.look()

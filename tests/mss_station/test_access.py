@@ -108,6 +108,6 @@ def test_one_key_cannot_come_without_end(door: Door, domain: str, key: str, user
 def test_a_banned_host_stays_out_for_its_time(door: Door) -> None:
     door.access.ban("ann", 5 * SECOND)
     door.access.ban("unknown", 5 * SECOND)
-    assert [door.ask(HOSTS, key) for key in (ANN, BOB)] == [None, "host:bob"]
+    assert [door.ask(HOSTS, key) for key in (ANN, BOB)] == [TRY_LATER, "host:bob"]
     door.now = 5 * SECOND
     assert door.ask(HOSTS, ANN) == "host:ann"

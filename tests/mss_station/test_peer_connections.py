@@ -21,8 +21,8 @@ from roamcast.mss_station.tally import Tally
 from roamcast.transport.sockets import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
 from roamcast.transport.station_files import StationCard
 
-DALE = StationCard("dale", 4, "g", 104, "tcp://dale:1", "tcp://dale:2", "key-1", "")
-CREEK = StationCard("creek", 5, "g", 105, "tcp://creek:1", "tcp://creek:2", "key-c", "")
+DALE = StationCard("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")
+CREEK = StationCard("creek", 5, "g", 105, "tcp://127.0.0.5:1", "tcp://127.0.0.5:2", "key-c", "")
 
 
 class Loop:
@@ -35,6 +35,9 @@ class Loop:
 
     def watch(self, polled: Any, read: Callable[[], object]) -> None:
         self.watched.append(polled)
+
+    def maintain_soon(self) -> None:
+        pass
 
     def unwatch(self, polled: Any) -> None:
         self.watched.remove(polled)
@@ -64,6 +67,7 @@ class Wires:
             routes,
             {},
             lambda id: self.keys[id],
+            tally,
         )
 
     def connect(self, endpoint: str, key: str) -> tuple[Any, Any]:
@@ -98,7 +102,10 @@ def test_peers_come_and_go(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.connections.follow([DALE])
     wires.connections.follow([DALE, CREEK])
-    assert wires.where() == [("tcp://dale:2", "key-1"), ("tcp://creek:2", "key-c")] and len(wires.loop.watched) == 4
+    assert (
+        wires.where() == [("tcp://127.0.0.4:2", "key-1"), ("tcp://127.0.0.5:2", "key-c")]
+        and len(wires.loop.watched) == 4
+    )
     assert [link["id"] for link in wires.peers.links.status(0)] == ["dale", "creek"]
     wires.connections.follow([CREEK])
     assert wires.closed() == [True, False] and len(wires.loop.watched) == 2
@@ -110,8 +117,8 @@ def test_peers_come_and_go(make_wires: Callable[..., Wires]) -> None:
 def test_a_peer_that_has_moved_is_connected_anew(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.connections.follow([DALE, CREEK])
-    wires.connections.follow([replace(DALE, stations="tcp://new:2"), CREEK])
-    assert wires.where()[2:] == [("tcp://new:2", "key-1")] and wires.closed() == [True, False, False]
+    wires.connections.follow([replace(DALE, stations="tcp://127.0.0.6:2"), CREEK])
+    assert wires.where()[2:] == [("tcp://127.0.0.6:2", "key-1")] and wires.closed() == [True, False, False]
 
 
 def test_another_station_in_its_slot_is_connected_anew(make_wires: Callable[..., Wires]) -> None:
@@ -133,7 +140,7 @@ def test_an_announced_key_breaks_no_link(make_wires: Callable[..., Wires]) -> No
     assert len(wires.made) == 1
     wires.keys["dale"] = ("key-2",)
     wires.connections.follow([replace(DALE, key="key-2")])
-    assert wires.where()[1:] == [("tcp://dale:2", "key-2")]
+    assert wires.where()[1:] == [("tcp://127.0.0.4:2", "key-2")]
 
 
 def test_a_peer_under_another_key_is_tried_with_its_other_keys(make_wires: Callable[..., Wires]) -> None:
@@ -159,7 +166,7 @@ def test_a_linked_peer_that_answers_no_more_is_called_anew(make_wires: Callable[
         assert len(wires.made) == 1 and wires.peers.links.is_linked(4)
         wires.peers.expire(i * PROBE, 0)
     wires.connections.look()
-    assert wires.where() == [("tcp://dale:2", "key-1")] * 2 and wires.closed() == [True, False]
+    assert wires.where() == [("tcp://127.0.0.4:2", "key-1")] * 2 and wires.closed() == [True, False]
     wires.connections.look()
     assert len(wires.made) == 2
 
@@ -185,5 +192,5 @@ def test_a_peer_that_refuses_is_called_again_and_one_that_is_away_calls_itself(
 def test_a_route_of_this_station_goes_before_the_record(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires(dale="tcp://127.0.0.1:7999")
     wires.connections.follow([DALE])
-    wires.connections.follow([replace(DALE, stations="tcp://new:2")])
+    wires.connections.follow([replace(DALE, stations="tcp://127.0.0.6:2")])
     assert wires.where() == [("tcp://127.0.0.1:7999", "key-1")]

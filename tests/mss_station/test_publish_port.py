@@ -286,7 +286,7 @@ def test_outsiders_get_nothing(world: World, who: str) -> None:
 
 def test_where_nobody_checks_keys_nobody_gets_anything() -> None:
     context, keys = new_context(), generate()
-    socket, port = bind_publisher(context, "tcp://127.0.0.1:*", keys)
+    socket, port = bind_publisher(context, ["tcp://127.0.0.1:*"], keys)
     spy = connect_subscriber(context, f"tcp://127.0.0.1:{port}", generate(), keys.public, 1, [EVERYBODY])
     for _ in range(20):
         socket.send(prefix(1, EVERYBODY))
@@ -307,7 +307,7 @@ def test_a_withdrawn_key_is_cut_off_and_a_new_one_is_in(world: World) -> None:
 
 def test_a_port_in_use_is_told_and_all_goes_one_by_one(world: World, caplog: pytest.LogCaptureFixture) -> None:
     context = new_context()
-    taken, port = bind_publisher(context, "tcp://127.0.0.1:*", generate())
+    taken, port = bind_publisher(context, ["tcp://127.0.0.1:*"], generate())
     one, two = (world.make(slot, publish_port=port if slot == 1 else None) for slot in (1, 2))
     world.linked(one, two)
     world.until(lambda: "cannot_publish" in caplog.text)

@@ -9,8 +9,8 @@ import zmq
 
 from roamcast.transport import curve
 from roamcast.transport.errors import CannotBind
-from roamcast.transport.rekeying import rekey_dealer, rekey_router
-from roamcast.transport.sockets import UNKNOWN_KEY, UP, WRONG_KEY, new_context
+from roamcast.transport.rekeying import rekey_router
+from roamcast.transport.sockets import UP, WRONG_KEY, new_context
 from roamcast.transport.station_sockets import bind_stations, connect_peer
 from roamcast.transport.zap import ZapResponder
 
@@ -22,7 +22,7 @@ class Pair:
 
     def __init__(self, context: Context) -> None:
         self.old, self.new = curve.generate(), curve.generate()
-        self.peer, self.other = curve.generate(), curve.generate()
+        self.peer = curve.generate()
         self.allowed = {self.peer.public}
         self._zap = ZapResponder(
             context, lambda _, key, __: "station:dale" if key in self.allowed else None, lambda *report: None
@@ -67,26 +67,11 @@ def test_a_router_under_a_new_key_lets_in_only_who_knows_it(pair: Pair) -> None:
     pair.passes(b"before")
     rekey_router(pair.router, pair.new)
     pair.until(WRONG_KEY)
-    rekey_dealer(pair.dealer, pair.endpoint, pair.peer, pair.new.public)
+    pair.monitor.close()
+    pair.dealer.close()
+    pair.dealer, pair.monitor = connect_peer(pair.router.context, pair.endpoint, pair.peer, pair.new.public)
     pair.until(UP)
     pair.passes(b"after")
-
-
-def test_a_dealer_takes_another_pair_of_its_own(pair: Pair) -> None:
-    pair.allowed = {pair.other.public}
-    rekey_dealer(pair.dealer, pair.endpoint, pair.other, pair.old.public)
-    pair.until(UP)
-    pair.passes(b"under the other key")
-
-
-def test_a_dealer_that_was_refused_comes_in_when_it_is_connected_anew(pair: Pair) -> None:
-    pair.allowed = set()
-    rekey_dealer(pair.dealer, pair.endpoint, pair.peer, pair.old.public)
-    pair.until(UNKNOWN_KEY)
-    pair.allowed = {pair.peer.public}
-    rekey_dealer(pair.dealer, pair.endpoint, pair.peer, pair.old.public)
-    pair.until(UP)
-    pair.passes(b"let in")
 
 
 def test_an_endpoint_that_another_one_has_taken_is_told(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.mss_station.control import ask
+from roamcast.transport.sockets import NOT_NOW, UNKNOWN_KEY
 
 FILES = 120
 HOSTS = 70
@@ -21,15 +22,19 @@ def attached(path: Path) -> int:
     return len(ask(path, {"command": "status"})["status"]["attached"])
 
 
-def say_hello(hosts: list[Any], greeted: set[int], seconds: float) -> None:
-    """HELLO on every connection that comes up within `seconds`."""
+def say_hello(hosts: list[Any], greeted: set[int], seconds: float) -> set[str]:
+    """HELLO on every connection that comes up within `seconds`. Returns all outcomes of the handshakes."""
+    outcomes: set[str] = set()
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         for i, host in enumerate(hosts):
-            if i not in greeted and "up" in host.monitor.changes():
+            changes = host.monitor.changes()
+            outcomes.update(changes)
+            if i not in greeted and "up" in changes:
                 greeted.add(i)
                 host.hello()
         time.sleep(0.02)
+    return outcomes
 
 
 def test_the_surplus_is_refused_and_the_rest_is_served(
@@ -47,7 +52,8 @@ def test_the_surplus_is_refused_and_the_rest_is_served(
     try:
         until(lambda: "running" in log.read_text())
         hosts, greeted = [group.host(credential, 1) for credential in credentials], set[int]()
-        say_hello(hosts, greeted, 3)
+        outcomes = say_hello(hosts, greeted, 3)
+        assert NOT_NOW in outcomes and UNKNOWN_KEY not in outcomes
         served = len(greeted)
         assert 10 < served < HOSTS
         until(lambda: attached(path) == served)
