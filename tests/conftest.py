@@ -5,10 +5,14 @@ from __future__ import annotations
 import importlib
 import os
 import signal
+import socket
 import sys
 import sysconfig
+import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -33,3 +37,44 @@ def only_the_namespace_is_imported() -> Iterator[None]:
     yield
     bare = [name for name in FOLDERS if name in sys.modules]
     assert not bare, f"imported without the namespace: {bare}"
+
+
+class StubDns:
+    """Stands in for `getaddrinfo`, so that no query leaves the process."""
+
+    def __init__(self) -> None:
+        self.records: dict[str, list[str]] = {}
+        self.asked: list[str] = []
+        self.answering = threading.Event()
+        """Lookups of names block while this is clear."""
+        self.answering.set()
+        self._real = socket.getaddrinfo
+
+    def getaddrinfo(self, host: str, port: int, *args: Any, **options: Any) -> list[Any]:
+        with suppress(socket.gaierror):
+            return self._numeric(host, port)
+        self.asked.append(host)
+        self.answering.wait()
+        if host not in self.records:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [found for address in self.records[host] for found in self._numeric(address, port)]
+
+    def _numeric(self, host: str, port: int) -> list[Any]:
+        return self._real(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+
+
+@pytest.fixture
+def dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[StubDns]:
+    stub = StubDns()
+    monkeypatch.setattr(socket, "getaddrinfo", stub.getaddrinfo)
+    yield stub
+    stub.answering.set()
+
+
+@pytest.fixture
+def ipv6() -> None:
+    """Skip the test on a machine without an IPv6 loopback address."""
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this machine has no IPv6 loopback address")

@@ -46,9 +46,16 @@ class Station:
         self.tally = Tally()
         self.sent: list[LanPacket | LanAck] = []
         self.takes: bool | None = True
+        self.in_transit = False
         self.now = 0
         self.port = LanPort(
-            card, self.copy(), Signer(SECRETS[id], "g"), self.directory, self.tally, self.send, lambda slot: False
+            card,
+            self.copy(),
+            Signer(SECRETS[id], "g"),
+            self.directory,
+            self.tally,
+            self.send,
+            lambda slot: self.in_transit,
         )
 
     def copy(self) -> LanImage:
@@ -119,6 +126,20 @@ def test_what_is_put_at_one_station_is_learned_by_the_other(pair: Pair) -> None:
     assert pair.settle() == [HostKnown(ANN)]
     assert pair.other.directory.hosts() == [ANN]
     assert pair.other.disk.entries == pair.one.disk.entries
+
+
+def test_a_packet_does_not_time_out_while_it_is_in_transit(pair: Pair) -> None:
+    one = pair.one
+    one.in_transit = True
+    one.tick(lambda port: port.put("hosts/ann", schema.host_value(ANN)))
+    for _ in range(20):
+        one.now += 3_000 * MS
+        one.tick()
+    assert len(one.taken()) == 1 and one.port.lapsed() == []
+    one.in_transit = False
+    one.now += 3_000 * MS
+    one.tick()
+    assert one.port.lapsed() == [pair.other.slot]
 
 
 def test_a_packet_is_acknowledged_only_when_it_is_durable(pair: Pair) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace
@@ -30,6 +31,7 @@ class Loop:
 
     def __init__(self) -> None:
         self.time = 0
+        self.woken = threading.Event()
         self.watched: list[Any] = []
         self.clock = SimpleNamespace(now=lambda: self.time)
 
@@ -37,7 +39,7 @@ class Loop:
         self.watched.append(polled)
 
     def maintain_soon(self) -> None:
-        pass
+        self.woken.set()
 
     def unwatch(self, polled: Any) -> None:
         self.watched.remove(polled)
@@ -187,6 +189,20 @@ def test_a_peer_that_refuses_is_called_again_and_one_that_is_away_calls_itself(
     wires.hear(4, UNKNOWN_KEY)
     wires.connections.look()
     assert len(wires.made) == 2, "not at once"
+
+
+def test_every_key_is_tried_at_every_address(make_wires: Callable[..., Wires], dns: Any) -> None:
+    dns.records["dale.test"] = ["::1", "127.0.0.1"]
+    wires = make_wires(dale="tcp://dale.test:2")
+    wires.keys["dale"] = ("key-2", "key-1")
+    wires.connections.follow([DALE])
+    assert wires.loop.woken.wait(20)
+    wires.connections.look()
+    for _ in range(3):
+        wires.hear(4, WRONG_KEY)
+        wires.loop.time += PAUSE
+        wires.connections.look()
+    assert len(set(wires.where())) == 4
 
 
 def test_a_route_of_this_station_goes_before_the_record(make_wires: Callable[..., Wires]) -> None:

@@ -1,0 +1,41 @@
+"""Real stations with default settings on a link of 1 s round trip and 256 kbit/s."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from pathlib import Path
+
+from demo.cluster import Cluster, station_command
+from demo.relay import Relay
+from harness import until
+from slow_stations import LARGEST, SLOW, links, random_bodies, send
+
+from roamcast.mh_agent import Agent
+
+
+def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) -> None:
+    with Relay() as relay, ExitStack() as stack:
+        cluster = Cluster(tmp_path, 1, relay, later=1)
+        stack.callback(cluster.close)
+        for gate in cluster.station_gates.values():
+            gate.shape(SLOW)
+        s1 = cluster.station("s1")
+        file = s1.directory / "station.toml"
+        public = cluster.station_gates["s2", "s1"].endpoint
+        file.write_text(file.read_text().replace("\nstations = ", f'\nstations = "{public}"\nbind-stations = '))
+        cluster.enrol(["ada", "bob"])
+        cluster.start()
+        s2 = cluster.join(s1)
+        assert s2.is_made(60)
+        with Agent(cluster.credentials["ada"]) as ada:
+            send(ada, "bob", random_bodies(1, LARGEST))
+        s2.start()
+        until(s2.serves, "the snapshot has arrived", 90)
+        station_command("message", s1.directory, "s2", "x" * (LARGEST // 4))
+        station_command("config", "set", s1.directory, "settings/presence", "on")
+        until(lambda: not s1.status()["mail"]["waiting"], "the mail is acknowledged", 60)
+        station_command("message", s1.directory, "s2", "behind any retransmissions")
+        until(lambda: s2.status()["mail"]["inbox"]["mails"] == 2, "all mail has arrived", 60)
+        payload_bytes = LARGEST + LARGEST // 4
+        assert payload_bytes < cluster.station_gates["s1", "s2"].bytes_up < 1.15 * payload_bytes
+        assert links(s1) == links(s2) == 1

@@ -1,0 +1,103 @@
+"""Copies of payloads in transit are dropped, and fragments make up exactly the frame that was sent."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from roamcast.middleware import station_frames as sf
+from roamcast.middleware.causal_unicast.frames import MailBatch
+from roamcast.middleware.causal_unicast.records import Mail
+from roamcast.middleware.in_transit import InTransit, payload_keys
+from roamcast.middleware.peer_fragments import FIRST_FRAGMENT_BYTES, FRAGMENT_BYTES, Reassembly, split
+from roamcast.middleware.rows import SpoolItem
+from roamcast.middleware.settings import SECOND
+
+
+def send(transit: InTransit, frame: sf.StationFrame) -> sf.StationFrame | None:
+    new = transit.without_copies(frame)
+    if new is not None:
+        transit.add(payload_keys(new))
+    return new
+
+
+def echo_of_mark(transit: InTransit, now: int) -> sf.MarkEcho:
+    return sf.MarkEcho(transit.take_mark(now).time)
+
+
+def mails(*numbers: int) -> MailBatch:
+    return MailBatch(1, 2, tuple(Mail(1, 2, ((1, number),), (), b"x") for number in numbers))
+
+
+def bodies(*numbers: int) -> sf.Body:
+    return sf.Body(1, 0, tuple(SpoolItem(1, number, b"x", 1) for number in numbers), ())
+
+
+@pytest.mark.parametrize(
+    "make", [mails, bodies, lambda i: sf.SpoolPart((1, 1), 1, i, 3, ()), lambda n: sf.Keep(1, (n,))]
+)
+def test_an_echo_releases_only_what_was_sent_before_its_mark(make) -> None:
+    transit = InTransit(0)
+    assert send(transit, make(1))
+    echo = echo_of_mark(transit, SECOND)
+    assert send(transit, make(2)) and not send(transit, make(1))
+    transit.confirm(echo, 2 * SECOND)
+    assert send(transit, make(1)) and not send(transit, make(2))
+
+
+@pytest.mark.parametrize("make", [mails, bodies])
+def test_the_new_part_of_a_frame_is_sent(make) -> None:
+    transit = InTransit(0)
+    send(transit, make(2))
+    assert send(transit, make(1, 2, 3)) == make(1, 3)
+
+
+def test_an_adopted_spool_is_in_transit_until_its_last_part_has_arrived() -> None:
+    transit = InTransit(0)
+    parts = [sf.AdoptPart((1, 1, 1), i, 2, ()) for i in range(2)]
+    echoes = []
+    for i, part in enumerate(parts):
+        send(transit, part)
+        echoes.append(echo_of_mark(transit, i * SECOND))
+    transit.confirm(echoes[0], 2 * SECOND)
+    assert not send(transit, parts[0])
+    transit.confirm(echoes[1], 3 * SECOND)
+    assert send(transit, parts[0])
+
+
+def test_an_echo_of_an_unknown_mark_is_ignored() -> None:
+    transit = InTransit(SECOND)
+    send(transit, mails(1))
+    transit.confirm(sf.MarkEcho(99 * SECOND), SECOND)
+    assert not send(transit, mails(1)) and transit.round_trip == SECOND
+
+
+def test_an_idle_link_is_measured_once_and_then_gets_no_marks() -> None:
+    transit = InTransit(2 * SECOND)
+    transit.confirm(echo_of_mark(transit, SECOND), SECOND + 300)
+    assert transit.round_trip == 300 and transit.next_deadline() is None
+
+
+@pytest.mark.parametrize("size", [FRAGMENT_BYTES + 1, FRAGMENT_BYTES + FIRST_FRAGMENT_BYTES, 4 << 20])
+def test_fragments_make_up_their_frame(size: int) -> None:
+    data = Random(size).randbytes(size)
+    reassembly = Reassembly()
+    *partial, whole = (reassembly.add("a", fragment) for fragment in split(data))
+    assert whole == data and not any(partial)
+
+
+@pytest.mark.parametrize(
+    ("connection", "fragment"),
+    [
+        ("b", sf.Fragment(4, 2, b"xx")),
+        ("a", sf.Fragment(4, 3, b"x")),
+        ("a", sf.Fragment(3, 2, b"x")),
+        ("a", sf.Fragment(4, 2, b"xxx")),
+    ],
+)
+def test_a_fragment_that_does_not_fit_is_dropped(connection: str, fragment: sf.Fragment) -> None:
+    reassembly = Reassembly()
+    reassembly.add("a", sf.Fragment(4, 0, b"ab"))
+    assert reassembly.add(connection, fragment) is None
+    assert reassembly.add("a", sf.Fragment(4, 2, b"cd")) == b"abcd"
