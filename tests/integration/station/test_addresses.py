@@ -39,8 +39,8 @@ def init(group: Any, options: list[str]) -> int:
     return main(["init", str(group.path("s1")), "--id", "s1", "--group", "g", *options])
 
 
-def join(group: Any, options: list[str]) -> int:
-    return main(["join", str(group.path("s2")), invite(group), "--id", "s2", *options])
+def join(group: Any, options: list[str], id: str = "s2") -> int:
+    return main(["join", str(group.path(id)), invite(group), "--id", id, *options])
 
 
 def edit(group: Any, station: str, values: dict[str, str]) -> None:
@@ -67,10 +67,12 @@ def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: st
     dns.records = {"dual.test": ["::1", "127.0.0.1"], "reversed.test": ["127.0.0.1", "::1"]}
     group = make_group(0)
     assert init(group, addresses(host, bind)) == 0
-    assert main(["config", "set", str(group.path("s1")), "settings/publish-peers", "0"]) == 0
+    assert main(["config", "set", str(group.path("s1")), "settings/publish-peers", "1"]) == 0
     s1 = group.start("s1")
     assert join(group, addresses(host, bind)) == 0
     s2 = group.start("s2")
+    assert join(group, addresses(host, bind), "s3") == 0
+    group.start("s3")
     until(lambda: link(s1)["published_from"] and link(s2)["published_from"], "PUB/SUB both ways", 40)
     until(lambda: s2.station._running.peers.live._clocks._peers, "a clock on the live connection")
     card = read_station(s1.path).card
