@@ -20,6 +20,9 @@ from demo.sites import STATIONS_MIN
 
 HOSTS_MAX, STATIONS_MAX = 200, 16
 STATIONS, STATIONS_WITH_SITES = 3, 6
+LOAD_S = 30
+LOAD_ROUND_TRIPS = 20
+"""Added to the load on a shaped network, where the steps before the retirement take longer."""
 
 
 def options(arguments: list[str]) -> tuple[Options, Path | None]:
@@ -36,7 +39,9 @@ def options(arguments: list[str]) -> tuple[Options, Path | None]:
     parser.add_argument("--seed", type=int, help="for load, roaming and faults (default: drawn and printed)")
     parser.add_argument("--stations", type=int, help=f"how many; the last joins late (default {STATIONS})")
     parser.add_argument("--hosts", type=int, default=12, help="number of hosts (default %(default)s)")
-    parser.add_argument("--seconds", type=float, default=30.0, help="length of the load (default %(default)s)")
+    parser.add_argument(
+        "--seconds", type=float, help=f"length of the load (default {LOAD_S}; longer on a slow network)"
+    )
     parser.add_argument("--keep", type=Path, metavar="DIR", help="work in DIR, which must not exist, and keep it")
     parser.add_argument(
         "--network",
@@ -60,6 +65,9 @@ def options(arguments: list[str]) -> tuple[Options, Path | None]:
         "without Spark; default spark), and keep the page",
     )
     given = parser.parse_args(arguments)
+    if given.seconds is None:
+        round_trip_s = PROFILES[given.network].round_trip_s if given.network else 0
+        given.seconds = LOAD_S + LOAD_ROUND_TRIPS * round_trip_s
     if given.stations is None:
         given.stations = STATIONS_WITH_SITES if given.clusters else STATIONS
     if given.clusters and given.stations < STATIONS_MIN:
