@@ -7,7 +7,7 @@ import json
 from compat.deployment import Deployment, wait
 from compat.surface import Surface, json_traits
 
-VARIABLE_KEYS = ("counters", "refused_keys", "handshakes_failed", "unsent", "dropped", "oldest_undelivered")
+VARIABLE_KEYS = ("counters", "refused_keys", "handshakes_failed", "unsent", "dropped", "oldest_undelivered", "opened")
 """Keys whose content depends on timing."""
 
 WHILE_RUNNING = """
@@ -95,6 +95,7 @@ def describe(group: Deployment) -> Surface:
     group.stop("south")
     surface |= _run(group, "south stopped", WITHOUT_SOUTH)
     wait(lambda: group.query("status north")["mail"]["lost"], "north has given up the mail to south")
+    wait(lambda: any(one["cut"] is not None for one in group.query("status north")["group"]["ended"]), "the final cut")
     surface |= _run(group, "south lost", AFTER_THE_LOSS)
     group.stop("north")
     surface |= _run(group, "stopped", WHILE_STOPPED)
