@@ -20,6 +20,7 @@ from typing import NoReturn
 
 from roamcast.analytics.days import WHOLE, today
 from roamcast.analytics.progress import Progress
+from roamcast.transport.url_secrets import shown
 
 COULD_NOT_RUN = 3
 
@@ -73,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         with ExitStack() as held:
             return Audit(options, held, progress, _tell).of(day)
     except FAILURES as error:
-        return _cannot(progress, _reason(error))
+        return _cannot(progress, shown(_reason(error), options.logs, options.staging or ""))
     except KeyboardInterrupt:
         progress.done()
         sys.stderr.write("roamcast-audit: stopped\n")

@@ -19,6 +19,8 @@ from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.words import counted, listed, shown
 from roamcast.analytics.tables import INFO, NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, UNDECIDED, VIOLATION
 from roamcast.analytics.verdict import CLEAN, VIOLATED
+from roamcast.transport.url_secrets import secrets_of
+from roamcast.transport.url_secrets import shown as redacted
 
 SCHEMA = 1
 EXAMPLES = 100
@@ -87,7 +89,18 @@ def summary(night: Night, about: About, reopened: Sequence[str] = ()) -> dict[st
         "run": {**asdict(about), "reopened": list(reopened)},
     }
     made["sentence"] = _sentence(made, rows)
+    if secrets_of(about.logs):
+        made = _without_url_secrets(made)
     return made
+
+
+def _without_url_secrets(value: Any) -> Any:
+    """Remove URL passwords from every string: file names begin with the URL of the logs."""
+    if isinstance(value, dict):
+        return {key: _without_url_secrets(item) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [_without_url_secrets(item) for item in value]
+    return redacted(value) if isinstance(value, str) else value
 
 
 def _by_kind(rows: Iterable[Mapping[str, Any]], severity: str) -> dict[str, int]:

@@ -7,7 +7,6 @@ that an upload that was cut short goes on where it was. Source: issue of the aud
 from __future__ import annotations
 
 import hashlib
-import re
 import secrets
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -22,6 +21,7 @@ from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.transport.segment_files import end_of
 from roamcast.transport.segment_keys import KEYS_NAME
 from roamcast.transport.station_files import StationCard
+from roamcast.transport.url_secrets import secrets_of, shown
 
 
 class UploadError(Error):
@@ -57,6 +57,20 @@ def upload(
         OtherFile: it has another file under a segment's name; told at the end, when all others are there.
         OSError: a segment cannot be read.
     """
+    try:
+        yield from _upload(directory, card, destination, keys, say)
+        return
+    except Exception as error:
+        if not secrets_of(destination):
+            raise
+        kind = type(error) if isinstance(error, UploadError) else UploadError
+        redacted = kind(shown(str(error), destination) or type(error).__name__)
+    raise redacted  # outside the handler, so that the file system's own exception is not attached
+
+
+def _upload(
+    directory: Path, card: StationCard, destination: str, keys: str, say: Callable[[str], None]
+) -> Iterator[Uploaded]:
     if not destination:
         raise UploadError("the destination is empty")
     try:
@@ -82,11 +96,6 @@ def upload(
     _put(system, keys.encode(), f"{folder}/{KEYS_NAME}")
     if others:
         raise others[0]
-
-
-def shown(text: str) -> str:
-    """A text with a URL in it, without its user and password."""
-    return re.sub(r"://[^/@\s]*@", "://", text)
 
 
 def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tuple[str, int]:

@@ -18,9 +18,10 @@ from roamcast.mss_station.asking import look
 from roamcast.mss_station.clock import Clock
 from roamcast.mss_station.log.files import segments
 from roamcast.mss_station.log.public_keys import known_keys
-from roamcast.mss_station.log.upload import NOT_CLOSED, shown, upload
+from roamcast.mss_station.log.upload import NOT_CLOSED, upload
 from roamcast.mss_station.tally import Tally
 from roamcast.transport.station_files import LogUpload
+from roamcast.transport.url_secrets import shown
 
 FIRST_S: Final = 1.0
 """After the start."""

@@ -149,6 +149,12 @@ def test_an_empty_night() -> None:
     assert text(made).startswith("UNDECIDED: ")
 
 
+def test_a_password_in_the_url_of_the_logs_is_not_reported() -> None:
+    made = summary(night(story()), about(logs="s3a://user:Xyzzy/Plugh@bucket/logs"))
+    assert made["run"]["logs"] == "s3a://bucket/logs"
+    assert "Xyzzy" not in json.dumps(made)
+
+
 def test_a_quiet_night() -> None:
     world = story()
     made = summary(night(world), about())

@@ -17,7 +17,7 @@ MAY_IMPORT = {
     "transport": ("roamcast.transport", "roamcast.middleware"),
     "mh_agent": ("roamcast.mh_agent", "roamcast.transport", "roamcast.middleware"),
     "mss_station": ("roamcast.mss_station", "roamcast.transport", "roamcast.middleware"),
-    "analytics": ("roamcast.analytics", *(f"roamcast.{name}" for name in LOGS)),
+    "analytics": ("roamcast.analytics", "roamcast.transport.url_secrets", *(f"roamcast.{name}" for name in LOGS)),
 }
 """Folder -> namespaces of this project that its modules may import."""
 

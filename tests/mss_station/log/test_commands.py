@@ -101,3 +101,10 @@ def test_a_destination_that_is_none_is_told(run: Run, tmp_path: Path) -> None:
     for dest in (tmp_path / "file", "nowhere://x"):
         code, out, err = run("upload", dest)
         assert (code, out) == (3, None) and "cannot be written" in err
+
+
+@pytest.mark.parametrize("separator", ["", "/", "@", " ", "#", "?", ":", "::", "%2F", "\\", "\n"])
+def test_a_failed_upload_shows_no_password(run: Run, separator: str) -> None:
+    code, _, err = run("upload", f"nope://user:Xyzzy{separator}Plugh@127.0.0.1/logs?sig=Frotz")
+    assert code == 3 and "nope://127.0.0.1/logs" in err
+    assert not any(secret in err for secret in ("Xyzzy", "Plugh", "Frotz"))
