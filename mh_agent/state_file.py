@@ -14,8 +14,10 @@ from typing import Any, Final
 import cbor2
 
 from roamcast.middleware.mobile_host.errors import StateError
+from roamcast.transport.durable_files import open_private, sync_file, sync_folder, try_lock
 
 MAGIC: Final = b"roamcast agent state 1\n"
+_APPEND: Final = os.O_RDWR | os.O_CREAT | os.O_APPEND
 
 
 def encode(plain: Any) -> bytes:
@@ -31,60 +33,92 @@ class StateFile:
     """A file with its lock, until `close`. Every method may raise StateError and OSError."""
 
     def __init__(self, path: Path) -> None:
-        self.path = path
-        self._lock = self._open(Path(f"{path}.lock"))
+        self.path = path.absolute()  # the program may change its working directory
+        self._file: int | None = None
+        self._last_append = 0
+        """Size of the last append, until it is synced."""
+        self._renamed = False
+        """The folder has not been synced since the file was replaced."""
+        self._lock = open_private(Path(f"{path}.lock"), _APPEND)
         try:
-            with contextlib.suppress(ImportError):  # no such locks on this system
-                import fcntl
-
-                fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            self._file = self._open(path)
-        except OSError as error:
+            if not try_lock(self._lock):
+                raise StateError(f"{path} is in use by another agent")
+            self._descriptor()
+        except BaseException:
             os.close(self._lock)
-            if isinstance(error, BlockingIOError):
-                raise StateError(f"{path} is in use by another agent") from None
             raise
 
     def load(self) -> bytes:
-        """All that was appended."""
+        """Return all that was appended."""
         content = self.path.read_bytes()
         if content and not content.startswith(MAGIC):
             raise StateError(f"{self.path} is no agent state of this format")
         return content[len(MAGIC) :]
 
     def append(self, data: bytes) -> None:
-        """Write `data`; `sync` makes it durable."""
-        self._write(self._file, data)
+        """Write `data`; `sync` makes it durable. A failure may leave a torn record, so call `replace` next."""
+        self._last_append = 0
+        _write_all(self._descriptor(), data)
+        self._last_append = len(data)
 
     def sync(self) -> None:
-        """Make everything durable."""
-        os.fsync(self._file)
+        """Make everything durable. On failure remove the last append, whose caller is told that it was not saved."""
+        file = self._descriptor()
+        try:
+            sync_file(file)
+            self._sync_rename()
+        except OSError:
+            with contextlib.suppress(OSError):
+                os.ftruncate(file, os.fstat(file).st_size - self._last_append)
+            raise
+        finally:
+            self._last_append = 0
 
     def replace(self, data: bytes) -> None:
-        """Put `data` in place of all there is, durable and atomic."""
-        fresh = Path(f"{self.path}.new")
-        file = self._open(fresh, os.O_TRUNC)
+        """Replace the whole content with `data`, durably and atomically."""
+        draft = Path(f"{self.path}.new")
         try:
-            self._write(file, MAGIC + data)
-            os.fsync(file)
-            os.replace(fresh, self.path)
+            file = open_private(draft, _APPEND | os.O_TRUNC)
+            try:
+                _write_all(file, MAGIC + data)
+                sync_file(file)
+            finally:
+                os.close(file)
+            self._close_file()  # Windows cannot rename or replace an open file
+            os.replace(draft, self.path)
         except BaseException:
-            os.close(file)
+            with contextlib.suppress(OSError):
+                draft.unlink()
             raise
-        os.close(self._file)
-        self._file = file
-        folder = os.open(self.path.parent, os.O_RDONLY)
-        os.fsync(folder)
-        os.close(folder)
+        self._last_append = 0
+        self._renamed = True
+        self._descriptor()
+        self._sync_rename()
 
     def close(self) -> None:
-        """Give the lock back."""
-        os.close(self._file)
-        os.close(self._lock)
+        """Close the file and release the lock."""
+        try:
+            self._close_file()
+        finally:
+            os.close(self._lock)
 
-    def _open(self, path: Path, flags: int = 0) -> int:
-        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | flags, 0o600)
+    def _descriptor(self) -> int:
+        if self._file is None:
+            self._file = open_private(self.path, _APPEND)
+        return self._file
 
-    def _write(self, file: int, data: bytes) -> None:
-        if os.write(file, data) != len(data):
-            raise StateError(f"{self.path} cannot be written: the disk is full")
+    def _close_file(self) -> None:
+        file, self._file = self._file, None
+        if file is not None:
+            os.close(file)
+
+    def _sync_rename(self) -> None:
+        if self._renamed:
+            sync_folder(self.path.parent)
+            self._renamed = False
+
+
+def _write_all(file: int, data: bytes) -> None:
+    """Continue after a short write, so that the operating system reports its cause."""
+    while data:
+        data = data[os.write(file, data) :]

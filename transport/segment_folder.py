@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.errors import Error
+from roamcast.transport.durable_files import open_private, sync_file, try_lock
 from roamcast.transport.segment_blocks import SegmentHeader
 from roamcast.transport.segment_files import end_of, segment_file, segments_in
 from roamcast.transport.segment_rows import Event, pack
@@ -53,22 +54,14 @@ class SegmentFolder:
         self._missing = 0
         """Of these: not told yet by a header."""
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._lock = os.open(path / ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._lock = open_private(path / ".lock", os.O_RDWR | os.O_CREAT)
         try:
-            self._keep_others_out()
+            if not try_lock(self._lock):
+                raise FolderInUse(f"{path} is in use by another process")
             self._seq, self._prev, self._note = self._resume()
         except BaseException:
             os.close(self._lock)
             raise
-
-    def _keep_others_out(self) -> None:
-        with contextlib.suppress(ImportError):  # no such locks on this system
-            import fcntl
-
-            try:
-                fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise FolderInUse(f"{self._path} is in use by another process") from None
 
     def _resume(self) -> tuple[int, bytes, str]:
         """Number of the next segment, chain end before it, and what its header has to say of that one."""
@@ -131,8 +124,8 @@ class SegmentFolder:
         if self._encoder is None:
             missing = f"{self._missing} events before this could not be written" if self._missing else ""
             note = "; ".join(filter(None, (self._note, missing)))
-            flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-            self._file = os.open(self._file_of(self._seq), flags, 0o600)
+            flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_EXCL
+            self._file = open_private(self._file_of(self._seq), flags)
             self._encoder = SegmentEncoder(self._header(self._seq, self._prev, note, wall))
             head = self._encoder.head()
             self._encoder.accept(head)
@@ -153,7 +146,7 @@ class SegmentFolder:
 
     def _close_segment(self, encoder: SegmentEncoder, wall: int) -> None:
         self._write(encoder.trailer(wall))
-        os.fsync(self._file)
+        sync_file(self._file)
         self._leave_segment()
 
     def _leave_segment(self) -> None:
@@ -162,10 +155,13 @@ class SegmentFolder:
         file, self._file = self._file, -1
         if file < 0:
             return
-        with contextlib.suppress(OSError):
-            if encoder is None or not self._whole:
+        if encoder is None or not self._whole:
+            os.close(file)  # Windows cannot remove an open file
+            with contextlib.suppress(OSError):
                 self._file_of(self._seq).unlink()
-            else:
-                self._seq, self._prev = self._seq + 1, encoder.end
-                os.ftruncate(file, self._whole)
+            return
+        self._seq += 1
+        self._prev = encoder.end
+        with contextlib.suppress(OSError):
+            os.ftruncate(file, self._whole)
         os.close(file)

@@ -29,6 +29,7 @@ from roamcast.mss_station.signing import Signer
 from roamcast.mss_station.store import STORE_NAME, DropTail, PutTail, TailWrite
 from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.tally import Tally
+from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment_blocks import STATION, SegmentHeader, key_id
 from roamcast.transport.segment_rows import Packed, numbered, pack
@@ -285,7 +286,7 @@ class DeliveryLog:
             if written < len(data):
                 raise OSError(28, os.strerror(28))
             if sync:
-                os.fsync(self._file)
+                sync_file(self._file)
         except OSError:
             if os.fstat(self._file).st_size > size:
                 os.ftruncate(self._file, size)
