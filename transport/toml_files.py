@@ -31,7 +31,7 @@ PLACE: Final = re.compile(r"\(at [a-z0-9, ]+\)$")
 class Table:
     """One table of a file: `values` as they stand, read field by field."""
 
-    def __init__(self, path: Path, values: dict[str, Any], where: str = "") -> None:
+    def __init__(self, path: Path | str, values: dict[str, Any], where: str = "") -> None:
         self.path = path
         self.values = values
         self._where = where
@@ -94,13 +94,22 @@ def read_table(path: Path, *, private: bool = False) -> Table:
             content = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise KeyFileError(f"{path} cannot be read: {error.strerror}") from error
+    return parse_table(content, path)
+
+
+def parse_table(content: bytes, path: Path | str) -> Table:
+    """Parse a table of format 1. Errors call it `path`. Raises KeyFileError."""
     if len(content) > FILE_BYTES_MAX:
         raise KeyFileError(f"{path} is larger than {FILE_BYTES_MAX} bytes")
+    values = None
     try:
-        values = tomllib.loads(content.decode())
-    except (UnicodeDecodeError, tomllib.TOMLDecodeError, RecursionError) as error:
+        values = tomllib.loads(content.decode("utf-8-sig"))
+    except (ValueError, RecursionError) as error:
         place = PLACE.search(str(error))  # no more of it: it may quote a secret
-        raise KeyFileError(f"{path} is damaged: it is no TOML file {place[0] if place else ''}".rstrip()) from None
+    if values is None:  # raised outside the handler, because the parser's exception holds the whole content
+        raise KeyFileError(f"{path} is damaged: it is no TOML file {place[0] if place else ''}".rstrip())
+    if not values:
+        raise KeyFileError(f"{path} is empty")
     table = Table(path, values)
     if values.get("format") != FORMAT:
         raise table.wrong("format", f"{FORMAT}; a file of another format belongs to another release")
