@@ -84,7 +84,7 @@ class WitnessedCore(AgentCore):
     def begin(self, now: int) -> None:
         """See AgentCore. The tick before is over."""
         super().begin(now)
-        if self._noted:
+        if self._noted and not self.unsaved:
             self._waiting += self._noted
             self._noted = []
 
@@ -114,6 +114,11 @@ class WitnessedCore(AgentCore):
         number = super().submit(body, to, kind)
         self._note(SENT, number, inbox.le, inbox.given_position, _addressee(to, kind))
         return number
+
+    def withdraw(self, number: int) -> None:
+        """See AgentCore."""
+        super().withdraw(number)
+        self._noted.pop()
 
     def take(self) -> do.Given | None:
         """See AgentCore."""
@@ -172,7 +177,8 @@ class WitnessedCore(AgentCore):
 
     def _due_at(self) -> int | None:
         """When the thread must write; it may find that the last tick has to be over first."""
-        return self._now if len(self._waiting) + len(self._noted) >= BATCH_EVENTS else self._due
+        is_full = len(self._waiting) + len(self._noted) >= BATCH_EVENTS
+        return self._now if is_full and not self.unsaved else self._due
 
     def _write(self) -> None:
         waiting, self._waiting = self._waiting, []

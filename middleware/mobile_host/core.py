@@ -96,6 +96,8 @@ class AgentCore:
         self._now = 0
         self._end: Ended | None = None
         self._leaving = False
+        self.unsaved = False
+        """Set by the driver while a Save has failed and has not been made up for."""
         self._bad_frame = ""
         """The last reason of this kind that ended a session."""
         self._at_bad_frame = False
@@ -226,6 +228,10 @@ class AgentCore:
     def drop_live(self, number: int, reason: str) -> Receipt:
         """The driver could not send it after all. Returns the receipt; no tick is needed."""
         return self._session.drop_live(number, reason)
+
+    def withdraw(self, number: int) -> None:
+        """Undo the last `submit`, whose Save failed. The driver discards that tick's frames and ends the session."""
+        self._session.outbox.withdraw(number)
 
     def _check_member(self) -> None:
         if self._end is not None or self._leaving:

@@ -25,4 +25,4 @@ class BadAddressee(LocalProtocolError):
 
 
 class StateError(Error):
-    """The agent's state cannot be read, written or locked. An agent stops rather than go on without it."""
+    """The agent's state cannot be read, written or locked."""

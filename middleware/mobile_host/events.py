@@ -19,7 +19,11 @@ class _Given:
     _token: int = field(repr=False, compare=False)
 
     def ack(self) -> None:
-        """The application has this and everything given before it: none of it comes again."""
+        """Acknowledge this event and all earlier events that the same reader (thread or task) received.
+
+        The acknowledgement is saved once the earlier events of other readers are acknowledged too.
+        Raises StateWriteError, AgentClosed.
+        """
         self._acknowledge(self._token)
 
 

@@ -68,6 +68,12 @@ class Outbox:
         self._size += len(body)
         return self.highest
 
+    def withdraw(self, number: int) -> None:
+        """Undo the last `append`, which returned `number`. The message must not have been on a link."""
+        self._size -= len(self.entries.pop(number).body)
+        self.highest = number - 1
+        self.tx = min(self.tx, self.highest)
+
     def check(self, to: str | None, body: bytes, kind: int, body_bytes_max: int) -> None:
         """Raises MessageTooLarge, BadAddressee; TypeError: `to` is no text."""
         is_topic = kind not in (Kind.BROADCAST, Kind.MAIL)

@@ -3,18 +3,18 @@
 A record is one `Save`, whole or not at all: length (4 bytes), checksum (4 bytes), array of facts [tag, fields ...].
 A lone acknowledgement, by far the most frequent one, has a form of its own: top bit of the length, then le and c, then
 slot and n of what it has seen.
-What a crash tore off the end is cut at the next open. The log is compacted at open and when it has grown to 1 MiB.
+A record that a crash tore off the end is cut at the next open. A bad record with intact ones behind it is damage: the
+log does not open, and the store is left unchanged. The log is compacted at open and when it has grown to 1 MiB.
 
-A store has `load() -> bytes`, all that was appended, in order, empty at first, and `append(bytes)`, which keeps more,
-whole or not at all. It may have `replace(bytes)`, atomic (without it the log is never compacted), `sync()` (without it
-`append` must be durable) and `close()`.
+After a failed append or sync the store's content is unknown, and a second sync may succeed without writing anything.
+The log therefore keeps the current state in memory, and `repair` replaces the store's content with it.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, from_plain, to_plain
@@ -24,15 +24,36 @@ _HEAD: Final = struct.Struct(">II")
 _ACKED: Final = struct.Struct(">qq")
 _SEEN: Final = struct.Struct(">Hq")
 _IS_ACKED: Final = 1 << 31
+_TORN_BYTES_MAX: Final = 16 << 20
+"""A length above this is taken for garbage rather than the start of a torn record."""
+
+
+class StateStore(Protocol):
+    """Storage for an agent's state. Calls come from several threads, one at a time.
+
+    A store may also have these methods:
+
+    - ``replace(data)``: replace the whole content, atomically and durably. Without it the state is never compacted,
+      and a failed write stops the agent.
+    - ``sync()``: make all appends durable. Without it `append` must be durable.
+    - ``close()``.
+    """
+
+    def load(self) -> bytes:
+        """Return all that was appended, in order; empty at first."""
+
+    def append(self, data: bytes, /) -> None:
+        """Add `data`, whole or not at all."""
 
 
 class StateLog:
     """The log of one agent. It owns the store: also an error here closes it. Whatever the store raises comes through.
 
     Args:
-        store: see above; None: nothing outlives the process.
+        store: None: nothing outlives the process.
         encode, decode: plain lists to bytes and back; decode may raise anything for bytes that are not from encode.
         checksum: 32 bits of a byte string.
+        name: what errors call the state.
 
     Raises:
         StateError: what is stored is damaged, or of another release.
@@ -40,11 +61,13 @@ class StateLog:
 
     def __init__(
         self,
-        store: Any,
+        store: StateStore | None,
         encode: Callable[[Any], bytes],
         decode: Callable[[bytes], Any],
         checksum: Callable[[bytes], int],
+        name: str = "the agent's state",
     ) -> None:
+        self._name = name
         self._store = store
         self._replace, self._sync, self._close = (getattr(store, name, None) for name in ("replace", "sync", "close"))
         self._encode = encode
@@ -53,32 +76,72 @@ class StateLog:
         self._size = 0
         self._compact_at = COMPACT_BYTES
         self._unsynced = False
+        self._current = AgentImage()
+        """The state with every saved fact applied, including those that the store failed to take."""
+        self.error: Exception | None = None
+        """Why the store is behind the current state; None if it is not."""
         self.cut = 0
         """Bytes of an unfinished record that were cut off."""
         try:
-            self.image = AgentImage() if store is None else self._compact()
+            self.image = AgentImage() if store is None else self._open(store.load())
             """The state at the start."""
         except BaseException:
             if self._close is not None:
                 self._close()
             raise
 
+    @property
+    def repairable(self) -> bool:
+        """Whether `repair` can recover from a failed write."""
+        return self._replace is not None
+
     def save(self, facts: tuple[Fact, ...]) -> None:
-        """Append one record; `sync` makes it durable."""
+        """Append one record; `sync` makes it durable. While `error` is set the facts are kept in memory only."""
         if self._store is None:
             return
-        record = self._record(facts)
-        self._store.append(record)
+        for fact in facts:
+            self._current.apply(fact)
+        if self.error is not None:
+            return
+        try:
+            record = self._record(facts)
+            self._store.append(record)
+        except Exception as error:
+            self.error = error
+            raise
         self._size += len(record)
         self._unsynced = True
-        if self._replace is not None and self._size > self._compact_at:
-            self._compact()
+        if self._size > self._compact_at:
+            try:
+                self._compact()
+            except Exception:  # `replace` is atomic, so the log is intact; there may be no room for a second copy
+                self._compact_at = self._size + COMPACT_BYTES
 
     def sync(self) -> None:
-        """Make everything saved durable."""
-        unsynced, self._unsynced = self._unsynced, False  # before: after a failed one, another might succeed in vain
-        if unsynced and self._sync is not None:
-            self._sync()
+        """Make everything saved durable. Does nothing while `error` is set."""
+        if self._unsynced and self._sync is not None and self.error is None:
+            try:
+                self._sync()
+            except Exception as error:
+                self.error = error
+                raise
+            self._unsynced = False
+
+    def withdraw(self, number: int) -> None:
+        """Forget the newest queued message, whose write failed, so that `repair` does not save it."""
+        self._current.outbox.pop(number, None)
+        self._current.highest = number - 1
+        self._current.tx = min(self._current.tx, number - 1)
+
+    def repair(self) -> bool:
+        """Try to rewrite the store after a failed write. Return whether it holds the current state."""
+        if self.error is not None and self.repairable:
+            try:
+                self._compact()
+                self.error = None
+            except Exception as error:
+                self.error = error
+        return self.error is None
 
     def close(self) -> None:
         """Sync, and let go of the store."""
@@ -96,15 +159,27 @@ class StateLog:
                 payload, form = self._encode([to_plain(fact) for fact in facts]), 0
         return _HEAD.pack(len(payload) | form, self._checksum(payload)) + payload
 
+    def _intact_payload(self, data: bytes, offset: int) -> bytes:
+        """Return the payload of the record at `offset`; empty if there is no intact record."""
+        start = offset + _HEAD.size
+        if start > len(data):
+            return b""
+        length, checksum = _HEAD.unpack_from(data, offset)
+        end = start + (length & ~_IS_ACKED)
+        if not start < end <= len(data):
+            return b""
+        # The checksum does not cover the form bit. Only a lone acknowledgement starts with a zero byte.
+        if bool(length & _IS_ACKED) != (data[start] == 0):
+            return b""
+        payload = data[start:end]
+        return payload if self._checksum(payload) == checksum else b""
+
     def _read(self, data: bytes) -> tuple[AgentImage, int]:
-        """What the whole records make up, and the bytes that these take."""
-        image, end = AgentImage(), 0
-        while len(data) - end >= _HEAD.size:
-            length, checksum = _HEAD.unpack_from(data, end)
-            size = length & ~_IS_ACKED
-            payload = data[end + _HEAD.size : end + _HEAD.size + size]
-            if not size or len(payload) != size or self._checksum(payload) != checksum:
-                break
+        """Return the state made up by the leading intact records, and their size in bytes."""
+        image = AgentImage()
+        end = 0
+        while payload := self._intact_payload(data, end):
+            length, _ = _HEAD.unpack_from(data, end)
             try:
                 if length & _IS_ACKED:
                     le, c = _ACKED.unpack_from(payload)
@@ -113,19 +188,43 @@ class StateLog:
                     for plain in self._decode(payload):
                         image.apply(from_plain(plain))
             except Exception as error:
-                raise StateError("the agent's state was written by another release") from error
-            end += _HEAD.size + size
+                raise StateError(f"{self._name} was written by another release") from error
+            end += _HEAD.size + len(payload)
         return image, end
 
-    def _compact(self) -> AgentImage:
-        data = self._store.load()
+    def _is_torn(self, tail: bytes) -> bool:
+        """Return whether `tail`, which starts with a bad record, can be the result of an interrupted append."""
+        if len(tail) <= _HEAD.size:
+            return True
+        length, checksum = _HEAD.unpack_from(tail)
+        if self._checksum(tail[_HEAD.size :]) == checksum:  # complete, with a damaged length
+            return False
+        incomplete = len(tail) - _HEAD.size < length & ~_IS_ACKED <= _TORN_BYTES_MAX
+        for offset in range(1, len(tail)):
+            if payload := self._intact_payload(tail, offset):
+                # A message body may contain bytes that look like a record, so an incomplete one needs more evidence.
+                ends_log = offset + _HEAD.size + len(payload) == len(tail)
+                if not incomplete or ends_log or self._checksum(tail[_HEAD.size : offset]) == checksum:
+                    return False
+        return True
+
+    def _open(self, data: bytes) -> AgentImage:
         image, whole = self._read(data)
         self.cut = len(data) - whole
-        if self.cut and (not whole or self._replace is None):
-            raise StateError("the agent's state is damaged")
-        if self._replace is not None:
-            record = self._record(image.snapshot())
-            self._replace(record)
-            self._size, self._compact_at = len(record), max(COMPACT_BYTES, 2 * len(record))
-            self._unsynced = False
+        if self.cut and not (whole and self.repairable and self._is_torn(data[whole:])):
+            raise StateError(
+                f"{self._name} is damaged after {whole} of {len(data)} bytes and was left unchanged; "
+                "move it away to start again without its queued messages and subscriptions"
+            )
+        for fact in image.snapshot():
+            self._current.apply(fact)
+        self._compact()
         return image
+
+    def _compact(self) -> None:
+        if self._replace is not None:
+            record = self._record(self._current.snapshot())
+            self._replace(record)
+            self._size = len(record)
+            self._compact_at = max(COMPACT_BYTES, 2 * len(record))
+            self._unsynced = False
