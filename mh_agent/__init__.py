@@ -3,20 +3,53 @@
 from typing import TYPE_CHECKING, Any
 
 from roamcast.mh_agent.agent import Agent
-from roamcast.mh_agent.events import AgentClosed, Receipt
-from roamcast.middleware.errors import Error
+from roamcast.mh_agent.drain import AsyncDrain, Drain
+from roamcast.mh_agent.errors import AgentClosed, StateWriteError
+from roamcast.mh_agent.receipt import Receipt
+from roamcast.middleware.errors import Error, LocalProtocolError
 from roamcast.middleware.mobile_host.errors import AgentEnded, BadAddressee, MessageTooLarge, OutboxFull, StateError
-from roamcast.middleware.mobile_host.events import Discontinuity, Live, Message, Presence, StateLost, Subscription
+from roamcast.middleware.mobile_host.events import (
+    Discontinuity,
+    Event,
+    Live,
+    Message,
+    Presence,
+    StateLost,
+    Subscription,
+)
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state_log import StateStore
 from roamcast.transport.errors import KeyFileError
 
 if TYPE_CHECKING:
     from roamcast.mh_agent.async_agent import AsyncAgent
 
 __all__ = [
-    "Agent", "AgentClosed", "AgentEnded", "AsyncAgent", "BadAddressee", "Discontinuity", "Error", "KeyFileError",
-    "Live", "Message", "MessageTooLarge", "OutboxFull", "Presence", "Receipt", "StateError", "StateLost",
+    "Agent",
+    "AgentClosed",
+    "AgentEnded",
+    "AgentSettings",
+    "AsyncAgent",
+    "AsyncDrain",
+    "BadAddressee",
+    "Discontinuity",
+    "Drain",
+    "Error",
+    "Event",
+    "KeyFileError",
+    "Live",
+    "LocalProtocolError",
+    "Message",
+    "MessageTooLarge",
+    "OutboxFull",
+    "Presence",
+    "Receipt",
+    "StateError",
+    "StateLost",
+    "StateStore",
+    "StateWriteError",
     "Subscription",
-]  # fmt: skip
+]
 
 
 def __getattr__(name: str) -> Any:

@@ -1,123 +1,110 @@
-"""The agent as a library: one background thread owns context and sockets; one lock guards the core.
-
-A call of the application is a tick of its own, and what it changed is on disk before it returns (`broadcast` and `send`
-sync; acknowledgements are written, and synced before a frame says them). Frames leave only from the thread.
-"""
+"""The agent's interface for synchronous code. docs/agent.md is its manual."""
 
 from __future__ import annotations
 
+import atexit
 import contextlib
+import functools
 import logging
 import os
-import random
+import sys
 import threading
 import time
-import weakref
-import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Self, cast
 
-import cbor2
-
-from roamcast.mh_agent.events import AgentClosed, Receipt
-from roamcast.mh_agent.link import Link
-from roamcast.mh_agent.state_file import StateFile, encode
+from roamcast.mh_agent import clock
+from roamcast.mh_agent.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.drain import Drain
+from roamcast.mh_agent.driver import Driver
+from roamcast.mh_agent.errors import AgentClosed
+from roamcast.mh_agent.options import (
+    BESIDE,
+    Acknowledge,
+    Body,
+    State,
+    body_bytes,
+    check_acknowledge,
+    locate_state,
+    settings_with,
+)
+from roamcast.mh_agent.readers import current_reader, in_signal_handler
+from roamcast.mh_agent.receipt import Receipt
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.mobile_host.errors import AgentEnded, StateError
-from roamcast.middleware.mobile_host.events import Event, event_of
+from roamcast.middleware.mobile_host.errors import AgentEnded
+from roamcast.middleware.mobile_host.events import Event, Live, event_of
 from roamcast.middleware.mobile_host.settings import AgentSettings, deadline_of
-from roamcast.middleware.mobile_host.state_log import StateLog
 from roamcast.middleware.rows import Kind
-from roamcast.transport.credential import read_credential
+from roamcast.middleware.settings import SECOND
+from roamcast.transport.credential import CredentialSource, load_credential
 
-T = TypeVar("T")
-
-BESIDE: Final = "beside the credential"
-SLEEP_MS_MAX: Final = 10_000  # a machine that slept may have slept through its timers: look at the clock
-NEVER: Final = 1 << 62
-LIVE_TODO_MAX: Final = 64  # live frames that may wait for the thread
+LIVE_TODO_MAX: Final = 64
+"""Live frames that may wait for the thread."""
+POLL_S: Final = 0.05
+HANDLER_GRACE_S: Final = 1.0
+"""How long `close` waits for other readers to finish their events."""
+INTERRUPTED_CLOSE_S: Final = 1.0
+"""How long queued messages get to leave after Ctrl-C."""
+LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
 _log = logging.getLogger(__name__)
+_open_agents: set[Agent] = set()
 
 
-def _now() -> int:
-    return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)) // 1_000  # also while it sleeps
-
-
-class Agent:
-    """One mobile host. A context manager, and an iterator of its events, which ends when it has left or is closed.
+class Agent(Driver):
+    """One mobile host: a thread-safe context manager, and an iterator of events that ends on `leave` or `close`.
 
     Args:
-        file: the credential that `mss-station hosts enrol` wrote.
-        state: a path, or a store as StateLog takes it; None: an ephemeral member, gone a minute after its link.
-        acknowledge: "auto": asking for the next event acknowledges the one before, and so do `close` and the end of the
-            `with` block without an error; "manual": `Message.ack`.
-        on_status: called by the agent's thread with `status` when that has changed.
-        journal: a folder for the witness journal, see docs/protocols/delivery-log.md; None: none is kept.
+        file: the credential that `mss-station hosts enrol` wrote: its path, or its content (then give `state` too).
+        state: a path or a StateStore. None makes an ephemeral member, which is removed a minute after its link ends.
+        acknowledge: "auto" acknowledges an event when the thread that received it asks for the next one, or closes
+            the agent without an exception. "manual" leaves that to `event.ack()`.
+        on_status: called with `status` when that changes, in a thread of its own. It may call the agent.
+        settings: limits and timers.
+        journal: a folder for the witness journal, see docs/protocols/delivery-log.md.
+        ping_idle: seconds between pings on an idle connection, from 1 to 86,400. Overrides `settings`.
 
-    Raises: KeyFileError, StateError, OSError: the credential or the state cannot be used.
+    Raises:
+        KeyFileError, StateError, OSError: the credential or the state cannot be used.
+        TypeError, ValueError: an argument is invalid.
     """
 
     def __init__(
         self,
-        file: str | os.PathLike[str],
+        file: CredentialSource,
         *,
-        state: Any = BESIDE,
-        acknowledge: Literal["auto", "manual"] = "auto",
-        on_status: Callable[[dict[str, Any]], None] | None = None,
+        state: State = BESIDE,
+        acknowledge: Acknowledge = "auto",
+        on_status: Callable[[dict[str, Any]], object] | None = None,
         settings: AgentSettings | None = None,
         journal: str | os.PathLike[str] | None = None,
+        ping_idle: float | None = None,
     ) -> None:
-        credential = read_credential(Path(file))
-        self.name = credential.name
-        stations = tuple((known.id, known.slot, known.endpoint, known.key.encode()) for known in credential.stations)
-        state = Path(file).with_suffix(".state") if state == BESIDE else state
-        store = StateFile(Path(state)) if isinstance(state, (str, os.PathLike)) else state
-        self._state = StateLog(store, encode, cbor2.loads, zlib.crc32)
-        if self._state.cut:
-            _log.warning("%s: %d bytes of an unfinished record of the state were cut off", self.name, self._state.cut)
-        self.watchers: list[Callable[[], None]] = []  # called under the lock when there may be news: must be quick
+        check_acknowledge(acknowledge)
+        settings = settings_with(settings, ping_idle)
+        credential, path = load_credential(file)
         self._auto = acknowledge == "auto"
-        self._taken: int | None = None
-        self._ended = ""  # code of the end of the membership
-        self._on_status = on_status
-        self._told: dict[str, Any] = {}
-        self._receipts: weakref.WeakValueDictionary[int, Receipt] = weakref.WeakValueDictionary()
-        self._mutex = threading.RLock()
-        self._changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
-        self._pid = os.getpid()
-        self._closed = self._woken = False
-        self._failure: Exception | None = None
-        self._todo: list[do.Connect | do.Disconnect | do.SendUp] = []
-        self._asked = self._reached = 0  # connections asked for or given up; how many of these the thread has come to
-        self._sleep_until = NEVER
-        with contextlib.ExitStack() as undo:
-            self._held = undo.enter_context(contextlib.ExitStack())  # what is let go of at the very end
-            self._held.callback(self._state.close)
-            make: Callable[..., AgentCore] = AgentCore
-            if journal is not None:
-                from roamcast.transport.witness import witnessed  # when it is asked for: most do without
+        self._acks = Acknowledgements(credential.name)
+        self._end_code = ""
+        self._closing = False
+        self._submitted = 0
+        folder = None if journal is None else Path(journal).absolute()
+        super().__init__(credential, locate_state(state, path), settings, on_status, folder)
+        _open_agents.add(self)
 
-                make = witnessed(Path(journal), credential.group, self._held)
-            self._core = make(
-                name=self.name, stations=stations, enrolled_at=credential.last, image=self._state.image,
-                settings=settings or AgentSettings(), rng=random.SystemRandom(), ephemeral=state is None,
-            )  # fmt: skip
-            self._link = Link(credential.keys)
-            undo.callback(self._link.close)
-            self._tick(AgentCore.start)
-            self._thread = threading.Thread(target=self._run, name=f"roamcast {self.name}", daemon=True)
-            self._thread.start()
-            undo.pop_all()
-
-    def __enter__(self) -> Agent:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._taken = self._taken if kind is None else None
-        second = [KeyboardInterrupt] if kind is KeyboardInterrupt else []  # it ends the waiting, the first one goes on
-        with contextlib.suppress(*second):
+        if kind is None:
+            self.close()
+            return
+        self._closing = True  # nothing is acknowledged for a caller that finds the agent closing
+        if kind is KeyboardInterrupt:
+            with contextlib.suppress(KeyboardInterrupt):  # a second one ends the wait; the first one propagates
+                self.close()
+        else:
             self.close()
 
     def __iter__(self) -> Iterator[Event]:
@@ -125,63 +112,177 @@ class Agent:
 
     def __next__(self) -> Event:
         try:
-            return self.receive()  # type: ignore[return-value]
+            return cast(Event, self.receive())
         except (AgentClosed, AgentEnded):
             if self.ended_well:
                 raise StopIteration from None
             raise
 
-    def broadcast(
-        self, body: bytes, topic: str | None = None, retain: bool = False, deadline: float | None = None
-    ) -> Receipt:
-        """Send to every host, or to the subscribers of a topic; kept when this returns.
+    # ---- sending ----
 
-        retain: it is the topic's last value, which is given to those who subscribe later; an empty body clears that.
-        deadline: int or float, to 86,400: it is live, in the same order: sent now or not at all, given within so many
-            seconds from when its station takes it (a wait before does not count; `live-delta` at most) or never.
-        Raises OutboxFull, MessageTooLarge, BadAddressee, AgentEnded, AgentClosed, TypeError, ValueError (the deadline).
+    def broadcast(
+        self, body: Body, topic: str | None = None, retain: bool = False, deadline: float | None = None
+    ) -> Receipt:
+        """Send to every host, or to the subscribers of a topic. The message is in the state when this returns.
+
+        Args:
+            body: bytes, or text to send as UTF-8.
+            retain: keep it as the topic's last value, which later subscribers receive. An empty body clears that.
+            deadline: send a live message: now or not at all, in the same order as the others. It is delivered within
+                this many seconds of reaching the station (at most 86,400, and at most `live-delta`), or never.
+
+        Raises:
+            OutboxFull, MessageTooLarge, BadAddressee, StateWriteError, AgentEnded, AgentClosed, TypeError, ValueError:
+                the message is not sent.
         """
         kind = Kind.RETAINED if retain else Kind.BROADCAST if topic is None else Kind.TOPIC
         return self._submit(body, topic, kind, deadline)
 
-    def send(self, host: str, body: bytes, deadline: float | None = None) -> Receipt:
-        """Send to one host, in one order with all broadcasts. As `broadcast`; BadAddressee also if `host` is None."""
+    def send(self, host: str, body: Body, deadline: float | None = None) -> Receipt:
+        """Send to one host, in one order with all broadcasts. See `broadcast`."""
         return self._submit(body, host, Kind.MAIL, deadline)
 
     def subscribe(self, topic: str) -> Receipt:
-        """Ask for a topic, for good: a Subscription event tells from where on its messages come, first its last value.
+        """Subscribe to `topic`, also across restarts. Queued like a message; raises as `broadcast`.
 
-        Asked again, the last value comes again. Raises as `broadcast`; kept and in order as what is sent.
+        A Subscription event marks where its messages begin. The last value follows it, also on a repeated call.
         """
         return self._submit(b"", topic, Kind.SUB)
 
     def unsubscribe(self, topic: str) -> Receipt:
-        """The contrary of `subscribe`."""
+        """Cancel the subscription to `topic`. Queued like a message; raises as `broadcast`."""
         return self._submit(b"", topic, Kind.UNSUB)
 
-    def receive(self, timeout: float | None = None) -> Event | None:
-        """The next event; waits at most `timeout` seconds, then None. Raises AgentEnded, AgentClosed."""
-        end = None if timeout is None else time.monotonic() + timeout
+    def flush(self, timeout: float | None = None) -> bool:
+        """Wait until no message queued before this call is pending, including those of earlier runs.
+
+        Returns False after `timeout` seconds, or once the agent is closed or its membership has ended.
+        A refused message is not pending: check its receipt.
+        """
+        return self._wait_for_station(self._flush_condition(), timeout)
+
+    def _submit(self, body: Body, to: str | None, kind: Kind, within: float | None = None) -> Receipt:
+        data = body_bytes(body)
         with self._lock:
-            while True:
-                given = self._tick(self._take_next)
-                if isinstance(given, do.Ended):
-                    self._ended = given.code
-                    raise AgentEnded(f"{given.code}: {given.text}")
-                if given is not None:
-                    self._taken = given.token if self._auto else None
-                    return event_of(given, self._acknowledge)
+            if within is None:
+                number = self._tick(lambda core: core.submit(data, to, kind), submits=True)
+                self._submitted += 1
+                receipt = Receipt(self._wait_for_station, number)
+            else:
+                room = sum(isinstance(one, do.SendLive) for one in self._todo) < LIVE_TODO_MAX
+                live = self._tick(lambda core: core.send_live(data, deadline_of(within), to, kind, room))
+                receipt = Receipt(self._wait_for_station, live.number, live.state, live.reason)
+            self._receipts[receipt.number] = receipt
+        return receipt
+
+    def _flush_condition(self) -> Callable[[], bool]:
+        """Return a test for whether the messages queued so far have left. It counts, because numbers can change."""
+        with self._lock:
+            submitted = self._submitted
+        return lambda: len(self._core.session.outbox) <= self._submitted - submitted
+
+    def _wait_for_station(self, condition: Callable[[], bool], timeout: float | None) -> bool:
+        with self._lock:
+            self.wait_for(lambda: condition() or self._has_ended(), timeout)
+            return condition()
+
+    # ---- receiving ----
+
+    def receive(self, timeout: float | None = None) -> Event | None:
+        """Return the next event, or None after `timeout` seconds. Raises AgentEnded, AgentClosed."""
+        end = None if timeout is None else time.monotonic() + timeout
+        request = self._request()
+        with self._lock:
+            while (event := self._poll(request)) is None:
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
-                    return None
+                    break
                 self._changed.wait(left)
+            return event
+
+    def drain(self, timeout: float = 30.0) -> Drain:
+        """Attach, yield all waiting events, send all queued messages, and suspend; for a wake-up by push.
+
+        The iteration also ends after `timeout` seconds. The result's `complete` attribute is then False.
+        """
+        return Drain(self._drain(timeout))
+
+    def _drain(self, timeout: float) -> Generator[Event, None, bool]:
+        self.resume()
+        end = time.monotonic() + timeout
+        while time.monotonic() < end and not self._tick(lambda core: core.drained):
+            if (event := self.receive(POLL_S)) is not None:
+                yield event
+            else:
+                self._tick(AgentCore.probe)
+        return self._end_drain(self._request())
+
+    def _end_drain(self, request: Request) -> bool:
+        with self._lock:
+            self._tick(lambda _: self._finish_previous(request))
+            complete = self._core.drained
+            if not complete:
+                problem = self._status()["problem"] or "messages may still be waiting"
+                _log.warning("%s: drain timed out: %s", self.name, problem)
+        self._rest(AgentCore.detach)
+        return complete
+
+    def _request(self) -> Request:
+        return Request(current_reader(), sys.exception(), self._acks.deliveries)
+
+    def _poll(self, request: Request) -> Event | None:
+        given = self._tick(lambda _: self._take(request))
+        if given is None:
+            if self._closing:
+                raise AgentClosed("the agent is closed")
+            return None
+        if isinstance(given, do.Ended):
+            self._end_code = given.code
+            raise AgentEnded(f"{given.code}: {given.text}")
+        if isinstance(given, do.LiveDelivered):  # its token is that of an earlier event, perhaps another reader's
+            return event_of(given, lambda _: self._acknowledge(self._acks.finish_before, request))
+        return event_of(given, functools.partial(self._acknowledge, self._acks.finish_through))
+
+    def _take(self, request: Request) -> do.Given | None:
+        self._finish_previous(request)
+        if self._closing:
+            return None
+        given = self._acks.next_abandoned() or self._core.take()
+        if given is not None and not isinstance(given, (do.Ended, do.LiveDelivered)):
+            self._acks.deliver(given, request)
+        return given
+
+    def _put_back(self, event: Event) -> None:
+        """Deliver `event` again, unless it is live and might miss its deadline."""
+        if not isinstance(event, Live):
+            with self._lock:
+                self._acks.put_back(event._token)
+                self._notify()
+
+    def _finish_previous(self, request: Request) -> None:
+        self._acks.collect(request.reader)
+        if self._auto:
+            self._acks.finish_before(request)
+            self._advance(self._core)
+
+    def _acknowledge(self, finish: Callable[[Any], None], through: int | Request) -> None:
+        with self._lock:
+            finish(through)
+            self._tick(self._advance)
+            self._require_saved()
+
+    def _advance(self, core: AgentCore) -> None:
+        if (token := self._acks.advance()) is not None:
+            core.ack(token)
+
+    # ---- the link ----
 
     def move(self, station: str) -> None:
         """Attach at this station first, one of `status["stations"]`. Raises LocalProtocolError for another one."""
         self._tick(lambda core: core.move(station))
 
     def suspend(self) -> None:
-        """Close sockets and context before this returns, until `resume`; what is sent meanwhile is kept."""
+        """Close all network sockets until `resume`. Messages sent meanwhile are queued."""
         self._rest(AgentCore.suspend)
 
     def resume(self) -> None:
@@ -189,202 +290,115 @@ class Agent:
         self._tick(AgentCore.resume)
 
     def network_changed(self) -> None:
-        """Reconnect at once: the old connection is worth nothing."""
+        """Reconnect now. Call this when the device changes network."""
         self._tick(AgentCore.network_changed)
 
-    def drain(self, timeout: float = 30.0) -> Iterator[Event]:
-        """Attach, give all that waits, send all that waits, say goodbye; for a wake-up by push. Then as suspended."""
-        self.resume()
-        end = time.monotonic() + timeout
-        while time.monotonic() < end and not self._tick(lambda core: core.drained):
-            if (event := self.receive(0.05)) is not None:
-                yield event
-            else:
-                self._tick(AgentCore.probe)
-        self._rest(AgentCore.detach)
-
     def leave(self, timeout: float = 30.0) -> None:
-        """End the membership for good. Raises TimeoutError if no station has confirmed it yet; it is asked on."""
+        """End the membership. Raises TimeoutError if no station confirms in time; the agent keeps asking."""
+        self._begin_leave()
+        if not self.wait_for(self._has_ended, timeout):
+            raise TimeoutError(LEAVE_UNCONFIRMED)
+
+    def _begin_leave(self) -> None:
         self._tick(AgentCore.leave)
         self.resume()
-        if not self.wait_for(lambda: self._core.status()["state"] == "ended", timeout):
-            raise TimeoutError("no station has confirmed yet that this host leaves")
-
-    def close(self) -> None:
-        """Say the acknowledgements and goodbye, end the thread, let go of the state. Membership and messages stay."""
-        if self._pid != os.getpid():
-            return
-        with contextlib.ExitStack() as ending, self._mutex:
-            if self._closed:
-                return
-            ending.push(self._held)
-            ending.callback(self._thread.join)  # first, and both of them whatever happens
-            try:
-                if self._failure is None:
-                    if self._taken is not None:
-                        self._acknowledge(self._taken)
-                    self._tick(AgentCore.detach)
-            finally:
-                self._closed = True
-                self._wake()
-
-    @property
-    def ended_well(self) -> bool:
-        """Whether the stream of events ends because the host has left or the agent was closed."""
-        return self._failure is None and self._ended in ("", "left")
-
-    @property
-    def status(self) -> dict[str, Any]:
-        """state (off, paused, attaching, open, ended), station, stations, waiting, problem, outbox, and more."""
-        return self._tick(lambda core: core.status()) | {"name": self.name}
-
-    def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Wait until `condition` holds, or nothing can change any more. Returns whether it holds."""
-        with self._lock:
-            self._changed.wait_for(lambda: condition() or self._closed or self._failure is not None, timeout)
-            return condition()
-
-    @property
-    def _lock(self) -> threading.RLock:
-        if self._pid != os.getpid():  # there the lock may be held for ever
-            raise AgentClosed("forked: this agent belongs to the parent process; a child needs one of its own")
-        return self._mutex
-
-    def _tick(self, call: Callable[[AgentCore], T], sync: bool = False) -> T:
-        """One call of the application, kept when it returns."""
-        with self._lock:
-            if self._closed or self._failure is not None:
-                raise AgentClosed(str(self._failure or "the agent is closed")) from self._failure
-            try:
-                self._core.begin(_now())
-                result = call(self._core)
-                self._perform(self._core.flush(), sync)
-            except (KeyboardInterrupt, SystemExit):  # the core may be ahead of the state: only a new agent can tell
-                self._fail(AgentClosed("a call was interrupted"))
-                raise
-            if self._todo or (self._core.next_wakeup() or NEVER) < self._sleep_until:
-                self._wake()
-            return result
-
-    def _perform(self, effects: list[do.AgentEffect], sync: bool = False) -> None:
-        try:
-            for effect in effects:
-                if isinstance(effect, do.Save):
-                    self._state.save(effect.facts)
-                elif isinstance(effect, do.Receipt):
-                    self._settle(effect)
-                elif isinstance(effect, do.Report):
-                    self._report(effect)
-                else:
-                    self._todo.append(effect)
-                    self._asked += not isinstance(effect, do.SendUp)
-                    sync = sync or not isinstance(effect, do.SendLive)
-            if sync:
-                self._state.sync()
-        except (StateError, OSError) as error:  # without its state an agent may not go on: nothing of this tick leaves
-            self._fail(error)
-            raise AgentClosed(f"the state cannot be kept: {error}") from error
-
-    def _fail(self, error: Exception) -> None:
-        self._failure = self._failure or error
-        self._todo.clear()
-        self._wake()
-        self._tell()
-
-    def _submit(self, body: bytes, to: str | None, kind: Kind, within: float | None = None) -> Receipt:
-        data = body if isinstance(body, bytes) else bytes(memoryview(body))
-        with self._lock:
-            if within is None:
-                receipt = Receipt(self, self._tick(lambda core: core.submit(data, to, kind), sync=True))
-            else:
-                room = sum(isinstance(one, do.SendLive) for one in self._todo) < LIVE_TODO_MAX
-                live = self._tick(lambda core: core.send_live(data, deadline_of(within), to, kind, room))
-                receipt = Receipt(self, live.number, live.state, live.reason)
-            self._receipts[receipt.number] = receipt
-        return receipt
-
-    def _acknowledge(self, token: int) -> None:
-        self._tick(lambda core: core.ack(token))
-
-    def _take_next(self, core: AgentCore) -> do.Given | None:
-        taken, self._taken = self._taken, None
-        if taken is not None:
-            core.ack(taken)
-        return core.take()
-
-    def _settle(self, effect: do.Receipt) -> None:
-        if (receipt := self._receipts.pop(effect.number, None)) is not None:
-            if effect.state != "renumbered":
-                receipt.state, receipt.id, receipt.reason = effect.state, effect.id or receipt.id, effect.reason
-            receipt.number = effect.became or receipt.number
-            self._receipts[receipt.number] = receipt
-
-    def _report(self, report: do.Report) -> None:
-        level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
-        _log.log(level, "%s: %s %s", self.name, report.event, report.fields)
 
     def _rest(self, call: Callable[[AgentCore], None]) -> None:
         self._tick(call)
         self.wait_for(lambda: self._reached == self._asked)
 
-    def _wake(self) -> None:
-        if not self._woken:
-            self._woken = True
-            self._link.wake()
+    # ---- status ----
 
-    def _tell(self) -> None:
-        self._changed.notify_all()
-        for watcher in self.watchers:
-            watcher()
+    @property
+    def ended_well(self) -> bool:
+        """Whether the stream of events ends because the host has left or the agent was closed."""
+        return self._failure is None and self._end_code in ("", "left")
 
-    def _run(self) -> None:
-        try:
-            while self._turn():
-                pass
-        except Exception as error:
-            _log.exception("%s: the agent has stopped", self.name)
-            with self._mutex:
-                self._fail(error)
-        finally:
-            with self._mutex:
-                self._woken = True  # nobody is there to be woken any more
-            self._link.close()
+    @property
+    def status(self) -> dict[str, Any]:
+        """state (off, paused, attaching, open, ended), station, stations, waiting, problem, outbox, and more."""
+        return self._tick(lambda _: self._status())
 
-    def _turn(self) -> bool:
-        """A turn of the thread: wait, read, one tick of the core, then do what it wants. Returns whether to go on."""
-        self._link.wait(min(SLEEP_MS_MAX, max(0, (self._sleep_until - _now() + 999) // 1_000)))
-        events, frames, lost = self._link.read()
+    def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
+        """Wait until `condition` holds, `timeout` seconds pass or the agent closes. Return whether it holds."""
+        with self._lock:
+            self._changed.wait_for(lambda: condition() or self._stopped, timeout)
+            return condition()
+
+    def _status(self) -> dict[str, Any]:
+        status = super()._status()
+        status["problem"] = status["problem"] or self._acks.problem()
+        return status
+
+    def _has_ended(self) -> bool:
+        return bool(self._core.status()["state"] == "ended")
+
+    # ---- closing ----
+
+    def close(self, timeout: float | None = None) -> None:
+        """Give queued messages time to leave, detach and release the state. The membership stays.
+
+        In auto mode this acknowledges the caller's last event, unless an exception or a signal is being handled.
+
+        Args:
+            timeout: seconds to wait for queued messages. By default the wait lasts while the link makes progress,
+                30 s at most, and ends at once if every station refuses the connection.
+        """
+        if self._pid != os.getpid():
+            return
+        request = self._request()
         with self._mutex:
-            self._woken = False
-            if go_on := not self._closed and self._failure is None:
-                self._core.begin(_now())
-                for event in events:
-                    self._core.connection_changed(event)
-                if self._reached == self._asked:  # else these are of a connection that the core has given up
-                    for frame in frames:
-                        self._core.receive(frame)
-                    if lost is not None:
-                        self._core.link_lost(lost)
-                self._core.expire()
-                self._perform(self._core.flush())
-            todo, self._todo = self._todo, []
-            self._sleep_until = self._core.next_wakeup() or NEVER
-            status = self._core.status() | {"name": self.name}
-            self._tell()
-        dropped = self._link.perform(todo)
-        if status["state"] in ("off", "ended"):
-            self._link.rest()
-        if todo:
+            if self._ticking or threading.current_thread() is self._thread:
+                # A signal handler or a watcher has interrupted the agent's own work, which must finish first.
+                threading.Thread(target=self.close, args=(timeout,), daemon=False).start()
+                return
+            acknowledge = self._begin_close(request, failed=in_signal_handler())
+        self._finish_close(request, acknowledge, timeout)
+
+    def _begin_close(self, request: Request, failed: bool) -> bool:
+        """End the delivery of events. Return whether the caller has finished its own."""
+        with self._mutex:
+            finished = not (failed or self._closing or self._acks.is_unwinding(request))
+            self._closing = True
+            self._notify()
+            return finished
+
+    def _finish_close(self, request: Request, acknowledge: bool, timeout: float | None) -> None:
+        started = clock.now()
+        try:
             with self._mutex:
-                self._reached += sum(not isinstance(effect, do.SendUp) for effect in todo)
-                for number, reason in dropped:
-                    self._settle(self._core.drop_live(number, reason))
-                self._tell()
-        told = {key: status[key] for key in ("state", "station", "waiting", "problem", "epoch", "incarnation")}
-        if self._on_status is not None and told != self._told:
-            self._told = told
-            try:
-                self._on_status(status)
-            except Exception:
-                _log.exception("%s: on_status failed", self.name)
-        return go_on
+                grace_s = HANDLER_GRACE_S if timeout is None else min(timeout, HANDLER_GRACE_S)
+                while not self._stopped:
+                    busy = self._acks.others_are_busy(request.reader)
+                    if acknowledge:
+                        self._tick(lambda _: self._finish_previous(request))
+                    if not busy or clock.now() >= started + grace_s * SECOND:
+                        break
+                    self._changed.wait(POLL_S)
+                self._wait_for_outbox(started, timeout, request.exception)
+        finally:
+            _open_agents.discard(self)
+            self._stop()
+
+    def _wait_for_outbox(self, started: int, timeout: float | None, exception: BaseException | None) -> None:
+        if timeout is None and isinstance(exception, KeyboardInterrupt):
+            timeout = INTERRUPTED_CLOSE_S
+        while self._core.session.outbox and not self._stopped:
+            state = self._core.status()["state"]
+            now = clock.now()
+            self._linger.observe(state, now)
+            end = self._linger.deadline(started) if timeout is None else started + timeout * SECOND
+            if now >= end or state in ("off", "ended") or self._state.error is not None:
+                break
+            self._changed.wait(POLL_S)
+
+
+@atexit.register
+def _flush_at_exit() -> None:
+    """Give the messages of agents that were not closed time to leave. They stay open for other exit handlers."""
+    started = clock.now()
+    for agent in list(_open_agents):
+        if agent._pid == os.getpid() and not agent._closed:
+            with agent._mutex:
+                agent._wait_for_outbox(started, None, getattr(sys, "last_value", None))
+                agent._log_unsent()

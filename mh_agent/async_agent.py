@@ -1,75 +1,348 @@
-"""The agent for asyncio: the same thread behind `call_soon_threadsafe`."""
+"""The agent's interface for asyncio.
+
+Everything that takes the agent's lock may wait for the disk, so it runs in one worker thread, in the order of the
+calls. Waiting for the network happens in the event loop and never occupies the worker.
+
+`receive` and `close` are plain functions that return coroutines. They must identify the calling task, and
+`asyncio.wait_for`, `gather` and `shield` run a coroutine in another one.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import functools
-from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+import inspect
+import os
+import sys
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, NamedTuple, Self, TypeVar, cast
 
-from roamcast.mh_agent.agent import Agent
-from roamcast.mh_agent.events import AgentClosed, Receipt
+from roamcast.mh_agent.acknowledgements import Request
+from roamcast.mh_agent.agent import INTERRUPTED_CLOSE_S, LEAVE_UNCONFIRMED, POLL_S, Agent
+from roamcast.mh_agent.coroutine_method import coroutine_method
+from roamcast.mh_agent.drain import AsyncDrain
+from roamcast.mh_agent.errors import AgentClosed
+from roamcast.mh_agent.options import BESIDE, Acknowledge, Body, State, body_bytes, check_acknowledge, settings_with
+from roamcast.mh_agent.readers import Outcome, Reader, current_reader
+from roamcast.mh_agent.receipt import Receipt
+from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.events import Event
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.transport.credential import CredentialSource
 
 T = TypeVar("T")
-_CALLS = (
-    "broadcast", "send", "subscribe", "unsubscribe", "move", "suspend", "resume", "network_changed", "leave",
-)  # fmt: skip
+
+
+class TaskReader(NamedTuple):
+    """A reader that is an asyncio task."""
+
+    task: asyncio.Task[Any]
+
+    def outcome(self) -> Outcome:
+        """See Reader."""
+        if not self.task.done():
+            return Outcome.RUNNING
+        # A finished task has a stack only if it raised. `exception()` would silence asyncio's report of the error.
+        failed = self.task.cancelled() or self.task.cancelling() or self.task.get_stack(limit=1)
+        return Outcome.FAILED if failed else Outcome.RETURNED
+
+
+class NotOpen(AgentClosed, AttributeError):
+    """An AsyncAgent was used before it was opened. An AttributeError too, so that `hasattr` works on properties."""
 
 
 class AsyncAgent:
-    """As Agent: `async with AsyncAgent(...) as agent`, `async for event in agent`, `await agent.broadcast(body)`."""
+    """Agent for asyncio: `async with AsyncAgent(...) as agent`, `async for event in agent`, `await agent.send(...)`.
 
-    def __init__(self, file: str, **options: Any) -> None:
-        self._make = functools.partial(Agent, file, **options)
+    It takes the arguments of Agent. Calls take effect in the order in which they start, and each task is one reader.
+    A plain `on_status` runs in a thread of the agent; a coroutine function runs in the event loop.
+    """
 
-    async def __aenter__(self) -> AsyncAgent:
-        self._loop, self._news = asyncio.get_running_loop(), asyncio.Event()
-        self.agent = await asyncio.to_thread(self._make)
-        self.agent.watchers.append(self._ring)
-        return self
+    def __init__(
+        self,
+        file: CredentialSource,
+        *,
+        state: State = BESIDE,
+        acknowledge: Acknowledge = "auto",
+        on_status: Callable[[dict[str, Any]], object] | None = None,
+        settings: AgentSettings | None = None,
+        journal: str | os.PathLike[str] | None = None,
+        ping_idle: float | None = None,
+    ) -> None:
+        check_acknowledge(acknowledge)
+        settings = settings_with(settings, ping_idle)
+        callback = None if on_status is None else functools.partial(self._call_back, on_status)
+        self._make: Callable[[], Agent] = lambda: Agent(
+            file, state=state, acknowledge=acknowledge, on_status=callback, settings=settings, journal=journal
+        )
+        self._agent: Agent | None = None
+        self._snapshot: dict[str, Any] = {}
+        self._deliveries = 0
+        """Deliveries that have reached the event loop; the worker may be one ahead."""
+        self._callbacks: set[asyncio.Future[object]] = set()
 
-    async def __aexit__(self, *error: Any) -> None:
-        await asyncio.to_thread(self.agent.__exit__, *error)
-
-    def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
-        if name not in _CALLS:
-            raise AttributeError(name)
-        return functools.partial(asyncio.to_thread, getattr(self.agent, name))
-
-    def __aiter__(self) -> AsyncAgent:
-        return self
-
-    async def __anext__(self) -> Event:
+    async def __aenter__(self) -> Self:
+        self._loop = asyncio.get_running_loop()
+        self._news = asyncio.Event()
+        self._polling = asyncio.Lock()
+        self._deliveries = 0
+        self._worker = ThreadPoolExecutor(1, "roamcast async")
+        self._opened: Future[None] = Future()
+        opening = self._worker.submit(self._open)
         try:
-            return await self.receive()  # type: ignore[return-value]
+            await asyncio.wrap_future(opening)
+        except BaseException:
+            self._worker.submit(lambda: opening.result().close(0))  # a cancelled open must not keep the state locked
+            self._worker.shutdown(wait=False)
+            raise
+        finally:
+            self._loop.call_soon(self._opened.set_result, None)
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None = None, *_: object) -> None:
+        await self._close(self._request(), None, failed=kind is not None)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __anext__(self) -> Coroutine[Any, Any, Event]:
+        return self._next(self._request())
+
+    @property
+    def agent(self) -> Agent:
+        """The underlying Agent, for use from other threads."""
+        if self._agent is None:
+            raise NotOpen("the agent is not open yet; use `async with AsyncAgent(...) as agent`")
+        return self._agent
+
+    @property
+    def name(self) -> str:
+        """The host's name."""
+        return self.agent.name
+
+    @property
+    def status(self) -> dict[str, Any]:
+        """See Agent.status. It reflects every call that has returned."""
+        self.agent._require_open()
+        return dict(self._snapshot)
+
+    @property
+    def ended_well(self) -> bool:
+        """See Agent.ended_well."""
+        return self.agent.ended_well
+
+    @property
+    def watchers(self) -> list[Callable[[], None]]:
+        """See Agent.watchers. They are called outside the event loop."""
+        return self.agent.watchers
+
+    async def broadcast(
+        self, body: Body, topic: str | None = None, retain: bool = False, deadline: float | None = None
+    ) -> Receipt:
+        """See Agent.broadcast. If the call is cancelled, the message may still be sent."""
+        return await self._call(self.agent.broadcast, body_bytes(body), topic, retain, deadline)
+
+    async def send(self, host: str, body: Body, deadline: float | None = None) -> Receipt:
+        """See Agent.send. If the call is cancelled, the message may still be sent."""
+        return await self._call(self.agent.send, host, body_bytes(body), deadline)
+
+    async def subscribe(self, topic: str) -> Receipt:
+        """See Agent.subscribe."""
+        return await self._call(self.agent.subscribe, topic)
+
+    async def unsubscribe(self, topic: str) -> Receipt:
+        """See Agent.unsubscribe."""
+        return await self._call(self.agent.unsubscribe, topic)
+
+    async def flush(self, timeout: float | None = None) -> bool:
+        """See Agent.flush."""
+        flushed = await self._call(self.agent._flush_condition)
+        await self._until(lambda: self._call(lambda: flushed() or self.agent._has_ended()), timeout)
+        return await self._call(flushed)
+
+    async def wait(self, receipt: Receipt, timeout: float | None = None) -> str:
+        """Like `receipt.wait(timeout)`, without blocking the event loop."""
+        await self.wait_for(lambda: receipt.state != "pending" or self._snapshot["state"] == "ended", timeout)
+        return receipt.state
+
+    async def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
+        """See Agent.wait_for. `condition` runs in the event loop."""
+
+        async def check() -> bool:
+            return condition()
+
+        return await self._until(check, timeout)
+
+    @coroutine_method
+    def receive(self, timeout: float | None = None) -> Coroutine[Any, Any, Event | None]:
+        """See Agent.receive. Cancelling the call loses no durable event."""
+        return self._receive(self._request(), timeout)
+
+    async def ack(self, event: Event) -> None:
+        """Like `event.ack()`, without blocking the event loop."""
+        await self._call(event.ack)
+
+    def drain(self, timeout: float = 30.0) -> AsyncDrain:
+        """See Agent.drain; use `async for`."""
+        agent = self.agent
+        end: float | None = None
+
+        async def step(request: Request) -> Event | bool:
+            nonlocal end
+            if end is None:
+                await self.resume()
+                end = time.monotonic() + timeout
+            while time.monotonic() < end and not await self._call(agent._tick, lambda core: core.drained):
+                if (event := await self._receive(request, POLL_S)) is not None:
+                    return event
+                await self._call(agent._tick, AgentCore.probe)
+            return await self._call(agent._end_drain, request)
+
+        return AsyncDrain(lambda: step(self._request()))
+
+    async def move(self, station: str) -> None:
+        """See Agent.move."""
+        await self._call(self.agent.move, station)
+
+    async def suspend(self) -> None:
+        """See Agent.suspend."""
+        await self._call(self.agent.suspend)
+
+    async def resume(self) -> None:
+        """See Agent.resume."""
+        await self._call(self.agent.resume)
+
+    async def network_changed(self) -> None:
+        """See Agent.network_changed."""
+        await self._call(self.agent.network_changed)
+
+    async def leave(self, timeout: float = 30.0) -> None:
+        """See Agent.leave."""
+        await self._call(self.agent._begin_leave)
+        if not await self.wait_for(lambda: self._snapshot["state"] == "ended", timeout):
+            raise TimeoutError(LEAVE_UNCONFIRMED)
+
+    @coroutine_method
+    def close(self, timeout: float | None = None) -> Coroutine[Any, Any, None]:
+        """See Agent.close. Once started, closing continues even if the call is cancelled."""
+        return self._close(self._request(), timeout, failed=False)
+
+    # ---- in the event loop ----
+
+    def _request(self) -> Request:
+        task = None
+        with contextlib.suppress(RuntimeError):  # no loop: the caller passes the coroutine to one
+            task = asyncio.current_task()
+        reader: Reader = current_reader() if task is None else TaskReader(task)
+        return Request(reader, sys.exception(), self._deliveries)
+
+    async def _next(self, request: Request) -> Event:
+        try:
+            return cast(Event, await self._receive(request, None))
         except (AgentClosed, AgentEnded) as error:
-            if self.agent.ended_well:
+            if self.ended_well:
                 raise StopAsyncIteration from error
             raise
 
-    async def receive(self, timeout: float | None = None) -> Event | None:
-        """See Agent.receive."""
-        return await self._ask(lambda: self.agent.receive(0), timeout)
+    async def _receive(self, request: Request, timeout: float | None) -> Event | None:
+        return await self._until(lambda: self._poll(request), timeout)
 
-    async def wait(self, receipt: Receipt, timeout: float | None = None) -> str:
-        """The state of a receipt, once it is not pending any more, at most `timeout` seconds later."""
-        await self._ask(lambda: receipt.state != "pending", timeout)
-        return receipt.state
+    async def _poll(self, request: Request) -> Event | None:
+        async with self._polling:  # the event of a cancelled call must be back before the next call takes one
+            job = self._submit(self.agent._poll, request)
+            try:
+                event = await asyncio.shield(asyncio.wrap_future(job))
+            except asyncio.CancelledError:
+                self._submit(self._undo_poll, job)
+                raise
+            self._deliveries = self.agent._acks.deliveries
+            return event
 
-    def _ring(self) -> None:
+    async def _close(self, request: Request, timeout: float | None, failed: bool) -> None:
+        agent = self._agent
+        if agent is None or agent._pid != os.getpid():
+            return
+        if timeout is None and isinstance(request.exception, asyncio.CancelledError):  # as by Ctrl-C or a timeout
+            timeout = INTERRUPTED_CLOSE_S
+        begun = self._submit(agent._begin_close, request, failed)
+        worker = self._worker
+
+        def finish() -> None:
+            try:
+                agent._finish_close(request, begun.result(), timeout)
+            finally:
+                worker.shutdown()
+
+        await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, finish))
+
+    async def _until(self, check: Callable[[], Awaitable[T]], timeout: float | None) -> T:
+        """Repeat `check` after every change, until its result is true, the time is up or the agent has stopped."""
+        end = None if timeout is None else time.monotonic() + timeout
+        while True:
+            stopped = self.agent._stopped
+            news = self._news
+            result = await check()
+            left = None if end is None else end - time.monotonic()
+            if result or stopped or (left is not None and left <= 0):
+                return result
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(left):
+                    await news.wait()
+
+    async def _call(self, function: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.wrap_future(self._submit(function, *arguments))
+
+    def _submit(self, function: Callable[..., T], *arguments: object) -> Future[T]:
+        lock = self.agent._lock
+
+        def job() -> T:
+            with lock:
+                try:
+                    return function(*arguments)
+                finally:
+                    self._snapshot = self.agent._status()
+
+        try:
+            return self._worker.submit(job)
+        except RuntimeError:  # the worker ends after the agent is closed, and then no call can block
+            done: Future[T] = Future()
+            done.set_result(job())
+            return done
+
+    def _announce(self) -> None:
+        self._news.set()
+        self._news = asyncio.Event()
+
+    def _start_callback(self, call: Awaitable[object]) -> None:
+        task = asyncio.ensure_future(call)
+        self._callbacks.add(task)  # the loop keeps only weak references
+        task.add_done_callback(self._callbacks.discard)
+
+    # ---- in other threads ----
+
+    def _open(self) -> Agent:
+        agent = self._make()
+        with agent._lock:
+            self._agent = agent
+            self._snapshot = agent._status()
+            agent.watchers.append(self._on_change)
+        return agent
+
+    def _undo_poll(self, job: Future[Event | None]) -> None:
+        if job.exception() is None and (event := job.result()) is not None:
+            self.agent._put_back(event)
+
+    def _on_change(self) -> None:
+        self._snapshot = self.agent._status()
         with contextlib.suppress(RuntimeError):  # the loop was closed with the agent still open
-            self._loop.call_soon_threadsafe(self._news.set)
+            self._loop.call_soon_threadsafe(self._announce)
 
-    async def _ask(self, question: Callable[[], T], timeout: float | None) -> T | None:
-        """Ask at once and whenever there is news, until the answer is true."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
-                while True:
-                    self._news.clear()
-                    if answer := question():
-                        return answer
-                    await self._news.wait()
-        return None
+    def _call_back(self, on_status: Callable[[dict[str, Any]], object], status: dict[str, Any]) -> None:
+        self._opened.result()  # the callback may use the name that `async with` binds
+        result = on_status(status)
+        if inspect.isawaitable(result):
+            self._loop.call_soon_threadsafe(self._start_callback, result)

@@ -6,14 +6,19 @@ import argparse
 import logging
 import signal
 import sys
+import time
 from collections.abc import Sequence
+from pathlib import Path
 
 from roamcast.mh_agent.agent import Agent
+from roamcast.mh_agent.options import PING_IDLE_S_MAX
 from roamcast.middleware.errors import Error
 from roamcast.middleware.mobile_host.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.transport.plain_text import plain
 
 POLL_S, REFUSAL_S = 0.25, 0.5  # a refusal comes in its place in the order, after the receipt that it is stored
+LIVE_REFUSAL_S_MAX = 6.0
+STOP_S = 1.0  # after a signal, queued messages get this long to leave
 AsItIs = argparse.RawDescriptionHelpFormatter
 LISTEN = """Print what comes, one a line, until a signal. Columns are parted by tabs; the first one tells what it is:
   sender   text               a broadcast, or mail for this host
@@ -37,6 +42,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     send = commands.add_parser("send", help="broadcast a text, mail it to one host, or send it on a topic")
     for command in (listen, send):
         command.add_argument("file", metavar="FILE", help="credential that `mss-station hosts enrol` wrote")
+        command.add_argument(
+            "--ping-idle",
+            type=float,
+            metavar="S",
+            help="seconds between pings on an idle connection; set it below the timeout of a NAT (default: 240)",
+        )
     listen.add_argument("--topic", metavar="T", action="append", default=[], help="subscribe to this topic")
     listen.add_argument("--presence", metavar="HOST", action="append", default=[], help="tell when HOST comes and goes")
     listen.add_argument("--journal", metavar="FOLDER", help="write down there what was given, for the nightly audit")
@@ -47,7 +58,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     send.add_argument("--deadline", type=float, metavar="S", help="live: now and within S seconds, or not at all")
     send.add_argument("--timeout", type=float, default=30.0, metavar="S", help="seconds to wait for a station")
     send.add_argument("text", metavar="TEXT", type=str.encode)
-    options = parser.parse_args(arguments)
+    options, extra = parser.parse_known_args(arguments)
+    if any("secret" in argument for argument in extra):
+        parser.error("unrecognized arguments (not shown: they may contain a secret); FILE is the credential's path")
+    if extra:
+        parser.error(f"unrecognized arguments: {' '.join(extra)}")
+    if options.ping_idle is not None and not 1 <= options.ping_idle <= PING_IDLE_S_MAX:
+        parser.error(f"--ping-idle must be from 1 to {PING_IDLE_S_MAX} seconds")
     if options.command == "send" and options.retain and (not options.topic or options.deadline is not None):
         parser.error("--retain needs --topic, and has no --deadline")
     if options.command == "send" and options.deadline is not None and not 0 < options.deadline <= 86_400:
@@ -65,7 +82,7 @@ def _listen(options: argparse.Namespace) -> int:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _: stopped.append(received))
     topics = options.topic + [Presence.topic(host) for host in options.presence]
-    with Agent(options.file, journal=options.journal) as agent:
+    with Agent(Path(options.file), journal=options.journal, ping_idle=options.ping_idle) as agent:
         wanted = bool(topics)
         while not stopped:
             for topic in topics if wanted else ():
@@ -75,6 +92,7 @@ def _listen(options: argparse.Namespace) -> int:
             if event is not None:
                 text, error = _line(event)
                 print(text, file=sys.stderr if error else sys.stdout, flush=True)
+        agent.close(STOP_S)
     return 0
 
 
@@ -94,17 +112,22 @@ def _line(event: Event) -> tuple[str, bool]:
 
 
 def _send(options: argparse.Namespace) -> int:
-    with Agent(options.file, acknowledge="manual") as agent:
+    with Agent(Path(options.file), acknowledge="manual", ping_idle=options.ping_idle) as agent:
+        refusal_s = REFUSAL_S
         aimed = options.to or options.topic
         if options.deadline is not None:
+            started = time.monotonic()
             agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), options.timeout)
+            # The refusal of a live message takes one round trip; attaching took four or five.
+            refusal_s = min(REFUSAL_S + (time.monotonic() - started) / 3, LIVE_REFUSAL_S_MAX)
         if options.to is None:
             receipt = agent.broadcast(options.text, options.topic, options.retain, options.deadline)
         else:
             receipt = agent.send(options.to, options.text, options.deadline)
-        agent.wait_for(lambda: receipt.state != "pending" or agent.status["state"] == "ended", options.timeout)
-        agent.wait_for(lambda: receipt.state != "sent" and not (aimed and receipt.state == "stored"), REFUSAL_S)
+        receipt.wait(options.timeout)
+        agent.wait_for(lambda: receipt.state != "sent" and not (aimed and receipt.state == "stored"), refusal_s)
         ended, problem = agent.status["state"] == "ended", agent.status["problem"]
+        agent.close(timeout=0)  # --timeout has been spent already
     state = "never to be sent" if ended and receipt.state == "pending" else receipt.state
     state = receipt.reason if receipt.reason == "not-attached" else state
     if state not in ("stored", "sent"):

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import time
+import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import cbor2
 import pytest
 import zmq
 
 from roamcast.mh_agent import Agent
+from roamcast.mh_agent.state_file import MAGIC
 from roamcast.middleware.host_frames import PROTOCOL_VERSION, Hello, Msg, Welcome
+from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.mobile_host.state_log import StateLog
 from roamcast.middleware.rows import Item, Kind
 from roamcast.transport.curve import generate
 from roamcast.transport.host_codec import encode_down
@@ -117,4 +123,16 @@ def make_agent(credential: Path) -> Iterator[Callable[..., Agent]]:
 
     yield make
     for agent in agents:
-        agent.close()
+        agent.close(timeout=0)
+
+
+@pytest.fixture
+def saved_state(credential: Path) -> Callable[[], AgentImage]:
+    """Read the state that the next run would find if the process were killed now."""
+
+    def read() -> AgentImage:
+        content = credential.with_suffix(".state").read_bytes().removeprefix(MAGIC)
+        store = SimpleNamespace(load=lambda: content, replace=lambda data: None)
+        return StateLog(store, cbor2.dumps, cbor2.loads, zlib.crc32).image
+
+    return read

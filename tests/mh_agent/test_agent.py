@@ -95,9 +95,16 @@ def test_receipt_that_does_not_come_stays_pending(make_agent):
     assert make_agent().broadcast(b"x").wait(0.01) == "pending"
 
 
-def test_text_is_no_body(make_agent):
-    with pytest.raises(TypeError):
-        make_agent().broadcast("text")
+def test_text_is_sent_as_utf8(make_agent, station):
+    make_agent().broadcast("grüß")
+    station.welcome()
+    assert station.expect(Data).body == "grüß".encode()
+
+
+@pytest.mark.parametrize("body", [5, None, [1]])
+def test_other_types_are_no_body(make_agent, body):
+    with pytest.raises(TypeError, match="must be bytes or str"):
+        make_agent().broadcast(body)
 
 
 def test_discontinuity_is_an_event(make_agent, station):
@@ -174,9 +181,10 @@ def test_drain_gives_all_that_waits_and_says_goodbye(make_agent, station):
     station.expect(Hello)  # of the connection that suspend() closes
     agent.suspend()
     bodies = []
+    events = agent.drain(10)
 
     def drain() -> None:
-        bodies.extend(event.body for event in agent.drain(10))
+        bodies.extend(event.body for event in events)
 
     drainer = threading.Thread(target=drain)
     drainer.start()
@@ -188,6 +196,7 @@ def test_drain_gives_all_that_waits_and_says_goodbye(make_agent, station):
         station.say(Pong(2))
     station.expect(Detach)
     drainer.join()
+    assert events.complete
     assert bodies == [b"1", b"2"]
     assert agent.status["state"] == "off"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import itertools
 import os
 import signal
@@ -114,14 +115,17 @@ def test_interrupt_at_any_moment_of_a_call_is_not_dropped_and_leaves_nothing_loc
                     raise KeyboardInterrupt
 
         try:
+            gc.disable()  # a collection would run the destructors of unrelated objects inside the call
             sys.setprofile(interrupt)
             receipt = agent.broadcast(b"x")  # kept, for Python does drop an interrupt that falls into a destructor
             sys.setprofile(None)
             interrupted = False
         except KeyboardInterrupt:
             interrupted = True
+        finally:
+            gc.enable()
         assert interrupted == (left < 0), f"dropped at moment {moment}"
-        closing = threading.Thread(target=agent.close, daemon=True)
+        closing = threading.Thread(target=agent.close, args=(0,), daemon=True)
         closing.start()
         closing.join(10)
         assert not closing.is_alive(), f"locked since moment {moment}"

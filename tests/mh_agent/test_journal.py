@@ -57,7 +57,7 @@ def test_what_is_acknowledged_is_told_in_order_with_its_place(make_agent, statio
     station.deliver(10, b"1", b"2", b"3")
     messages = [agent.receive(10) for _ in range(3)]
     messages[1].ack()
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), given_at(11), given_at(12)], "the third was given and never acknowledged"
     (segment,) = segments(journal)
     assert (segment.status, segment.header.writer, segment.header.group) == ("unsigned", "journal", "demo")
@@ -71,7 +71,7 @@ def test_taking_the_next_and_closing_count_as_acknowledging(make_agent, station,
     station.deliver(0, b"1", b"2")
     agent.receive(10)
     agent.receive(10)
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), given_at(1), given_at(2)]
 
 
@@ -84,7 +84,7 @@ def test_what_is_sent_is_told_with_what_had_been_given(make_agent, station, jour
     agent.receive(10)
     agent.send("bob", b"x")
     data = station.expect(Data)
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), (SENT, 1, 0, 0, ""), (SENT, 2, 1, 6, "bob")]
     assert (data.number, data.e, data.c) == (2, 1, 6), "as the station is told"
 
@@ -94,7 +94,7 @@ def test_what_was_refused_was_not_sent(make_agent, station, journal):
     agent.broadcast(b"x")
     with pytest.raises(Exception, match="wait"):
         agent.broadcast(b"y")
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), (SENT, 1, 0, 0, "")]
 
 
@@ -107,7 +107,7 @@ def test_a_message_that_comes_again_in_the_next_session_is_told_once(make_agent,
     station.welcome(at=100)
     station.deliver(100)
     first.ack()
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), given_at(1)], "at the place where it was given"
 
 
@@ -126,7 +126,7 @@ def test_gaps_and_a_new_incarnation_are_told(make_agent, station, journal):
     event = agent.receive(10)
     assert isinstance(event, StateLost)
     event.ack()
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), (GAP, 1, 3), (GIVEN, 1, 4, 2, 4, 7, 4), (LOST,)]
     assert [segment.header.incarnation for segment in segments(journal)] == [hello.incarnation, lost.incarnation]
     assert [segment.events for segment in segments(journal)] == [3, 1], "to each what was given to it"
@@ -145,7 +145,7 @@ def test_messages_that_go_on_under_a_new_incarnation_are_sent_anew(make_agent, s
     station.say(Reset(station.expect(Hello).e))
     assert station.welcome().incarnation != hello.incarnation
     assert station.expect(Data).number == 1
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), (SENT, 1, 1, 0, ""), (SENT, 2, 1, 0, "bob"), (LOST,), (SENT, 1, 0, 0, "bob")]
 
 
@@ -157,7 +157,7 @@ def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
     assert until(lambda: len(told(journal)) == 21), "and the rest a second later"
     (segment,) = segments(journal)
     assert segment.status == "open" and segment.blocks <= 4
-    agent.close()
+    agent.close(0)
     assert segments(journal)[0].status == "unsigned"
 
 
@@ -186,7 +186,7 @@ def test_a_new_life_goes_on_in_the_next_segment(make_agent, station, journal):
     for number in (1, 2):
         agent = make_agent(journal=journal)
         agent.broadcast(b"x")
-        agent.close()
+        agent.close(0)
         assert told(journal)[-1][:2] == (SENT, number)
     first, second = segments(journal)
     assert (second.header.prev, second.header.seq, second.header.note) == (first.end, 2, "")
@@ -212,7 +212,7 @@ def test_a_journal_that_cannot_be_written_stops_nothing_and_is_said_once(make_ag
     assert agent.status["journal"]["problem"] == "File too large"
     station.deliver(0, b"1")
     assert agent.receive(10).body == b"1"
-    agent.close()
+    agent.close(0)
     said = [record.message for record in caplog.records if "journal" in record.message]
     assert said == ["ada: the journal cannot be written: File too large"]
     assert told(journal) == [(LOST,), given_at(1)]
@@ -226,7 +226,7 @@ def test_a_folder_that_cannot_be_used_is_an_error_at_the_start(make_agent, crede
     agent = make_agent(journal=journal)
     with pytest.raises(FolderInUse):
         Agent(credential, journal=journal, state=None)
-    agent.close()
+    agent.close(0)
     make_agent(journal=journal)
 
 
@@ -250,7 +250,7 @@ def test_what_was_not_kept_is_not_told(make_agent, station, journal):
     state.full = True
     with pytest.raises(AgentClosed):
         agent.broadcast(b"not kept")
-    agent.close()
+    agent.close(0)
     assert told(journal) == [(LOST,), (SENT, 1, 0, 0, "")]
     assert segments(journal)[0].status == "open", "its end may be missing: the next header says so"
 
@@ -279,3 +279,16 @@ def test_command_listen_keeps_one(credential, station, journal, tmp_path):
     assert listener.wait(10) == 0
     assert told(journal) == [(LOST,), given_at(1), given_at(2)]
     assert main(["listen", str(credential), "--journal", str(credential)]) == 3
+
+
+def test_a_message_whose_write_failed_is_not_journalled(make_agent, journal):
+    state = Appended()
+    state.replace = state.append
+    agent = make_agent(journal=journal, state=state)
+    state.full = True
+    with pytest.raises(AgentClosed):
+        agent.send("eve", b"failed")
+    state.full = False
+    agent.send("bob", b"sent")
+    agent.close(0)
+    assert told(journal) == [(LOST,), (SENT, 1, 0, 0, "bob")]

@@ -1,0 +1,155 @@
+"""Track which reader holds which event, and how far the stream may be acknowledged.
+
+The protocol's acknowledgement is cumulative, but readers finish their events in any order. The stream is acknowledged
+up to the first unfinished event. The events of a reader that failed are delivered again. Those of a reader that
+returned pass to the next reader, because a short-lived thread or task often only fetches an event for its caller.
+"""
+
+from __future__ import annotations
+
+import heapq
+import logging
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Final
+
+from roamcast.mh_agent import clock
+from roamcast.mh_agent.readers import Outcome, Reader
+from roamcast.middleware.mobile_host.effects import Delivered, Notice
+from roamcast.middleware.settings import SECOND
+
+BLOCKED_AFTER: Final = 30 * SECOND
+BLOCKED: Final = (
+    "an event that one thread or task has not finished holds back later acknowledgements, and delivery stops when "
+    "the window is full; call ack() on that event"
+)
+_log = logging.getLogger("roamcast.mh_agent.agent")
+
+
+@dataclass(slots=True)
+class Request:
+    """One call of `receive` or `close`, as of the moment at which the application made it."""
+
+    reader: Reader
+    exception: BaseException | None
+    """The exception that the caller was handling."""
+    deliveries: int
+    """Deliveries before the call. A task can have overlapping calls, which must not finish each other's events."""
+
+
+@dataclass(slots=True, order=True)
+class _Entry:
+    token: int
+    given: Delivered | Notice = field(compare=False)
+    reader: Reader | None = None
+    exception: BaseException | None = None
+    delivery: int = 0
+    """Value of `Acknowledgements.deliveries` when it was last delivered."""
+
+
+class Acknowledgements:
+    """The events that were delivered and not acknowledged. Guarded by the agent's lock."""
+
+    def __init__(self, name: str) -> None:
+        self.deliveries = 0
+        self._name = name
+        self._tokens: deque[int] = deque()
+        """All unacknowledged events, ascending."""
+        self._unfinished: dict[int, _Entry] = {}
+        self._held: dict[Reader, deque[_Entry]] = {}
+        """Each reader's unfinished events, in order of delivery."""
+        self._abandoned: list[_Entry] = []
+        """Heap of the events to deliver again."""
+        self._blocked_since: int | None = None
+        self._warned = False
+
+    def deliver(self, given: Delivered | Notice, request: Request) -> None:
+        """Record that `request` returns this event."""
+        if given.token not in self._unfinished:
+            self._tokens.append(given.token)
+        self.deliveries += 1
+        entry = _Entry(given.token, given, request.reader, request.exception, self.deliveries)
+        self._unfinished[given.token] = entry
+        self._held.setdefault(request.reader, deque()).append(entry)
+
+    def put_back(self, token: int) -> None:
+        """Undo `deliver` for an event that never reached the application."""
+        entry = self._unfinished.get(token)
+        if entry is not None and entry.reader is not None:
+            self._held[entry.reader].remove(entry)
+            if not self._held[entry.reader]:
+                del self._held[entry.reader]
+            self._abandon(entry)
+
+    def next_abandoned(self) -> Delivered | Notice | None:
+        """Remove and return the oldest event that must be delivered again."""
+        while self._abandoned:
+            entry = heapq.heappop(self._abandoned)
+            if entry.token in self._unfinished:
+                return entry.given
+        return None
+
+    def collect(self, successor: Reader) -> None:
+        """Take the events from readers that have ended."""
+        for reader in [reader for reader in self._held if reader != successor]:
+            outcome = reader.outcome()
+            if outcome is Outcome.FAILED:
+                _log.warning("%s: a reader failed or was cancelled; its unfinished events will come again", self._name)
+                for entry in self._held.pop(reader):
+                    self._abandon(entry)
+            elif outcome is Outcome.RETURNED:
+                entries = [*self._held.pop(reader), *self._held.get(successor, ())]
+                for entry in entries:
+                    entry.reader = successor
+                self._held[successor] = deque(sorted(entries, key=lambda entry: entry.delivery))
+
+    def finish_before(self, request: Request) -> None:
+        """Finish the events that the reader had received when it made `request`."""
+        self._finish(request.reader, request.deliveries)
+
+    def finish_through(self, token: int) -> None:
+        """Finish an event, and those that its reader received before it."""
+        entry = self._unfinished.get(token)
+        if entry is not None and entry.reader is not None:
+            self._finish(entry.reader, entry.delivery)
+        self._unfinished.pop(token, None)
+
+    def is_unwinding(self, request: Request) -> bool:
+        """Return whether the caller is handling an exception that was raised after its last event was delivered."""
+        held = self._held.get(request.reader)
+        return request.exception is not None and not (held and held[-1].exception is request.exception)
+
+    def others_are_busy(self, reader: Reader) -> bool:
+        """Return whether another reader is still handling an event."""
+        return any(other != reader and other.outcome() is Outcome.RUNNING for other in self._held)
+
+    def advance(self) -> int | None:
+        """Return the token up to which the stream can be acknowledged, if it has moved."""
+        token = None
+        while self._tokens and self._tokens[0] not in self._unfinished:
+            token = self._tokens.popleft()
+            self._blocked_since = None
+            self._warned = False
+        if self._blocked_since is None and len(self._tokens) > len(self._unfinished):
+            self._blocked_since = clock.now()
+        return token
+
+    def problem(self) -> str | None:
+        """Describe, and log once, an unfinished event that has long held back finished ones."""
+        if self._blocked_since is None or clock.now() - self._blocked_since < BLOCKED_AFTER:
+            return None
+        if not self._warned:
+            self._warned = True
+            _log.warning("%s: %s", self._name, BLOCKED)
+        return BLOCKED
+
+    def _finish(self, reader: Reader, last_delivery: int) -> None:
+        held = self._held.get(reader)
+        while held and held[0].delivery <= last_delivery:
+            del self._unfinished[held.popleft().token]
+        if not held:
+            self._held.pop(reader, None)
+
+    def _abandon(self, entry: _Entry) -> None:
+        entry.reader = None
+        heapq.heappush(self._abandoned, entry)

@@ -1,0 +1,55 @@
+"""The iterators that `drain` returns."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from typing import Any
+
+from roamcast.middleware.mobile_host.events import Event
+
+
+class Drain(Generator[Event, None, None]):
+    """The events of one `Agent.drain`.
+
+    Attributes:
+        complete: True once everything was received and sent; False until then, and after a timeout.
+    """
+
+    def __init__(self, events: Generator[Event, None, bool]) -> None:
+        self.complete = False
+        self._events = self._record_result(events)
+
+    def send(self, value: None) -> Event:
+        """Return the next event."""
+        return self._events.send(value)
+
+    def throw(self, *error: Any) -> Event:
+        """End the iteration with an exception."""
+        return self._events.throw(*error)
+
+    def _record_result(self, events: Generator[Event, None, bool]) -> Generator[Event, None, None]:
+        self.complete = yield from events
+
+
+class AsyncDrain(AsyncIterator[Event]):
+    """The events of one `AsyncAgent.drain`. `step` returns the next event, or finally the value of `complete`.
+
+    Attributes:
+        complete: True once everything was received and sent; False until then, and after a timeout.
+    """
+
+    def __init__(self, step: Callable[[], Awaitable[Event | bool]]) -> None:
+        self.complete = False
+        self._step = step
+        self._ended = False
+
+    def __anext__(self) -> Awaitable[Event]:
+        return self._next(None if self._ended else self._step())
+
+    async def _next(self, step: Awaitable[Event | bool] | None) -> Event:
+        result = self.complete if step is None else await step
+        if not isinstance(result, bool):
+            return result
+        self.complete = result
+        self._ended = True
+        raise StopAsyncIteration

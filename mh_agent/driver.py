@@ -1,0 +1,370 @@
+"""Run an agent's core against the clock, its state and the network.
+
+One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
+returns. Messages are synced at once; acknowledgements are synced before a frame reports them. One background thread
+owns the sockets.
+
+No frame may report a fact that is not durable. After a failed write the driver therefore drops the connection and
+discards the core's frames until the state has been rewritten. The next session replays whatever was missed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import random
+import threading
+import weakref
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import cbor2
+
+from roamcast.mh_agent import clock
+from roamcast.mh_agent.errors import AgentClosed, StateWriteError
+from roamcast.mh_agent.linger import Linger
+from roamcast.mh_agent.link import Link
+from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.state_file import StateFile, encode
+from roamcast.mh_agent.status_callback import StatusCallback
+from roamcast.middleware.mobile_host import effects as do
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state_log import StateLog, StateStore
+from roamcast.middleware.settings import SECOND
+from roamcast.transport.credential import Credential
+
+T = TypeVar("T")
+
+SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so the clock is read at least this often
+NEVER: Final = 1 << 62
+REPAIR_INTERVAL: Final = SECOND
+_log = logging.getLogger("roamcast.mh_agent.agent")
+
+
+class Driver:
+    """The core, state, lock and thread on which `Agent` builds the application's calls."""
+
+    def __init__(
+        self,
+        credential: Credential,
+        state: Path | StateStore | None,
+        settings: AgentSettings,
+        on_status: Callable[[dict[str, Any]], object] | None,
+        journal: Path | None,
+    ) -> None:
+        self.name = credential.name
+        self.watchers: list[Callable[[], None]] = []
+        """Called under the lock whenever something may have changed. They must not block."""
+        self._ephemeral = state is None
+        self._receipts: weakref.WeakValueDictionary[int, Receipt] = weakref.WeakValueDictionary()
+        self._mutex = threading.RLock()
+        self._changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
+        self._pid = os.getpid()
+        self._closed = False
+        self._woken = False
+        self._ticking = False
+        self._running = True
+        self._failure: Exception | None = None
+        self._todo: list[do.Connect | do.Disconnect | do.SendUp] = []
+        self._asked = 0
+        """Connects and disconnects that the core has requested."""
+        self._reached = 0
+        """How many of those the thread has performed."""
+        self._sleep_until = NEVER
+        self._repair_at = NEVER
+        self._callback: StatusCallback | None = None
+        with contextlib.ExitStack() as undo:
+            self._resources = undo.enter_context(contextlib.ExitStack())
+            self._state = self._open_state(state)
+            self._resources.callback(self._state.close)
+            self._core = self._make_core(credential, settings, journal)
+            self._linger = Linger(self._core)
+            self._link = Link(credential.keys)
+            undo.callback(self._link.close)
+            self._tick(AgentCore.start)
+            self._require_saved()
+            if on_status is not None:
+                self._callback = StatusCallback(self.name, on_status)
+                undo.callback(self._callback.stop)
+            self._thread = threading.Thread(target=self._run, name=f"roamcast {self.name}", daemon=True)
+            self._thread.start()
+            undo.pop_all()
+
+    def _open_state(self, state: Path | StateStore | None) -> StateLog:
+        if isinstance(state, Path):
+            log = StateLog(StateFile(state), encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}")
+        else:
+            log = StateLog(state, encode, cbor2.loads, zlib.crc32)
+        if log.cut:
+            _log.warning("%s: %d bytes of an unfinished record of the state were cut off", self.name, log.cut)
+        return log
+
+    def _make_core(self, credential: Credential, settings: AgentSettings, journal: Path | None) -> AgentCore:
+        make: Callable[..., AgentCore] = AgentCore
+        if journal is not None:
+            from roamcast.transport.witness import witnessed  # imported on demand: most agents keep no journal
+
+            make = witnessed(journal, credential.group, self._resources)
+        return make(
+            name=self.name,
+            stations=tuple((known.id, known.slot, known.endpoint, known.key.encode()) for known in credential.stations),
+            enrolled_at=credential.last,
+            image=self._state.image,
+            settings=settings,
+            rng=random.SystemRandom(),
+            ephemeral=self._ephemeral,
+        )
+
+    # ---- ticks ----
+
+    @property
+    def _lock(self) -> threading.RLock:
+        if self._pid != os.getpid():  # in a forked child the lock may be held forever
+            raise AgentClosed("forked: this agent belongs to the parent process; a child needs one of its own")
+        return self._mutex
+
+    @property
+    def _stopped(self) -> bool:
+        return self._closed or self._failure is not None
+
+    def _require_open(self) -> None:
+        if self._stopped:
+            raise AgentClosed(str(self._failure or "the agent is closed")) from self._failure
+
+    def _tick(self, call: Callable[[AgentCore], T], submits: bool = False) -> T:
+        """Run one call of the application and save what it changed.
+
+        If the call `submits` a message, that is synced; or it is withdrawn, and StateWriteError is raised.
+        """
+        with self._lock:
+            self._require_open()
+            try:
+                self._ticking = True
+                self._core.begin(clock.now())
+                if submits:
+                    self._repair()
+                    self._require_saved()
+                result = call(self._core)
+                self._perform(self._core.flush(), submits)
+            except (KeyboardInterrupt, SystemExit):  # the core may be ahead of the state: only a new agent can tell
+                self._fail(AgentClosed("a call was interrupted"))
+                raise
+            finally:
+                self._ticking = False
+            if self._todo or (self._core.next_wakeup() or NEVER) < self._sleep_until:
+                self._wake()
+            return result
+
+    def _perform(self, effects: list[do.AgentEffect], submits: bool = False) -> None:
+        error = self._save(effects, submits)
+        for effect in effects:
+            if isinstance(effect, do.Receipt):
+                self._settle(effect)
+            elif isinstance(effect, do.Report):
+                self._report(effect)
+            elif not isinstance(effect, do.Save) and (self._state.error is None or isinstance(effect, do.Disconnect)):
+                self._todo.append(effect)
+                self._asked += not isinstance(effect, do.SendUp)
+        if error is None:
+            return
+        if submits:
+            number = self._core.session.outbox.highest
+            self._core.withdraw(number)
+            self._state.withdraw(number)
+        self._go_offline(error)
+        if submits:
+            self._repair()  # the store may hold the withdrawn message
+            raise StateWriteError(f"the message was not sent: {_write_problem(error)}") from error
+
+    def _settle(self, effect: do.Receipt) -> None:
+        if (receipt := self._receipts.pop(effect.number, None)) is not None:
+            if effect.state != "renumbered":
+                receipt.id = effect.id or receipt.id
+                receipt.reason = effect.reason
+                receipt.state = effect.state
+            receipt.number = effect.became or receipt.number
+            self._receipts[receipt.number] = receipt
+
+    def _report(self, report: do.Report) -> None:
+        level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
+        _log.log(level, "%s: %s %s", self.name, report.event, report.fields)
+
+    def _status(self) -> dict[str, Any]:
+        status = self._core.status() | {"name": self.name}
+        if self._state.error is not None:
+            status["problem"] = _write_problem(self._state.error)
+        return status
+
+    # ---- the state ----
+
+    def _save(self, effects: list[do.AgentEffect], sync: bool) -> Exception | None:
+        """Write a tick's facts, and sync if its frames need that. Return the error of a write that can be repaired."""
+        try:
+            for effect in effects:
+                if isinstance(effect, do.Save):
+                    self._state.save(effect.facts)
+                elif not isinstance(effect, (do.Receipt, do.Report, do.SendLive)):
+                    sync = True
+            if sync:
+                self._state.sync()
+        except Exception as error:  # an application's store may raise anything
+            if self._state.repairable:
+                return error
+            self._fail(error)
+            raise AgentClosed(f"the state cannot be kept: {error}; close the agent and open it again") from error
+        return None
+
+    def _require_saved(self) -> None:
+        if self._state.error is not None:
+            raise StateWriteError(_write_problem(self._state.error)) from self._state.error
+
+    def _go_offline(self, error: Exception) -> None:
+        _log.error("%s: %s", self.name, _write_problem(error))
+        self._repair_at = clock.now() + REPAIR_INTERVAL
+        self._core.unsaved = True
+        self._core.network_changed()
+        self._perform([*self._core.flush(), do.Disconnect()])
+        self._wake()
+
+    def _repair(self) -> None:
+        """After a failed write, try to rewrite the state and reconnect."""
+        if self._state.error is None:
+            return
+        if not self._state.repair():
+            self._repair_at = clock.now() + REPAIR_INTERVAL
+            return
+        _log.info("%s: the state can be written again", self.name)
+        self._repair_at = NEVER
+        self._core.unsaved = False
+        self._core.network_changed()
+        self._perform(self._core.flush())
+        self._wake()
+
+    # ---- the thread ----
+
+    def _wake(self) -> None:
+        if not self._woken:
+            self._woken = True
+            self._link.wake()
+
+    def _notify(self) -> None:
+        self._changed.notify_all()
+        for watcher in self.watchers:
+            watcher()
+
+    def _fail(self, error: Exception) -> None:
+        self._failure = self._failure or error
+        self._todo.clear()
+        self._wake()
+        self._notify()
+
+    def _run(self) -> None:
+        try:
+            while self._turn():
+                pass
+        except Exception as error:
+            _log.exception("%s: the agent has stopped", self.name)
+            with self._mutex:
+                self._fail(error)
+        finally:
+            with self._mutex:
+                self._woken = True  # the link is about to close and cannot be woken
+                self._running = False
+                self._changed.notify_all()
+            if self._callback is not None:
+                self._callback.stop()
+            self._link.close()
+
+    def _turn(self) -> bool:
+        """Wait, read, run one tick of the core and perform its effects. Return whether to continue."""
+        self._link.wait(min(SLEEP_MS_MAX, max(0, (self._sleep_until - clock.now() + 999) // 1_000)))
+        events, frames, lost = self._link.read()
+        with self._mutex:
+            self._woken = False
+            now = clock.now()
+            if go_on := not self._stopped:
+                self._core.begin(now)
+                if now >= self._repair_at:
+                    self._repair()
+                for event in events:
+                    self._core.connection_changed(event)
+                    self._linger.connection_changed(event)
+                if self._reached == self._asked:  # else these are of a connection that the core has given up
+                    for frame in frames:
+                        self._core.receive(frame)
+                    if lost is not None:
+                        self._core.link_lost(lost)
+                self._core.expire()
+                self._perform(self._core.flush())
+            todo, self._todo = self._todo, []
+            self._sleep_until = min(self._core.next_wakeup() or NEVER, self._repair_at)
+            status = self._status()
+            self._linger.observe(status["state"], now)
+            self._notify()
+        dropped = self._link.perform(todo)
+        if status["state"] in ("off", "ended"):
+            self._link.rest()
+        if todo:
+            with self._mutex:
+                self._reached += sum(not isinstance(effect, do.SendUp) for effect in todo)
+                for number, reason in dropped:
+                    self._settle(self._core.drop_live(number, reason))
+                self._notify()
+        if self._callback is not None:
+            self._callback.offer(status)
+        return go_on
+
+    # ---- stopping ----
+
+    def _stop(self) -> None:
+        """Detach, release the state and end the threads. Raises StateWriteError if detaching cannot be saved."""
+        with contextlib.ExitStack() as ending, self._mutex:
+            ending.callback(self._join)
+            if self._closed:
+                return
+            with self._resources:
+                try:
+                    if self._failure is None:
+                        self._detach()
+                finally:
+                    self._closed = True
+                    self._wake()
+                    self._log_unsent()
+                    if self._ephemeral:
+                        self._discard_outbox()
+
+    def _detach(self) -> None:
+        reported = self._state.error is not None
+        self._tick(AgentCore.detach)
+        if self._state.error is not None and self._state.repair():
+            self._core.unsaved = False
+            self._core.begin(clock.now())  # lets the journal count the last tick
+        if not reported:
+            self._require_saved()
+
+    def _log_unsent(self) -> None:
+        count = len(self._core.session.outbox)
+        if count and self._ephemeral:
+            _log.error("%s: %d unconfirmed message(s) discarded, because the agent keeps no state", self.name, count)
+        elif count:
+            _log.warning("%s: %d message(s) stay queued until the agent is opened again", self.name, count)
+
+    def _discard_outbox(self) -> None:
+        outbox = self._core.session.outbox
+        for number in outbox.entries:
+            self._settle(do.Receipt(number, "unknown" if number <= outbox.tx else "dropped", reason="closed"))
+
+    def _join(self) -> None:
+        with self._mutex:  # waiting releases the lock even if the caller holds it, as a signal handler may
+            self._changed.wait_for(lambda: not self._running)
+        self._thread.join()
+        if self._callback is not None:
+            self._callback.join()
+
+
+def _write_problem(error: Exception) -> str:
+    return f"the agent's state cannot be written: {error}; free some space or repair the storage"

@@ -1,0 +1,15 @@
+"""Errors that the agent library adds to those of its protocol core."""
+
+from roamcast.middleware.errors import Error
+from roamcast.middleware.mobile_host.errors import StateError
+
+
+class AgentClosed(Error):
+    """The agent was closed, has stopped after a failure, or belongs to the parent of this process."""
+
+
+class StateWriteError(StateError, AgentClosed):
+    """A call failed because the state could not be written. The agent stays open, and the call can be repeated.
+
+    It is also an AgentClosed, which programs written for release 0.1.0 catch in this situation.
+    """

@@ -1,0 +1,63 @@
+"""Decide how long `close` waits for queued messages when the caller gives no timeout."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.effects import ConnectionEvent
+from roamcast.middleware.settings import SECOND
+from roamcast.transport.sockets import NO_HANDSHAKE
+
+TOTAL: Final = 30 * SECOND
+CONTACT: Final = 9 * SECOND
+"""Skipping a dead station, a name lookup and a TCP handshake, at a round trip of 3 s."""
+ATTACH: Final = 24 * SECOND
+"""Four more round trips, and a margin for jitter."""
+ANSWER: Final = 3 * SECOND
+SLOWEST_BYTES_PER_SECOND: Final = 1_000
+
+
+class Linger:
+    """Follows the link, to tell a slow one from one that is not worth waiting for. Times are in microseconds."""
+
+    def __init__(self, core: AgentCore) -> None:
+        self._core = core
+        self._attaching_since: int | None = None
+        self._contacted = False
+        self._attach_time = 0
+        self._oldest = 0
+        self._progress_at = 0
+
+    def connection_changed(self, event: ConnectionEvent) -> None:
+        """Take note of whether any address has accepted a connection."""
+        if event.state == "established" or event.reason == NO_HANDSHAKE:
+            self._contacted = True
+
+    def observe(self, state: str, now: int) -> None:
+        """Take note of the agent's state."""
+        if state in ("attaching", "paused"):
+            if self._attaching_since is None:
+                self._attaching_since = now
+        elif self._attaching_since is not None:
+            self._attach_time = now - self._attaching_since
+            self._attaching_since = None
+            self._contacted = False
+            self._progress_at = now
+        if self._core.session.outbox.una != self._oldest:
+            self._oldest = self._core.session.outbox.una
+            self._progress_at = now
+
+    def deadline(self, started: int) -> int:
+        """Return when a `close` that began at `started` should stop waiting, given what is known now."""
+        session = self._core.session
+        if session.is_open:
+            oldest = session.outbox.entries.get(session.outbox.una)
+            line_time = len(oldest.body) * SECOND // SLOWEST_BYTES_PER_SECOND if oldest else 0
+            end = max(started, self._progress_at) + ANSWER + self._attach_time + line_time
+        elif self._attaching_since is not None and self._core.connecting:
+            patience = ATTACH if self._contacted else CONTACT
+            end = max(self._attaching_since + patience, started + SECOND)
+        else:
+            end = started
+        return min(end, started + TOTAL)

@@ -1,0 +1,66 @@
+"""Validation of the arguments that Agent and AsyncAgent share."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from pathlib import Path
+from typing import Final, Literal
+
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state_log import StateStore
+from roamcast.middleware.settings import SECOND
+from roamcast.transport.errors import KeyFileError
+
+BESIDE: Final = "beside the credential"
+PING_IDLE_S_MAX: Final = 86_400
+
+Acknowledge = Literal["auto", "manual"]
+Body = bytes | bytearray | memoryview | str
+State = str | os.PathLike[str] | StateStore | None
+
+
+def check_acknowledge(acknowledge: object) -> None:
+    """Raise ValueError for an unknown acknowledgement mode."""
+    if acknowledge not in ("auto", "manual"):
+        raise ValueError('acknowledge must be "auto" or "manual"')
+
+
+def settings_with(settings: AgentSettings | None, ping_idle: float | None) -> AgentSettings:
+    """Return `settings`, or the defaults, with `ping_idle` (seconds) applied. Raises TypeError, ValueError."""
+    settings = settings or AgentSettings()
+    if ping_idle is None:
+        return settings
+    if isinstance(ping_idle, bool) or not isinstance(ping_idle, (int, float)):
+        raise TypeError(f"ping_idle must be a number of seconds, not {type(ping_idle).__name__}")
+    if not 1 <= ping_idle <= PING_IDLE_S_MAX:
+        raise ValueError(f"ping_idle must be from 1 to {PING_IDLE_S_MAX} seconds, not {ping_idle}")
+    return dataclasses.replace(settings, ping_idle=round(ping_idle * SECOND))
+
+
+def locate_state(state: State, credential: Path | None) -> Path | StateStore | None:
+    """Return where the state is kept. `credential` is None for one from memory. Raises KeyFileError, TypeError."""
+    if state == BESIDE:
+        if credential is None:
+            raise KeyFileError(
+                "a credential from memory has no file to keep the state beside; "
+                "pass state=PATH, a StateStore, or None for an ephemeral host"
+            )
+        return credential.with_suffix(".state")
+    if isinstance(state, (str, os.PathLike)):
+        return Path(state)
+    if state is not None and not (hasattr(state, "load") and hasattr(state, "append")):
+        raise TypeError(f"state must be a path, a StateStore or None, not {type(state).__name__}")
+    return state
+
+
+def body_bytes(body: Body) -> bytes:
+    """Return a message body as immutable bytes; text is encoded as UTF-8. Raises TypeError."""
+    if isinstance(body, bytes):
+        return body
+    if isinstance(body, str):
+        return body.encode()
+    try:
+        return bytes(memoryview(body))
+    except TypeError:
+        raise TypeError(f"a message body must be bytes or str, not {type(body).__name__}") from None

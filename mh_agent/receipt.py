@@ -1,0 +1,48 @@
+"""The receipt of a sent message."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from roamcast.middleware.rows import MessageId
+
+WaitFunction = Callable[[Callable[[], bool], float | None], object]
+
+
+class Receipt:
+    """What became of a sent message. The agent updates the attributes as it learns more.
+
+    Attributes:
+        state: one of
+
+            - ``pending``: queued, and not confirmed by a station yet.
+            - ``stored``: durable at a station. ``lost`` or ``refused`` may follow.
+            - ``refused``: the station does not allow it; see `reason`.
+            - ``lost``: the only station that had it is permanently lost. Send it again if it still matters.
+            - ``unknown``: it was in transit when the station or this host's state was lost. It may have arrived.
+            - ``sent``: a live message was passed to the link. This does not confirm delivery.
+            - ``dropped``: a live message was dropped here or by the station, possibly after reaching some hosts; or
+              an agent without state was closed before it could send the message.
+
+        reason: why it was refused or dropped: ``not-attached``, ``congested``, ``closed``, or the station's reason.
+        number: the host's sequence number. It changes when the host continues under a new incarnation.
+        id: the message's id, if the agent has learned it.
+    """
+
+    def __init__(self, wait: WaitFunction, number: int, state: str = "pending", reason: str = "") -> None:
+        self.number = number
+        self.state = state
+        self.reason = reason
+        self.id: MessageId | None = None
+        self._wait = wait
+
+    def __repr__(self) -> str:
+        return f"Receipt(number={self.number}, state={self.state!r}, reason={self.reason!r}, id={self.id})"
+
+    def wait(self, timeout: float | None = None) -> str:
+        """Wait up to `timeout` seconds for a state other than ``pending``, and return the state.
+
+        The wait also ends when the agent is closed or its membership ends.
+        """
+        self._wait(lambda: self.state != "pending", timeout)
+        return self.state

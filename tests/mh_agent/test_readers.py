@@ -1,0 +1,193 @@
+"""An event is acknowledged only when the code that received it has finished."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from roamcast.mh_agent import acknowledgements
+
+
+@pytest.fixture
+def loaded(make_agent, station):
+    """Make an agent for which the messages 1 to 6 wait."""
+
+    def make(**options):
+        agent = make_agent(**options)
+        station.welcome()
+        station.deliver(0, *(b"%d" % n for n in range(1, 7)))
+        assert agent.wait_for(lambda: agent.status["in_hand"] == 6, 10)
+        return agent
+
+    return make
+
+
+@contextlib.contextmanager
+def busy_reader(agent):
+    """Keep a thread busy with the next event; it acknowledges that at the end."""
+    steps = threading.Barrier(2, timeout=10)
+
+    def read():
+        event = agent.receive(10)
+        steps.wait()
+        steps.wait()
+        event.ack()
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(read)
+        steps.wait()
+        yield
+        steps.wait()
+
+
+@pytest.mark.parametrize("error", [ValueError, KeyboardInterrupt, SystemExit])
+@pytest.mark.parametrize("events", [iter, lambda agent: agent.drain()], ids=["iteration", "drain"])
+def test_close_during_an_exception_does_not_acknowledge(loaded, saved_state, error, events):
+    agent = loaded()
+    with pytest.raises(error):
+        try:
+            for event in events(agent):
+                if event.body == b"2":
+                    raise error
+        finally:
+            agent.close()
+    assert saved_state().c == 1
+
+
+def test_an_ordinary_close_acknowledges(loaded, saved_state):
+    agent = loaded()
+    agent.receive(10)
+    agent.close()
+    assert saved_state().c == 1
+
+
+def test_an_exception_older_than_the_event_does_not_count(loaded, saved_state):
+    try:
+        raise ValueError
+    except ValueError:
+        with loaded() as agent:
+            agent.receive(10)
+    assert saved_state().c == 1
+
+
+@pytest.mark.parametrize("mode", ["auto", "manual"])
+def test_a_reader_does_not_acknowledge_for_another(loaded, saved_state, mode):
+    agent = loaded(acknowledge=mode)
+    with busy_reader(agent):
+        events = list(iter(lambda: agent.receive(0), None))
+        if mode == "manual":
+            events[-1].ack()
+        assert (len(events), saved_state().c) == (5, 0)
+    assert saved_state().c == 6
+
+
+def test_a_reader_that_holds_back_others_is_reported(loaded, monkeypatch, caplog):
+    monkeypatch.setattr(acknowledgements, "BLOCKED_AFTER", 0)
+    agent = loaded()
+    with busy_reader(agent):
+        assert agent.status["problem"] is None
+        agent.receive(10).ack()
+        assert "call ack()" in agent.status["problem"]
+    assert agent.status["problem"] is None
+    assert caplog.text.count("holds back") == 1
+
+
+def test_close_does_not_acknowledge_for_a_busy_thread(loaded, saved_state):
+    agent = loaded()
+    with busy_reader(agent):
+        agent.close(0)
+    assert saved_state().c == 0
+
+
+def test_close_lets_a_handler_finish(loaded, saved_state, monkeypatch):
+    monkeypatch.setattr("roamcast.mh_agent.agent.HANDLER_GRACE_S", 10)
+    agent = loaded()
+    closer = threading.Thread(target=agent.close)
+    for _ in agent:
+        closer.start()
+        assert agent.wait_for(lambda: agent._closing, 10)
+    closer.join()
+    assert saved_state().c == 1
+
+
+def run_in_thread(function):
+    thread = threading.Thread(target=function)
+    thread.start()
+    thread.join()
+
+
+def run_in_pool(function):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(function)
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
+@pytest.mark.parametrize("run", [run_in_thread, run_in_pool])
+@pytest.mark.parametrize("mode", ["auto", "manual"])
+def test_the_event_of_a_failed_reader_comes_again(loaded, saved_state, run, mode):
+    agent = loaded(acknowledge=mode)
+
+    def fail():
+        with contextlib.nullcontext():
+            raise ValueError(agent.receive(10))
+
+    run(fail)
+    event = agent.receive(10)
+    assert event.body == b"1"
+    event.ack()
+    run(fail)
+    agent.close()
+    assert saved_state().c == 1
+
+
+@pytest.mark.parametrize("run", [run_in_thread, run_in_pool])
+def test_threads_that_fetch_one_event_each_count_as_one_reader(loaded, saved_state, run):
+    agent = loaded()
+    bodies = []
+    for _ in range(3):
+        run(lambda: bodies.append(agent.receive(10).body))
+    assert (bodies, saved_state().c) == ([b"1", b"2", b"3"], 2)
+    agent.close()
+    assert saved_state().c == 3
+
+
+def test_close_in_a_signal_handler_does_not_acknowledge(loaded, saved_state):
+    agent = loaded()
+    previous = signal.signal(signal.SIGUSR1, lambda *_: agent.close())
+    try:
+        for _ in agent:
+            signal.raise_signal(signal.SIGUSR1)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    assert saved_state().c == 0
+
+
+@pytest.mark.parametrize(("ending", "position"), [("pass", 1), ("raise ValueError", 0)])
+def test_close_in_an_exit_handler(credential, station, saved_state, ending, position):
+    program = f"""
+import atexit, sys
+from roamcast.mh_agent import Agent
+agent = Agent(sys.argv[1])
+atexit.register(agent.close)
+print(agent.receive(10).body)
+{ending}
+"""
+    with subprocess.Popen([sys.executable, "-c", program, credential], stdout=subprocess.PIPE) as process:
+        station.welcome()
+        station.deliver(0, b"1")
+        assert process.communicate(timeout=20)[0] == b"b'1'\n"
+    assert saved_state().c == position
+
+
+def test_drain_reports_a_timeout(make_agent, station, caplog):
+    station.socket.close()
+    events = make_agent().drain(0.1)
+    assert list(events) == []
+    assert not events.complete
+    assert "drain timed out" in caplog.text
