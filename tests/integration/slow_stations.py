@@ -177,7 +177,8 @@ def snapshot(group: Group) -> Transfer:
     return transfer
 
 
-def configuration(group: Group, count: int = 60) -> Transfer:
+def configuration(group: Group) -> Transfer:
+    count = 60
     members = [f"{number:060}" for number in range(250)]
     group.slow_down()
     with group.measure(group.s2, count * sum(map(len, members))) as transfer:
@@ -188,7 +189,8 @@ def configuration(group: Group, count: int = 60) -> Transfer:
     return transfer
 
 
-def station_mail(group: Group, count: int = 8) -> Transfer:
+def station_mail(group: Group) -> Transfer:
+    count = 8
     group.slow_down()
     with group.measure(group.s2, count * LARGEST) as transfer:
         for _ in range(count):
