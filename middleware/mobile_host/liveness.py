@@ -20,9 +20,6 @@ from roamcast.middleware.settings import SECOND
 FAR = 1 << 62
 """Never."""
 
-SLOWEST_BYTES_PER_S = 300
-"""A quarter of 10 kbit/s, which leaves room for stalls and for other traffic on the link."""
-
 
 class Liveness:
     """All times are monotonic microseconds. `delay`, `waiting` and `wait_until` also apply before WELCOME."""
@@ -93,7 +90,7 @@ class Liveness:
 
     def received(self, now: int, size: int) -> None:
         """Extend all timeouts by the time for which `size` bytes may have occupied the downlink."""
-        self._extend(now, size * SECOND // SLOWEST_BYTES_PER_S)
+        self._extend(now, size * SECOND // self._settings.slowest_bytes_per_s)
 
     def data_answered(self, now: int) -> None:
         """Restart the timeouts of PING and LEAVE, which may be queued behind more DATA."""

@@ -49,6 +49,9 @@ class AgentSettings:
     """A PING or LEAVE unanswered, or DATA without progress, for this long ends the session."""
     allowance_max: int = 20 * SECOND
     """The measured delay of the link is added to every timeout, up to this much."""
+    slowest_bytes_per_s: int = 300
+    """Received messages extend the timeouts by their line time at this rate. A quarter of 10 kbit/s leaves room for
+    stalls and for other traffic."""
     stall_notice: int = 3 * SECOND
     """The status reports a problem when an answer is this late."""
     freeze: int = 10 * SECOND

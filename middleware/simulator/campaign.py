@@ -14,6 +14,8 @@ from roamcast.middleware.simulator.lan.keys_options import draw_keys
 from roamcast.middleware.simulator.lan.keys_run import run_keys
 from roamcast.middleware.simulator.live.options import draw_live
 from roamcast.middleware.simulator.live.run import run_live
+from roamcast.middleware.simulator.networks.options import draw_networks
+from roamcast.middleware.simulator.networks.run import run_networks
 from roamcast.middleware.simulator.result import Drawn, Result
 from roamcast.middleware.simulator.run import run
 from roamcast.middleware.simulator.unicast.options import draw_unicast
@@ -27,7 +29,9 @@ LIVE = "live"
 """Delta-causal messages alone."""
 CLUSTERS = "clusters"
 """Composite clusters of stations and gateways alone; all other scenarios are of stations and hosts."""
-SCENARIOS = (*stations.SCENARIOS, LAN, CMD, LIVE, CLUSTERS)
+NETWORKS = "networks"
+"""Slow and delayed host links, with default timers."""
+SCENARIOS = (*stations.SCENARIOS, LAN, CMD, LIVE, CLUSTERS, NETWORKS)
 
 Job = tuple[str, int, frozenset[str], Mapping[str, Any]]
 
@@ -40,6 +44,8 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any]) -> Drawn:
         return draw_live(seed, overrides)
     if scenario == CLUSTERS:
         return draw_clusters(seed, overrides)
+    if scenario == NETWORKS:
+        return draw_networks(seed, overrides)
     return draw_keys(seed, overrides) if scenario == LAN else stations.draw(scenario, seed, overrides)
 
 
@@ -69,6 +75,8 @@ def _one(job: Job) -> Result:
         return run_live(seed, mutants, overrides)
     if scenario == CLUSTERS:
         return run_clusters(seed, mutants, overrides)
+    if scenario == NETWORKS:
+        return run_networks(seed, overrides)
     return run(scenario, seed, mutants, overrides)
 
 

@@ -8,7 +8,7 @@ from random import Random
 from typing import Any
 
 from roamcast.middleware.errors import LocalProtocolError
-from roamcast.middleware.host_frames import DownFrame
+from roamcast.middleware.host_frames import DownFrame, UpFrame
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import (
     AgentEffect,
@@ -337,18 +337,12 @@ class HostNode:
                     done = []
                     self._gate()
                     self.disk.sync()
-                case Connect(slot):
-                    if self.connection is not None:
-                        self._radio.close(self.connection)
-                    self.connection = self._radio.connect(self, self._stations[slot])
-                    self._trace.note("connect", self.name, slot, self.connection.number)
+                case Connect():
+                    self._connect(effect)
                 case Disconnect():
-                    if self.connection is not None:
-                        self._radio.close(self.connection)
-                        self.connection = None
+                    self._disconnect(effect)
                 case SendUp(frame):
-                    if self.connection is not None:
-                        self._radio.send_up(self.connection, frame)
+                    self._send(frame)
                 case Receipt(number, state, message_id):
                     if state == "refused":
                         self._trace.tell("refused", self.name, self._labels[number], message_id)
@@ -356,6 +350,21 @@ class HostNode:
                         self._trace.tell("receipt", self.name, self._labels[number], state)
                 case Report(event):
                     self._trace.note("report", self.name, event)
+
+    def _connect(self, effect: Connect) -> None:
+        if self.connection is not None:
+            self._radio.close(self.connection)
+        self.connection = self._radio.connect(self, self._stations[effect.slot])
+        self._trace.note("connect", self.name, effect.slot, self.connection.number)
+
+    def _disconnect(self, effect: Disconnect) -> None:
+        if self.connection is not None:
+            self._radio.close(self.connection)
+            self.connection = None
+
+    def _send(self, frame: UpFrame) -> None:
+        if self.connection is not None:
+            self._radio.send_up(self.connection, frame)
 
     def _identity(self, effects: list[AgentEffect]) -> list[Callable[[], None]]:
         """If the agent takes a new incarnation here: what tells the judge, once that is durable."""

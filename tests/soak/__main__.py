@@ -16,7 +16,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-BATCHES = {"mixed": 100, "few": 100, "long": 10}
+BATCHES = {"mixed": 100, "few": 100, "long": 10, "networks": 15}
 """Scenario -> seeds at a time: about equal in time."""
 SIMULATE = Path(sys.executable).with_name("roamcast-simulate")
 

@@ -263,3 +263,34 @@ def test_nothing_before_the_welcome(crowd):
     assert kinds[0] == "Welcome" and kinds.count("Welcome") == 1
     assert a.got == [b"1"]
     assert len(net.cores[1].ledger.channels) == 4
+
+
+@pytest.mark.parametrize("per_tick", [1, 7, 60])
+@pytest.mark.parametrize("to", [None, "a"], ids=["broadcast", "direct"])
+def test_unacknowledged_bytes_stay_within_twice_the_window(crowd, per_tick, to):
+    _, a, _, _, w = crowd(window_bytes=10_000)
+    bodies = [(b"%d" % n).ljust(2_000) for n in range(60)]
+    for start in range(0, 60, per_tick):
+        write(w, *[(body, to) for body in bodies[start : start + per_tick]])
+    acknowledged = 0
+    while acknowledged < 60:
+        assert 0 < sum(map(len, a.got[acknowledged:])) <= 20_000
+        acknowledged = len(a.got)
+        a.ack()
+    assert a.got == bodies
+
+
+def test_messages_for_others_do_not_use_up_the_window(crowd):
+    _, a, _, _, w = crowd(window_bytes=10_000)
+    for _ in range(10):
+        write(w, (bytes(9_000), "b"), (b"small", "a"))
+    assert a.got == [b"small"] * 10
+
+
+def test_a_backlog_starts_with_small_frames(crowd):
+    _, a, _, _, w = crowd()
+    a.cut()
+    write(w, *[(bytes(900), "a")] * 400)
+    a.attach(1)
+    counts = [len(frame.entries) for frame in a.words(Msg)]
+    assert counts[0] == 2 and max(counts) > 48 and sum(counts) == 400

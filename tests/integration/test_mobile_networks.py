@@ -1,0 +1,148 @@
+"""Real agents and a real station with default settings, on shaped links, over IPv6, behind a NAT and by name."""
+
+import contextlib
+import socket
+import threading
+from dataclasses import replace
+
+import pytest
+from demo.cluster import station_command
+from demo.link_profiles import WORST_CASE, LinkProfile
+from demo.worker import RoutedAgent
+from harness import until
+
+from roamcast.mh_agent import Agent, Presence
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.settings import SECOND
+
+
+@pytest.fixture
+def bench(make_bench):
+    bench = make_bench(stations=1)
+    bench.cluster.enrol(["ada", "bob", "cleo", "dan"])
+    bench.cluster.start()
+    return bench
+
+
+@pytest.fixture
+def open_agent(bench):
+    """Open a host's agent behind its gate, or with another `endpoint` in its credential."""
+    with contextlib.ExitStack() as stack:
+
+        def open_agent(name, endpoint=None, **options):
+            file = bench.cluster.credentials[name]
+            if endpoint is None:
+                return stack.enter_context(RoutedAgent(str(file), **options))
+            file.write_text(file.read_text().replace(bench.host_gate(name, "s1").endpoint, endpoint))
+            return stack.enter_context(Agent(file, **options))
+
+        yield open_agent
+
+
+def attached(agent):
+    until(lambda: agent.status["state"] == "open", f"{agent.name} attached", 60)
+    return agent
+
+
+def port_of(endpoint):
+    return int(endpoint.rpartition(":")[2])
+
+
+def test_slow_and_delayed_links_carry_everything_in_one_session(bench, open_agent):
+    """Three links at once, to save time. Each large transfer outlasts a ping interval plus its timeout."""
+    bench.host_gate("bob", "s1").shape(LinkProfile(up_bits_per_s=64_000, down_bits_per_s=64_000))
+    bench.host_gate("cleo", "s1").shape(LinkProfile(down_bits_per_s=20_000, stall_every_s=12, stall_s=4))
+    bench.host_gate("dan", "s1").shape(replace(WORST_CASE, jitter_s=0.1))
+    ada = open_agent("ada")
+    large, backlog = bench.rng.randbytes(160_000), [bench.rng.randbytes(750) for _ in range(60)]
+    mail = {"bob": [large, b"behind it"], "cleo": backlog, "dan": [large[:5_000]]}
+    for name, bodies in mail.items():
+        assert [ada.send(name, body) for body in bodies][-1].wait(20) == "stored"
+    agents = {name: open_agent(name) for name in mail}
+    epochs = {}
+    for name, agent in agents.items():
+        agent.send("ada", mail[name][0])
+        epochs[name] = attached(agent).status["epoch"]
+    for name, agent in agents.items():
+        assert [agent.receive(90).body for _ in mail[name]] == mail[name]
+    replies = [ada.receive(90) for _ in agents]
+    assert {one.sender: one.body for one in replies} == {name: bodies[0] for name, bodies in mail.items()}
+    assert {name: agent.status["epoch"] for name, agent in agents.items()} == epochs
+
+
+def test_an_agent_learns_to_keep_a_nat_open(bench, open_agent):
+    bench.host_gate("bob", "s1").drop_idle(3.5)
+    statuses = []
+    settings = AgentSettings(
+        ping_idle=4 * SECOND, ping_active=SECOND // 2, answer_timeout=2 * SECOND, stall_notice=SECOND // 2
+    )
+    bob = open_agent("bob", settings=settings, on_status=statuses.append)
+    until(lambda: bob.status["ping_idle"] < 2, "a shorter idle ping", 60)
+    assert any(one["state"] == "open" and "stalled" in (one["problem"] or "") for one in statuses)
+    epoch = bob.status["epoch"]
+    assert bob.receive(4.5) is None
+    open_agent("ada").send("bob", b"after a long silence")
+    assert bob.receive(20).body == b"after a long silence" and bob.status["epoch"] == epoch
+
+
+def test_every_address_of_a_name_is_tried(bench, open_agent, monkeypatch):
+    hosts = bench.station("s1").hosts
+    over_ipv6 = bench.relay.gate(hosts, host="::1")
+    ipv4 = (socket.AF_INET, ("127.0.0.1", port_of(hosts)))
+    ipv6 = (socket.AF_INET6, ("::1", 0, 0, 0))
+    answers = {"six-first.test": [ipv6, ipv4], "four-first.test": [ipv4, ipv6]}
+    monkeypatch.setattr(
+        socket, "getaddrinfo", lambda host, *_, **__: [(family, 1, 6, "", at) for family, at in answers[host]]
+    )
+    attached(open_agent("ada", over_ipv6.endpoint))
+    attached(open_agent("bob", f"tcp://four-first.test:{port_of(over_ipv6.endpoint)}"))
+    attached(open_agent("cleo", f"tcp://six-first.test:{port_of(hosts)}"))
+    with socket.create_server(("::1", port_of(hosts)), family=socket.AF_INET6):  # accepts, and never answers
+        attached(open_agent("dan", f"tcp://six-first.test:{port_of(hosts)}"))
+    assert over_ipv6.connections == 2
+
+
+def test_a_slow_lookup_is_reported_and_blocks_nothing(bench, open_agent, monkeypatch):
+    answering, known = threading.Event(), threading.Event()
+
+    def resolve(host, port, **_):
+        answering.wait(60)
+        if not known.is_set():
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [(socket.AF_INET, 1, 6, "", ("127.0.0.1", port))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    ada = open_agent("ada", f"tcp://station.test:{port_of(bench.station('s1').hosts)}")
+    until(lambda: ada.status["problem"] == "name lookup for 'station.test' has not finished", "a slow lookup")
+    receipt = ada.send("bob", b"queued")
+    ada.suspend()
+    ada.resume()
+    answering.set()
+    until(lambda: "name lookup failed for 'station.test'" in ada.status["problem"], "a failed lookup")
+    known.set()
+    assert receipt.wait(30) == "stored"
+
+
+def test_receipts_report_refusals_even_behind_a_full_window(open_agent):
+    ada, bob = open_agent("ada"), attached(open_agent("bob"))
+    bodies = [bytes([n]) * 200_000 for n in range(40)]
+    for body in bodies:
+        assert ada.send("bob", body).wait(20) == "stored"
+    for agent in (ada, bob):
+        assert {agent.send("nobody", b"x").wait(20) for _ in range(25)} == {"refused"}
+        assert {agent.broadcast(b"x", topic="nothing").wait(20) for _ in range(25)} == {"refused"}
+    receipt = ada.subscribe(Presence.topic("bob"))
+    assert receipt.wait(20) == "refused" and "settings/presence is off" in receipt.reason
+    assert 0 < bob.status["in_hand"] * 200_000 <= 2 << 20
+    assert [bob.receive(20).body for _ in bodies] == bodies
+
+
+def test_an_oversize_message_is_refused_alone(bench, open_agent):
+    ada = attached(open_agent("ada"))
+    ada.suspend()
+    large, small = ada.send("bob", bytes(5_000)), ada.send("bob", b"small")
+    station_command("config", "set", bench.station("s1").directory, "settings/message-bytes-max", "1KiB")
+    ada.resume()
+    assert (large.wait(20), small.wait(20)) == ("refused", "stored")
+    assert "5000 bytes" in large.reason and "1024" in large.reason
+    assert open_agent("bob").receive(20).body == b"small"
