@@ -356,7 +356,7 @@ class LinkOptions:
 
 @dataclass(slots=True, frozen=True)
 class Progress:
-    """Down: fragments have reached the station. This acknowledges no message."""
+    """Down: fragments, or a long run of ACKs, have reached the station. This acknowledges no message."""
 
 
 @dataclass(slots=True, frozen=True)

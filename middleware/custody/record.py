@@ -93,6 +93,8 @@ class Record:
     """Spool entries went in memory that the store still has."""
     served_bytes: int = 0
     """Bytes sent in this session in frames of the host's own."""
+    unanswered_acks: int = 0
+    """ACKs since the last PING or PROGRESS."""
     extended: bool = False
     """The session uses host link 1.2."""
     ping_us: int = 0

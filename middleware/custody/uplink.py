@@ -43,6 +43,9 @@ from roamcast.middleware.topics import PRESENCE_PREFIX
 from roamcast.middleware.vectors import covers
 from roamcast.middleware.writes import PutLastSeq
 
+ACKS_PER_PROGRESS = 64
+"""ACKs have no answer, and hundreds can pile up behind a long upload. This many take about as long as a fragment."""
+
 
 class Uplink:
     """What a host with a session may say."""
@@ -68,7 +71,7 @@ class Uplink:
         self.sessions = sessions
         self._uack: dict[Channel, Record] = {}
         self._progress: dict[Channel, None] = {}
-        """Channels on which fragments arrived in this tick."""
+        """Channels that get a PROGRESS at the end of this tick."""
         self.silence_at = 0
         """When to look for silent channels next."""
         self._partly: dict[Channel, int] = {}
@@ -96,10 +99,15 @@ class Uplink:
         match frame:
             case Ack(_, c):
                 self._acknowledge(channel, record, c)
+                record.unanswered_acks += 1
+                if record.unanswered_acks >= ACKS_PER_PROGRESS and record.extended:
+                    record.unanswered_acks = 0
+                    self._progress[channel] = None
             case Data() | TopicData():
                 if self._first_frame(channel, record):
                     self._data(channel, record, frame)
             case Ping(_, c):
+                record.unanswered_acks = 0
                 if self._acknowledge(channel, record, c):
                     self.ledger.tell(channel, self._pong(record))
                     self.subscriptions.tell(record)

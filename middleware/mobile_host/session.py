@@ -150,8 +150,8 @@ class Session:
         reason = self._receive(frame)
         live = self.live
         live.heard_at = self.now
-        if reason is None and live.awaits_pong and self.now >= live.ping_at:
-            self.say_ack()  # the PONG is queued behind a long transfer, and the station hangs up on silent hosts
+        if reason is None and live.awaits_pong and self.now >= live.ping_at and not isinstance(frame, Progress | Uack):
+            self.say_ack()  # the PONG is queued behind a long download, and the station hangs up on silent hosts
             live.schedule_ping(self.now)
         return reason
 

@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from roamcast.middleware.effects import Deliver
-from roamcast.middleware.host_frames import Ack, Data, Msg, Ping, Pong
+from roamcast.middleware.host_frames import Ack, Data, Msg, Ping, Pong, Progress
 from roamcast.middleware.settings import SECOND
 from roamcast.middleware.simulator.items import decode_item
 from roamcast.middleware.station_frames import DataBatch
@@ -294,3 +294,12 @@ def test_a_backlog_starts_with_small_frames(crowd):
     a.attach(1)
     counts = [len(frame.entries) for frame in a.words(Msg)]
     assert counts[0] == 2 and max(counts) > 48 and sum(counts) == 400
+
+
+@pytest.mark.parametrize(("version", "answers"), [((1, 1), 0), ((1, 2), 3)])
+def test_a_long_run_of_acks_is_answered_with_progress(crowd, version, answers):
+    _, a, *_ = crowd()
+    a.attach(1, version=version)
+    for _ in range(200):
+        a.ack()
+    assert len(a.words(Progress)) == answers

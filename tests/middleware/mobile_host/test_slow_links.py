@@ -131,9 +131,11 @@ def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
 def test_a_long_transfer_keeps_the_session_alive_at_both_ends(rig, sign):
     attach_extended(rig)
     rig.submit()
+    rig.hear(sign, after=6 * SECOND)
+    assert rig.sent(Ping)
     for _ in range(50):
         rig.hear(sign, after=6 * SECOND)
-        assert rig.sent(Ping) or rig.sent(Ack)
+        assert rig.sent() == ([Ack(1, 0)] if isinstance(sign, Fragment) else []), "the station hears an upload anyway"
     assert rig.epoch == 1
 
 
