@@ -29,6 +29,7 @@ from roamcast.mss_station.rotation import NEXT_FILE, keep_host_keys, read_host_k
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.went_back import NOTE
 from roamcast.transport.credential import read_keys
+from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import INT64_MAX
 from roamcast.transport.station_files import (
@@ -44,7 +45,6 @@ from roamcast.transport.station_files import (
     read_signing_key,
     read_station,
     replace_file,
-    sync_folder,
     toml_text,
     write_new,
     write_station,

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.link_effects import Seen
+from roamcast.transport.durable_files import sync_file
 
 FILE_NAME: Final = "peers-seen.json"
 
@@ -45,7 +46,7 @@ class PeersSeen:
             with open(written, "w", encoding="utf-8") as file:
                 json.dump(content, file)
                 file.flush()
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
             os.replace(written, self._path)
         except OSError as error:
             _log.warning("%s cannot be written: %s", self._path, error.strerror)

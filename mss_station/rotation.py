@@ -36,6 +36,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.mss_station.schema import KEYS_MAX, StationRecord
 from roamcast.transport.credential import read_keys
 from roamcast.transport.curve import CurveKeys, generate
+from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.station_files import (
     CURVE_FILE,
@@ -45,7 +46,6 @@ from roamcast.transport.station_files import (
     pair_text,
     replace_file,
     signing_text,
-    sync_folder,
     toml_text,
     write_new,
 )

@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.middleware.settings import DAY, SECOND
 from roamcast.transport.credential import Credential, read_keys
 from roamcast.transport.curve import CurveKeys, generate
+from roamcast.transport.durable_files import sync_file, sync_folder
 from roamcast.transport.endpoints import REACHED_WANTED, BadEndpoint, is_wildcard, normalise
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import INT64_MAX, PORT_MAX, SLOT_MAX
@@ -134,7 +135,7 @@ def _write(path: Path, text: str, mode: int, *, replace: bool) -> None:
             os.fchmod(file.fileno(), mode)
             file.write(text)
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
         if replace:
             os.replace(draft, path)
         else:
@@ -147,15 +148,6 @@ def _write(path: Path, text: str, mode: int, *, replace: bool) -> None:
     finally:
         with suppress(FileNotFoundError, NotADirectoryError):
             draft.unlink()
-
-
-def sync_folder(folder: Path) -> None:
-    """Make durable which files are in a folder. Raises OSError."""
-    opened = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(opened)
-    finally:
-        os.close(opened)
 
 
 def typed_endpoint(what: str, typed: str, *, bind: bool = False) -> str:

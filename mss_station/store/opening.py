@@ -25,6 +25,7 @@ from roamcast.mss_station.errors import (
 )
 from roamcast.mss_station.store.columns import signed, unsigned
 from roamcast.mss_station.store.failures import OTHER_WAY, damaged
+from roamcast.transport.durable_files import sync_file
 
 STORE_NAME: Final = "station.db"
 APPLICATION_ID: Final = 0x526F616D
@@ -218,6 +219,6 @@ def create(path: Path, identity: StationIdentity) -> None:
     draft.rename(path)
     directory = os.open(path.parent, os.O_RDONLY)
     try:
-        os.fsync(directory)
+        sync_file(directory)
     finally:
         os.close(directory)
