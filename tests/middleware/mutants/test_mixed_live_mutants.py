@@ -25,7 +25,7 @@ FALLS: dict[str, tuple[int, dict[str, Any]]] = {
     "live_number": (3, {}),
     "live_settle": (6, {}),
     "live_last": (1, {}),
-    "live_state": (8, HOPS),
+    "live_state": (28, HOPS),
 }
 """Mutant -> (seed, options) of `mixed-live` that falls, and does not without the mutant."""
 

@@ -21,7 +21,7 @@ FALLS = {
     "ret_pos_only": (38, 1),
     "ret_last": (9, 1),
     "strip_subs_only": (108, 1),
-    "strip_open": (81, 1),
+    "strip_open": (33, 1),
     "no_dead": (12, 1),
     "no_notice": (81, 1),
     "no_shown": (248, 1),
