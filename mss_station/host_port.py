@@ -193,7 +193,7 @@ class HostPort:
         return frame
 
     def _reassemble(self, channel: bytes, owner: Owner, fragment: Fragment, now: int) -> UpFrame | None:
-        """Return the message that the fragment completes, or else the fragment; None if it is invalid."""
+        """Return the message that the fragment completes, the fragment as a sign of progress, or None."""
         reassembly = self._streams.channels.get(channel)
         if reassembly is None:
             self.send(channel, NoSession())
@@ -204,7 +204,7 @@ class HostPort:
             self._unreadable(channel, owner, now, DecodeError(0, str(error)))
             return None
         if whole is None:
-            return fragment
+            return fragment if self._streams.progress_due(channel, now) else None
         frame = self._read(channel, owner, whole, now)
         if frame is None or isinstance(frame, Data | TopicData):
             return frame

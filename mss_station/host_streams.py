@@ -23,6 +23,8 @@ BACKLOG_FRAMES_MAX: Final = 1_024
 """Bounds the answers to a host that keeps sending and never reads."""
 CHANNELS_PER_HOST: Final = 4
 """A ROUTER does not report closed connections, so only the newest of each host are remembered."""
+PROGRESS_INTERVAL: Final = 100 * MS
+"""Fragments that arrive faster are not each reported to the core, which would cost a tick and an answer."""
 RETRY_FIRST: Final = MS
 RETRY_MAX: Final = 2 * SECOND
 
@@ -52,6 +54,7 @@ class HostStreams:
         self._socket = socket
         self._on_closed = on_closed
         self._by_host: dict[int, list[bytes]] = {}
+        self._progress_at: dict[bytes, int] = {}
         self._retries: list[tuple[int, bytes]] = []
 
     def open(self, channel: bytes, host: int) -> None:
@@ -69,7 +72,15 @@ class HostStreams:
         """Forget a channel and discard what waits for it."""
         self.channels.pop(channel, None)
         self.backlogs.pop(channel, None)
+        self._progress_at.pop(channel, None)
         self.live_paused.discard(channel)
+
+    def progress_due(self, channel: bytes, now: int) -> bool:
+        """Return whether to report a fragment that has just arrived."""
+        if now < self._progress_at.get(channel, now):
+            return False
+        self._progress_at[channel] = now + PROGRESS_INTERVAL
+        return True
 
     def send(self, channel: bytes, frames: Iterable[zmq.Frame]) -> bool:
         """Send or queue all frames. Return False, and accept none, if the channel's backlog is full."""

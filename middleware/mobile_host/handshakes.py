@@ -12,8 +12,8 @@ from typing import Final
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Station
 
-ROUND_TRIPS: Final = 4
-"""Of one handshake: one for TCP, one for the ZMTP greeting, two for CURVE."""
+ROUND_TRIPS: Final = 5
+"""Of one handshake: one for TCP, two for the ZMTP greeting, two for CURVE."""
 
 
 @dataclass(slots=True)

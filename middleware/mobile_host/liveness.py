@@ -38,6 +38,10 @@ class Liveness:
         self._stirred = False
         self._ping_timeout = settings.answer_timeout
         self._ping_sent = 0
+        self._transferring = False
+        """A fragment has passed, or the session has begun, since the last PONG."""
+        self._backoff = 0
+        """Added to the timeouts after one has interrupted a transfer, which would otherwise restart for ever."""
         self._uplink_since = FAR
         """Since when the station has confirmed nothing of the outstanding DATA."""
         # Where each timeout starts; FAR if no answer is outstanding. Progress moves these forward.
@@ -55,6 +59,7 @@ class Liveness:
         self.stop_waiting()
         self.ack_at = self._ping_since = self._data_since = self._leave_since = self._uplink_since = FAR
         self._stirred = False
+        self._transferring = True
         self.heard_at = now
         self.ping_at = now + self.idle_ping.interval
 
@@ -83,6 +88,7 @@ class Liveness:
         """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station."""
         if self._silent_since != FAR:
             self.delay.add_gap(now - max(self._silent_since, self.heard_at))
+        self._transferring = True
         if uplink and self._uplink_since != FAR:
             self._uplink_since = now
         self._extend(now, FAR)
@@ -117,14 +123,24 @@ class Liveness:
         """Stop the PING timeout. The round trip is measured unless the PING or its answer was queued behind data."""
         if self._ping_since == self._ping_sent:
             self.delay.add_round_trip(now - self._ping_sent)
+            self._backoff = 0
+        self._transferring = False
         self._ping_since = FAR
         self.idle_ping.answered(now)
+
+    def timed_out(self) -> None:
+        """Record that a timeout has ended the session."""
+        if self._transferring:
+            longer = max(2 * self._backoff, 3 * self._settings.answer_timeout)
+            self._backoff = min(longer, self._settings.timeout_backoff_max)
 
     def restart(self, now: int) -> None:
         """Restart all timeouts: the process was frozen, so the time that passed says nothing about the link."""
         self.progress(now, self._data_since != FAR)
         self._extend(now, FAR)
         self.heard_at = now
+        self._transferring = False
+        self._backoff = 0
 
     @property
     def awaits_pong(self) -> bool:
@@ -147,7 +163,7 @@ class Liveness:
         """Return why the session is over, or None."""
         if now < self._over_at:
             return None
-        ping_by = self._ping_since + self._ping_timeout + self.delay.allowance
+        ping_by = self._ping_since + self._ping_timeout + self.delay.allowance + self._backoff
         return "no progress" if now < ping_by and self._data_since <= self._leave_since else "no answer"
 
     def next_deadline(self) -> int:
@@ -172,7 +188,8 @@ class Liveness:
     @property
     def _over_at(self) -> int:
         answer_by = min(self._data_since, self._leave_since) + self._settings.answer_timeout
-        return max(min(self._ping_since + self._ping_timeout, answer_by) + self.delay.allowance, self.wait_until)
+        answer_by = min(answer_by, self._ping_since + self._ping_timeout)
+        return max(answer_by + self.delay.allowance + self._backoff, self.wait_until)
 
     def _extend(self, now: int, by: int) -> None:
         self._ping_since = _later(self._ping_since, by, now)

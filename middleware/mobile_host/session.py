@@ -392,7 +392,9 @@ class Session:
     def expire(self) -> str | None:
         """Do what is due. Returns why the session is over, or None."""
         reason = self.live.overdue(self.now)
-        if reason is None and self.live.ping_due(self.now):
+        if reason is not None:
+            self.live.timed_out()
+        elif self.live.ping_due(self.now):
             self.ping()
         return reason
 

@@ -49,6 +49,8 @@ class AgentSettings:
     """A PING or LEAVE unanswered, or DATA without progress, for this long ends the session."""
     allowance_max: int = 20 * SECOND
     """The measured delay of the link is added to every timeout, up to this much."""
+    timeout_backoff_max: int = 120 * SECOND
+    """After a transfer has timed out, later sessions wait longer for an answer, by up to this much."""
     slowest_bytes_per_s: int = 300
     """Received messages extend the timeouts by their line time at this rate. A quarter of 10 kbit/s leaves room for
     stalls and for other traffic."""

@@ -185,7 +185,7 @@ class Options:
             ping_active=SECOND, ping_idle=SECOND, answer_timeout=max(500 * MS, 5 * round_trip), freeze=500 * MS,
             suspect_timeout=max(100 * MS, 2 * round_trip), wait_grace=SECOND,
             attach_timeout=max(50 * MS, 3 * round_trip), backoff=20 * MS, backoff_max=300 * MS, settled=300 * MS,
-            hold_min=100 * MS, hold_max=300 * MS,
+            hold_min=100 * MS, hold_max=300 * MS, timeout_backoff_max=0,
         )  # fmt: skip
 
     def banner(self) -> str:

@@ -6,7 +6,7 @@ from host_rig import A, B, Port, hello
 from roamcast.middleware.fragments import split
 from roamcast.middleware.host_frames import EXTENDED_VERSION, Ack, Data, Fragment, LiveFlow, NoSession
 from roamcast.mss_station.host_port import Failure
-from roamcast.mss_station.host_streams import BACKLOG_FRAMES_MAX, CHANNELS_PER_HOST
+from roamcast.mss_station.host_streams import BACKLOG_FRAMES_MAX, CHANNELS_PER_HOST, PROGRESS_INTERVAL
 from roamcast.transport.host_codec import encode_down, encode_up
 
 LARGE = bytes(range(250)) * 40
@@ -23,10 +23,10 @@ def port(router):
     return port
 
 
-def from_ann(port, *frames):
+def from_ann(port, *frames, now=0):
     for frame in frames:
         port.router.arrive(A, "host:ann", encode_up(frame))
-    return [frame for _, _, frame in port.drain()]
+    return [frame for _, _, frame in port.drain(now)]
 
 
 def test_only_agents_that_offered_it_get_fragments(port):
@@ -65,7 +65,8 @@ def test_a_closed_connection_is_reported(port):
 def test_the_core_sees_progress_and_then_the_message(port):
     data = Data(1, 1, 0, None, LARGE)
     fragments = split(encode_up(data))
-    assert from_ann(port, *fragments, *fragments) == [*fragments[:-1], data] * 2
+    assert from_ann(port, *fragments, *fragments) == [fragments[0], data, data]
+    assert from_ann(port, *fragments, now=PROGRESS_INTERVAL) == [fragments[0], data]
 
 
 @pytest.mark.parametrize(

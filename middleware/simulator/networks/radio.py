@@ -1,4 +1,4 @@
-"""Host connections with a limited rate, a long delay, jitter, stalls and a handshake of four round trips.
+"""Host connections with a limited rate, a long delay, jitter, stalls and a handshake of five round trips.
 
 As in ZeroMQ, a frame arrives only with its last byte. Queues are unbounded, which is the worst case for an answer that
 waits behind data. Frame sizes are estimated, because the simulator has no codec. Connections do not share their rate.
@@ -16,8 +16,8 @@ from roamcast.middleware.simulator.links import Connection, HostSide, LinkModel,
 from roamcast.middleware.simulator.networks.options import NetworkOptions
 from roamcast.middleware.simulator.world import Trace, World
 
-HANDSHAKE_BYTES = ((0, 0), (64, 64), (202, 170), (302, 67))
-"""Bytes up and down in each round trip: TCP, the ZMTP greeting, and twice CURVE."""
+HANDSHAKE_BYTES = ((0, 0), (10, 11), (54, 53), (202, 170), (302, 67))
+"""Bytes up and down in each round trip: one for TCP, two for the ZMTP greeting, two for CURVE."""
 FRAMING_BYTES = 50
 ITEM_BYTES = 20
 """Added to each frame by ZMTP, CURVE and its header, and to each body in a MSG."""

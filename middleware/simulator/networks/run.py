@@ -36,7 +36,7 @@ ATTACH_BYTES = 1_200
 SKIP_DEAD_STATION = 2_500 * MS
 NOTICE_DEAD_LINK = 31 * SECOND
 FAULTS = 12
-FIXED_TIMEOUTS = AgentSettings(allowance_max=0, slowest_bytes_per_s=1 << 60)
+FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_bytes_per_s=1 << 60)
 """2 s to attach and 10 s for an answer, whatever the delay and whatever arrives meanwhile."""
 
 
@@ -163,7 +163,7 @@ class NetworkSimulation:
     # ---- expectations ----
 
     def _expect_attached(self, extra: int = 0) -> None:
-        limit = 5 * self._round_trip + 8 * ATTACH_BYTES * SECOND // self._slower_rate
+        limit = 6 * self._round_trip + 8 * ATTACH_BYTES * SECOND // self._slower_rate
         if self.options.stall:  # a stall between HELLO and WELCOME may cost a second attempt
             limit = 2 * limit + 4 * SECOND
         self._expect("no attachment", limit + extra, lambda: self._status()["state"] == "open")

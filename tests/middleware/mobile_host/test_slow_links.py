@@ -54,7 +54,7 @@ def test_a_slow_handshake_continues_while_the_next_station_is_tried(rig):
     report(rig, first, "established", after=SECOND)
     assert rig.of(Connect)[-1].connection == first.connection and rig.hello.e == 3
     rig.hear(rig.welcome())
-    assert status(rig, "station") == "s1" and status(rig, "round_trip") == 0.75
+    assert status(rig, "station") == "s1" and status(rig, "round_trip") == 0.6
     assert rig.of(Connect)[-1].keep == ()
 
 
@@ -118,7 +118,7 @@ def test_a_refusal_that_arrives_late_stays_the_reported_problem(rig, make_statio
 
 @pytest.mark.parametrize(("round_trip", "timeout"), [(0, 10 * SECOND), (3 * SECOND, 19 * SECOND)])
 def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
-    report(rig, dial(rig, AgentCore.start), "established", after=4 * round_trip)
+    report(rig, dial(rig, AgentCore.start), "established", after=5 * round_trip)
     rig.hear(rig.welcome())
     rig.submit()
     sent_at = rig.now
@@ -137,6 +137,24 @@ def test_a_long_transfer_keeps_the_session_alive_at_both_ends(rig, sign):
         rig.hear(sign, after=6 * SECOND)
         assert rig.sent() == ([Ack(1, 0)] if isinstance(sign, Fragment) else []), "the station hears an upload anyway"
     assert rig.epoch == 1
+
+
+def test_timeouts_back_off_until_an_interrupted_transfer_completes(rig):
+    def seconds_until_the_session_ends():
+        since = rig.now
+        while status(rig, "state") == "open":
+            next_timer(rig)
+        return (rig.now - since) // SECOND
+
+    rig.submit(bytes(100_000))
+    for expected in (10, 40, 70, 130, 130):
+        rig.attach()
+        assert seconds_until_the_session_ends() == expected
+    rig.attach(lastseq=1)
+    next_timer(rig)
+    rig.hear(Pong(0))
+    rig.submit()
+    assert seconds_until_the_session_ends() == 10
 
 
 def test_occasional_messages_do_not_hide_a_dead_uplink(rig, make_item):
