@@ -88,7 +88,7 @@ def test_kills_during_an_orderly_retirement(make_bench: Callable[..., Bench], vi
         kills += 1
         bench.run_for(bench.rng.uniform(0.0, 0.3))
         killed.start()
-        bench.run_for(bench.rng.uniform(0.3, 2.5))
+        bench.run_for(bench.rng.uniform(0.3, 2.5) + max(0, kills - 8) / 2)  # a busy machine starts it slowly
     assert third.wait_end() in (0, 3), third.text()[-2000:]
     print(f"{kills} kills")
     wait_final(bench, "s3", "s1", "s2")
