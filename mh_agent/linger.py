@@ -13,7 +13,7 @@ TOTAL: Final = 30 * SECOND
 CONTACT: Final = 9 * SECOND
 """Skipping a dead station, a name lookup and a TCP handshake, at a round trip of 3 s."""
 ATTACH: Final = 24 * SECOND
-"""Four more round trips, and a margin for jitter."""
+"""Five more round trips, for the handshake and HELLO."""
 ANSWER: Final = 3 * SECOND
 SLOWEST_BYTES_PER_SECOND: Final = 1_000
 

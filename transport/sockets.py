@@ -23,7 +23,7 @@ LIBZMQ_LEAST: Final = (4, 3, 2)
 """Below it: remote holes in CURVE and ZMTP (CVE-2019-6250, CVE-2019-13132)."""
 
 HANDSHAKE_MS: Final = 30_000
-"""A CURVE handshake takes four round trips. This allows 3 s for each, and stalls in between."""
+"""The ZMTP greeting and CURVE take four round trips. This allows 3 s for each, and stalls in between."""
 CONNECT_MS: Final = 5_000
 HOST_QUEUE_FRAMES: Final = 128
 """So many frames of an agent wait in libzmq; what is live is dropped then, and all else waits behind them."""
