@@ -75,6 +75,23 @@ def test_commands_of_the_other_version_use_the_control_socket(versions: Versions
     assert "station north" in versions["bob"].admin("status north")
 
 
+def test_stations_can_be_upgraded_one_at_a_time(released_code: Path, tmp_path: Path) -> None:
+    large = random.Random(0).randbytes(200_000)
+    with Deployment(tmp_path) as current, Deployment(tmp_path, released_code) as released:
+        released.create_group("ada", "bob")
+        released.stop("south")
+        current.start("south")
+        current.attach("ada", "north")
+        current.attach("bob", "south")
+        for sender, receiver in DIRECTIONS:
+            for body in (large, b"end"):
+                current.call("submit", sender, "send", receiver, body)
+        current.move("ada", "south")
+        current.move("bob", "north")
+        for sender, receiver in DIRECTIONS:
+            assert current.receive_until(receiver, b"end") == [("mail", sender, large)]
+
+
 def test_a_process_with_the_wrong_code_is_detected(tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match="expected code from"), Deployment(tmp_path, tmp_path / "empty") as wrong:
         wrong.run("mh-agent --help")
