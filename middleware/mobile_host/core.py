@@ -335,6 +335,7 @@ class AgentCore:
                 if self._leaving:
                     self._finish("left", "the host has left")
             case Wait():
+                link.problem = None  # an earlier attempt's failure is not what the host waits for
                 self._session.live.wait(frame, self._now)
             case Ask(e):
                 if e == link.epoch:

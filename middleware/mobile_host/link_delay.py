@@ -8,6 +8,7 @@ class LinkDelay:
 
     def __init__(self, allowance_max: int) -> None:
         self.round_trip: int | None = None
+        self.shortest_round_trip = 0
         self.allowance = 0
         """The time to add to every timeout on this connection."""
         self._allowance_max = allowance_max
@@ -17,9 +18,10 @@ class LinkDelay:
     def add_round_trip(self, sample: int) -> None:
         """Record the time between a request and its answer."""
         if self.round_trip is None:
-            self.round_trip = sample
+            self.round_trip = self.shortest_round_trip = sample
             self._variation = sample // 2
         else:
+            self.shortest_round_trip = min(self.shortest_round_trip, sample)
             self._variation += (abs(sample - self.round_trip) - self._variation) // 4
             self.round_trip += (sample - self.round_trip) // 8
         self._gap //= 2

@@ -38,6 +38,7 @@ from roamcast.middleware.host_frames import (
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
 from roamcast.middleware.mobile_host.inbox import Inbox
 from roamcast.middleware.mobile_host.journal import Journal
+from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import FAR, Liveness
 from roamcast.middleware.mobile_host.outbox import Outbox, OutEntry
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -75,6 +76,7 @@ class Session:
         """Refusals by own number, until the UACK that makes them final."""
         self._pongs_until_live = 0
         """While positive, live delivery is paused. The PONG to a PING sent after the pause ends it."""
+        self._live_uplink = LiveUplink(0)
         self._live_number = 0
         self._name = name
         self._settings = settings
@@ -105,6 +107,7 @@ class Session:
         self.quiet = 0
         self._epoch = frame.e
         self._rejected.clear()
+        self._live_uplink = LiveUplink(self.now)
         self._pongs_until_live = 0
         self._window = frame.window_entries
         self._saved_c, self._c_dirty = frame.at, False
@@ -175,14 +178,20 @@ class Session:
                 return self._uack(frame)
             case Pong(sent, safe, passed):
                 self.live.ponged(self.now)
+                draining = self._live_uplink.ponged(self.now, self.live.delay.shortest_round_trip)
                 self._resume_live()
+                if draining or self._pongs_until_live:
+                    self.ping()
                 self.outbox.safe(safe)
                 self._passed(passed)
                 if sent > self.inbox.position:
                     return "frame lost"
                 self.quiet = 0 if self.inbox.unacknowledged else self.quiet + 1
-            case Fragment() | Progress():
-                self.live.fragment_passed(self.now, uplink=isinstance(frame, Progress))
+            case Fragment():
+                self.live.fragment_passed(self.now, uplink=False)
+                self._live_uplink.download_advanced(self.now)
+            case Progress():
+                self.live.fragment_passed(self.now, uplink=True)
             case Rejected(e, number):
                 if e == self._epoch and number in self.outbox.entries:
                     self._rejected[number] = frame
@@ -259,9 +268,7 @@ class Session:
     def _resume_live(self) -> None:
         if self._pongs_until_live:
             self._pongs_until_live -= 1
-            if self._pongs_until_live:
-                self.ping()
-            else:
+            if not self._pongs_until_live:
                 self._journal.send(LiveFlow(paused=False))
 
     def _is_own(self, item: Item) -> bool:
@@ -342,13 +349,19 @@ class Session:
         self.outbox.check(to, body, kind, LIVE_BYTES_MAX)
         self._live_number -= 1
         number = self._live_number
-        if not self.is_open or not room or self.live.stalled(self.now):
+        if not self.is_open or not room or self._uplink_congested():
             return self.drop_live(number, "congested" if self.is_open else "not-attached")
         frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, max(1, int(deadline)), body, -number)
         self._journal.send_live(frame)
         self.live.stir(self.now)
         self.live_sent += 1
+        self._live_uplink.sent(FRAME_OVERHEAD + len(body))
+        if not self.live.awaits_pong and self._live_uplink.probe_due(self.now):
+            self.ping()
         return Receipt(number, "sent")
+
+    def _uplink_congested(self) -> bool:
+        return self._live_uplink.congested(self.now, self.live.delay.shortest_round_trip) or self.live.stalled(self.now)
 
     def drop_live(self, number: int, reason: str) -> Receipt:
         """An own live message was dropped. Returns what the application is to be told."""
@@ -370,6 +383,7 @@ class Session:
         """Send PING; `timeout` (microseconds) in place of the usual one."""
         self._said()
         self._journal.send(Ping(self._epoch, self.inbox.c))
+        self._live_uplink.pinged(self.now)
         self.live.pinged(self.now, bool(self.outbox) or self.inbox.unacknowledged > 0, timeout)
 
     def say_ack(self) -> None:

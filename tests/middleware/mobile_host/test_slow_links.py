@@ -240,6 +240,30 @@ def test_live_delivery_pauses_until_the_queue_on_the_link_is_empty(rig):
     assert rig.sent(LiveFlow) == [LiveFlow(paused=False)] and rig.epoch == 1
 
 
+@pytest.mark.parametrize(("size", "delay_max_s", "sent_min"), [(150, 0.2, 1_200), (300, 3, 700), (1_000, 10, 250)])
+def test_live_messages_build_no_growing_queue_on_the_uplink(rig, size, delay_max_s, sent_min):
+    """Ten a second for two minutes, on a line of 20 kbit/s. The queue holds at most 3 s of the excess."""
+    rig.attach()
+    free_at, pong_at = rig.now, None
+    for _ in range(1_200):
+        if pong_at is not None and rig.now >= pong_at:
+            pong_at = None
+            rig.core.receive(Pong(0))
+        rig.tick(lambda core: core.send_live(bytes(size), SECOND), after=100 * MS)
+        for frame in rig.sent():
+            free_at = max(free_at, rig.now) + (50 + len(getattr(frame, "body", b""))) * SECOND // 2_500
+            pong_at = free_at if isinstance(frame, Ping) else pong_at
+        assert free_at - rig.now <= delay_max_s * SECOND
+    assert status(rig, "live")["sent"] >= sent_min and rig.epoch == 1
+
+
+def test_a_waiting_attempt_does_not_show_the_failure_of_an_earlier_one(rig):
+    rig.tick(AgentCore.start)
+    next_timer(rig)
+    rig.hear(Wait("the former station is down", 1, 0))
+    assert status(rig, "problem") is None and status(rig, "waiting")["station"] == "s1"
+
+
 def test_a_station_of_version_1_1_is_not_asked_to_pause(rig):
     rig.attach(reading=SECOND)
     rig.hear(live(1, SECOND), after=3 * SECOND)
