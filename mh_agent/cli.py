@@ -14,6 +14,7 @@ from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.options import PING_IDLE_S_MAX
 from roamcast.middleware.errors import Error
 from roamcast.middleware.mobile_host.events import Event, Live, Message, Presence, StateLost, Subscription
+from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.plain_text import plain
 
 POLL_S, REFUSAL_S = 0.25, 0.5  # a refusal comes in its place in the order, after the receipt that it is stored
@@ -33,7 +34,7 @@ Refused and ended subscriptions, and gaps, are told on stderr. Subscriptions out
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line; returns the exit code."""
-    parser = argparse.ArgumentParser(prog="mh-agent", description="A mobile host on the command line.")
+    parser = RedactingParser(prog="mh-agent", description="A mobile host on the command line.")
     parser.add_argument("--verbose", action="store_true", help="log what the agent does, on stderr")
     commands = parser.add_subparsers(dest="command", required=True)
     listen = commands.add_parser(
@@ -73,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return _listen(options) if options.command == "listen" else _send(options)
     except (Error, OSError) as error:
-        print(f"mh-agent: {error}", file=sys.stderr)
+        print(redact(f"mh-agent: {error}"), file=sys.stderr)
         return 3
 
 
@@ -118,7 +119,7 @@ def _send(options: argparse.Namespace) -> int:
         if options.deadline is not None:
             started = time.monotonic()
             agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), options.timeout)
-            # The refusal of a live message takes one round trip; attaching took four or five.
+            # The refusal of a live message takes one round trip; attaching took about six.
             refusal_s = min(REFUSAL_S + (time.monotonic() - started) / 3, LIVE_REFUSAL_S_MAX)
         if options.to is None:
             receipt = agent.broadcast(options.text, options.topic, options.retain, options.deadline)

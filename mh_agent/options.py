@@ -48,6 +48,8 @@ def locate_state(state: State, credential: Path | None) -> Path | StateStore | N
             )
         return credential.with_suffix(".state")
     if isinstance(state, (str, os.PathLike)):
+        if "\n" in str(state) and not os.path.lexists(state):
+            raise KeyFileError("state must be a path, not text of several lines; the credential is the first argument")
         return Path(state)
     if state is not None and not (hasattr(state, "load") and hasattr(state, "append")):
         raise TypeError(f"state must be a path, a StateStore or None, not {type(state).__name__}")

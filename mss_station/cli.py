@@ -35,6 +35,7 @@ from roamcast.mss_station.errors import DirectoryInUse, RetirementDone, WrongUse
 from roamcast.mss_station.kill_points import VARIABLE
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.status import table
+from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.station_files import STATION_FILE
 
@@ -64,14 +65,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except BrokenPipeError:  # the reader of our output has gone
         return COULD_NOT_RUN
     except (KeyFileError, WrongUse) as error:
-        print(f"mss-station: {error}", file=sys.stderr)
+        print(redact(f"mss-station: {error}"), file=sys.stderr)
         return COULD_NOT_RUN if options.action is run else WRONG_USE
     except Error as error:
-        print(f"mss-station: {error}", file=sys.stderr)
+        print(redact(f"mss-station: {error}"), file=sys.stderr)
         return COULD_NOT_RUN
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
-        print(f"mss-station: {where}{error.strerror or error}", file=sys.stderr)
+        print(redact(f"mss-station: {where}{error.strerror or error}"), file=sys.stderr)
         return COULD_NOT_RUN
 
 
@@ -168,7 +169,7 @@ def status(options: argparse.Namespace) -> str | int:
 
 def parser() -> argparse.ArgumentParser:
     """All commands with their arguments."""
-    top = argparse.ArgumentParser(prog="mss-station", description="A station of Roamcast: make, run and look after it.")
+    top = RedactingParser(prog="mss-station", description="A station of Roamcast: make, run and look after it.")
     commands = top.add_subparsers(title="commands", required=True)
     setup_commands.add_parsers(commands)
 

@@ -56,6 +56,12 @@ def normalise(typed: str, *, bind: bool = False) -> str:
     elif not (host == "*" or _is_ipv4(host) or _is_name(host)):
         hint = "" if host.isascii() else " in its ASCII form (xn--...)"
         raise BadEndpoint(f"{FORM_WANTED}, where ADDRESS is an IP address or a DNS name{hint}")
+    if _is_ipv4(host) or _is_ipv6(host):
+        address = ipaddress.ip_address(host.strip("[]"))
+        if address.is_multicast:
+            raise BadEndpoint("the address of one machine, not a multicast address")
+        if address.version == 6 and address.is_link_local and "%" not in host:
+            raise BadEndpoint("written with its network interface if it is link-local, as in tcp://[fe80::1%eth0]:7001")
     return endpoint
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import threading
+import tomllib
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from roamcast.mh_agent import Agent, KeyFileError
 from roamcast.mh_agent.cli import main
 from roamcast.middleware.host_frames import Data, Refused, Replaced
 
@@ -32,3 +34,13 @@ def test_a_membership_that_has_ended_is_told_at_once(
     sender.join(20)
     assert codes == [3], "it waited for nothing"
     assert f"mh-agent: never to be sent: {why}" in capsys.readouterr().err
+
+
+def test_a_misplaced_credential_is_not_shown(credential, capsys):
+    text = credential.read_text()
+    with pytest.raises(SystemExit):
+        main([text])
+    with pytest.raises(KeyFileError) as refused:
+        Agent(credential, state=text)
+    shown = capsys.readouterr().err + str(refused.value)
+    assert "invalid choice" in shown and tomllib.loads(text)["secret"] not in shown

@@ -42,3 +42,9 @@ def test_a_wildcard_is_only_for_binding(host: str) -> None:
     assert normalise(f"{host}:1", bind=True) == f"tcp://{host}:1"
     with pytest.raises(BadEndpoint, match="bind-hosts"):
         normalise(f"{host}:1")
+
+
+@pytest.mark.parametrize(("host", "cause"), [("224.0.0.1", "multicast"), ("[fe80::1]", "link-local")])
+def test_addresses_that_cannot_be_connected_to_are_refused(host, cause):
+    with pytest.raises(BadEndpoint, match=cause):
+        normalise(f"{host}:7001")
