@@ -89,8 +89,9 @@ class Acknowledgements:
                 return entry.given
         return None
 
-    def collect(self, successor: Reader) -> None:
-        """Take the events from readers that have ended."""
+    def collect(self, successor: Reader) -> bool:
+        """Take the events from readers that have ended. Return whether some must be delivered again."""
+        abandoned_before = len(self._abandoned)
         for reader in [reader for reader in self._held if reader != successor]:
             outcome = reader.outcome()
             if outcome is Outcome.FAILED:
@@ -102,6 +103,7 @@ class Acknowledgements:
                 for entry in entries:
                     entry.reader = successor
                 self._held[successor] = deque(sorted(entries, key=lambda entry: entry.delivery))
+        return len(self._abandoned) > abandoned_before
 
     def finish_before(self, request: Request) -> None:
         """Finish the events that the reader had received when it made `request`."""

@@ -48,6 +48,7 @@ HANDLER_GRACE_S: Final = 1.0
 INTERRUPTED_CLOSE_S: Final = 1.0
 """How long queued messages get to leave after Ctrl-C."""
 LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
+DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
 _log = logging.getLogger(__name__)
 _open_agents: set[Agent] = set()
 
@@ -108,7 +109,8 @@ class Agent(Driver):
             self.close()
 
     def __iter__(self) -> Iterator[Event]:
-        return self
+        # Not `self`: `yield from` calls `close` on its iterator when the consumer fails, which would acknowledge.
+        return iter(self.__next__, None)
 
     def __next__(self) -> Event:
         try:
@@ -197,7 +199,7 @@ class Agent(Driver):
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
                     break
-                self._changed.wait(left)
+                self._changed.wait(_finite(left))
             return event
 
     def drain(self, timeout: float = 30.0) -> Drain:
@@ -222,7 +224,7 @@ class Agent(Driver):
             self._tick(lambda _: self._finish_previous(request))
             complete = self._core.drained
             if not complete:
-                problem = self._status()["problem"] or "messages may still be waiting"
+                problem = self._status()["problem"] or DRAIN_UNFINISHED
                 _log.warning("%s: drain timed out: %s", self.name, problem)
         self._rest(AgentCore.detach)
         return complete
@@ -260,7 +262,8 @@ class Agent(Driver):
                 self._notify()
 
     def _finish_previous(self, request: Request) -> None:
-        self._acks.collect(request.reader)
+        if self._acks.collect(request.reader):
+            self._notify()
         if self._auto:
             self._acks.finish_before(request)
             self._advance(self._core)
@@ -322,7 +325,7 @@ class Agent(Driver):
     def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
         """Wait until `condition` holds, `timeout` seconds pass or the agent closes. Return whether it holds."""
         with self._lock:
-            self._changed.wait_for(lambda: condition() or self._stopped, timeout)
+            self._changed.wait_for(lambda: condition() or self._stopped, _finite(timeout))
             return condition()
 
     def _status(self) -> dict[str, Any]:
@@ -391,6 +394,11 @@ class Agent(Driver):
             if now >= end or state in ("off", "ended") or self._state.error is not None:
                 break
             self._changed.wait(POLL_S)
+
+
+def _finite(timeout: float | None) -> float | None:
+    """Return None for a timeout too long for a lock, such as infinity."""
+    return None if timeout is None or timeout >= threading.TIMEOUT_MAX else timeout
 
 
 @atexit.register

@@ -83,12 +83,14 @@ class AsyncAgent:
         self._snapshot: dict[str, Any] = {}
         self._deliveries = 0
         """Deliveries that have reached the event loop; the worker may be one ahead."""
+        self._receivers = 0
         self._callbacks: set[asyncio.Future[object]] = set()
 
     async def __aenter__(self) -> Self:
         self._loop = asyncio.get_running_loop()
         self._news = asyncio.Event()
         self._polling = asyncio.Lock()
+        self._receiving = asyncio.Lock()
         self._deliveries = 0
         self._worker = ThreadPoolExecutor(1, "roamcast async")
         self._opened: Future[None] = Future()
@@ -103,8 +105,9 @@ class AsyncAgent:
             self._loop.call_soon(self._opened.set_result, None)
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None = None, *_: object) -> None:
-        await self._close(self._request(), None, failed=kind is not None)
+    @coroutine_method
+    def __aexit__(self, kind: type[BaseException] | None = None, *_: object) -> Coroutine[Any, Any, None]:
+        return self._close(self._request(), None, failed=kind is not None)
 
     def __aiter__(self) -> Self:
         return self
@@ -249,7 +252,24 @@ class AsyncAgent:
             raise
 
     async def _receive(self, request: Request, timeout: float | None) -> Event | None:
-        return await self._until(lambda: self._poll(request), timeout)
+        """Wait for an event. Overlapping calls take turns, so that the earlier call gets the earlier event."""
+        agent = self.agent
+        end = None if timeout is None else time.monotonic() + timeout
+        self._receivers += 1
+        try:
+            if self._receivers > 1:  # the caller's previous event is finished now, not when its turn comes
+                self._submit(agent._tick, lambda _: agent._finish_previous(request))
+            try:
+                async with asyncio.timeout(timeout):
+                    await self._receiving.acquire()
+            except TimeoutError:
+                return await self._poll(request)
+            try:
+                return await self._until(lambda: self._poll(request), None if end is None else end - time.monotonic())
+            finally:
+                self._receiving.release()
+        finally:
+            self._receivers -= 1
 
     async def _poll(self, request: Request) -> Event | None:
         async with self._polling:  # the event of a cancelled call must be back before the next call takes one

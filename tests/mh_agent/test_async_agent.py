@@ -207,3 +207,22 @@ async def test_a_cancelled_open_releases_the_state(credential):
     await asyncio.wait([opening])
     steps.wait()
     steps.wait()
+
+
+@in_loop
+async def test_overlapping_receives_get_events_in_the_order_of_the_calls(loaded, station):
+    async with loaded(0) as agent:
+        for start in range(0, 200, 5):
+            calls = asyncio.gather(*(agent.receive() for _ in range(5)))
+            for position in range(start, start + 5):
+                await asyncio.to_thread(station.deliver, position, b"%d" % position)
+            assert [int(event.body) for event in await calls] == list(range(start, start + 5))
+
+
+@in_loop
+async def test_a_receive_behind_a_waiting_one_keeps_its_timeout(loaded, station):
+    async with loaded(0) as agent:
+        first = asyncio.ensure_future(agent.receive())
+        assert await asyncio.ensure_future(agent.receive(0.05)) is None
+        station.deliver(0, b"1")
+        assert (await first).body == b"1"

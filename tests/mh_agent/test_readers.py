@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from roamcast.mh_agent import acknowledgements
+from roamcast.mh_agent import Agent, acknowledgements
 
 
 @pytest.fixture
@@ -191,3 +191,18 @@ def test_drain_reports_a_timeout(make_agent, station, caplog):
     assert list(events) == []
     assert not events.complete
     assert "drain timed out" in caplog.text
+
+
+def test_a_failed_consumer_of_a_delegating_generator_acknowledges_nothing(credential, station, saved_state):
+    def events():
+        with Agent(credential) as agent:
+            station.welcome()
+            station.deliver(0, b"1", b"2")
+            assert agent.wait_for(lambda: agent.status["in_hand"] == 2, float("inf"))
+            yield from agent
+
+    with pytest.raises(ValueError, match="handler"):
+        for event in events():
+            if event.body == b"2":
+                raise ValueError("handler")
+    assert saved_state().c == 1
