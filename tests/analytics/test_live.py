@@ -223,12 +223,12 @@ HOPS: dict[str, Any] = {
 """Much moves, nothing else happens, and live frames are slow."""
 
 MUTANTS = [
-    ("live_floor", "live_early", 7, {}),
+    ("live_floor", "live_early", 3, {}),
     ("live_settle", "live_overtaken", 38, {}),
     ("live_number", "live_early", 6, {}),
     ("live_front", "live_early", 28, {}),
     ("live_state", "live_twice", 51, HOPS),
-    ("live_state", "live_overtaken", 8, HOPS),
+    ("live_state", "live_overtaken", 3, HOPS),
 ]
 """Rule switched off, what the audit finds, seed, options."""
 

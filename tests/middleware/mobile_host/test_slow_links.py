@@ -240,9 +240,10 @@ def test_live_delivery_pauses_until_the_queue_on_the_link_is_empty(rig):
     assert rig.sent(LiveFlow) == [LiveFlow(paused=False)] and rig.epoch == 1
 
 
-@pytest.mark.parametrize(("size", "delay_max_s", "sent_min"), [(150, 0.2, 1_200), (300, 3, 700), (1_000, 10, 250)])
+@pytest.mark.parametrize(("size", "delay_max_s", "sent_min"), [(150, 0.2, 1_200), (300, 3, 700), (1_000, 8, 250)])
 def test_live_messages_build_no_growing_queue_on_the_uplink(rig, size, delay_max_s, sent_min):
-    """Ten a second for two minutes, on a line of 20 kbit/s. The queue holds at most 3 s of the excess."""
+    """Ten a second for two minutes, on a line of 20 kbit/s. The queue holds about 2 s of the excess."""
+    report(rig, dial(rig, AgentCore.start), "established")
     rig.attach()
     free_at, pong_at = rig.now, None
     for _ in range(1_200):

@@ -51,7 +51,10 @@ class Peers:
         self.unlinked: set[int] = set()
         self.links = SimpleNamespace(is_linked=lambda slot: slot not in self.unlinked)
 
-    def send(self, slot: int, data: bytes) -> bool:
+    def without_copies(self, slot: int, frame: StationFrame) -> StationFrame:
+        return frame  # nothing stays in transit here
+
+    def send(self, slot: int, data: bytes, keys: Any = ()) -> bool:
         self.sent.append((slot, decode_peer(data)))
         return True
 
