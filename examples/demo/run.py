@@ -44,6 +44,7 @@ SET_S = 1.5
 """How long it is down when a setting is changed elsewhere."""
 REMARK = """  A host moves while its former station is up or back again: the slowest handoffs, and the latencies behind
   them, waited for the killed station. The host that slept is not counted in the times."""
+OVERTIME_S = 15.0
 HEAL_S_MAX = 40.0
 HEAL_ROUND_TRIPS = 50
 """Added to that on a shaped network."""
@@ -134,6 +135,7 @@ class Run:
         self.sites: Sites | None = None
         self.slept = False
         self._begun = 0.0
+        self._last_step_begun = False
         self._network = PROFILES[options.network] if options.network else LinkProfile()
         self._wait_s_max = HEAL_S_MAX + HEAL_ROUND_TRIPS * self._network.round_trip_s
 
@@ -243,6 +245,8 @@ class Run:
         self.later.add(begun + 0.60 * seconds, self._kill_agents)
         self._plan_fault(begun + 1.0, end)
         self._follow(lambda: time.monotonic() >= end)
+        # The operator's steps wait for each other, and a black hole can delay one. Give them time to catch up.
+        self._follow(lambda: self._last_step_begun or time.monotonic() >= end + min(seconds, OVERTIME_S))
 
     def _when_at_rest(self, action: Callable[[], None]) -> None:
         """Do `action` now, or as soon as no station is down, joins, or has yet to learn of a setting."""
@@ -395,7 +399,7 @@ class Run:
             if sites is not None:
                 self.operator.follow_return(sites)
             retirement = self._begun + 0.75 * self.options.seconds
-            self.later.add(retirement, lambda: self._when_at_rest(self.operator.retire))
+            self.later.add(retirement, lambda: self._when_at_rest(self._retire))
 
         end = time.monotonic() + DOWN_S
         self.later.add(time.monotonic() + SET_S, lambda: self.operator.change_setting(station))
@@ -403,6 +407,10 @@ class Run:
             self.later.add(end, back)
         else:
             self.operator.follow_takeover(sites, lambda: self.later.add(end, back))
+
+    def _retire(self) -> None:
+        self._last_step_begun = True
+        self.operator.retire()
 
     def _kill_agents(self) -> None:
         worker = self.workers[0]
