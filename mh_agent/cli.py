@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from roamcast.mh_agent.agent import Agent
-from roamcast.mh_agent.options import PING_IDLE_S_MAX
 from roamcast.middleware.errors import Error
 from roamcast.middleware.mobile_host.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.transport.command_errors import RedactingParser, redact
+from roamcast.transport.limits import PING_S_MAX
 from roamcast.transport.plain_text import plain
 
 POLL_S, REFUSAL_S = 0.25, 0.5  # a refusal comes in its place in the order, after the receipt that it is stored
@@ -64,8 +64,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error("unrecognized arguments (not shown: they may contain a secret); FILE is the credential's path")
     if extra:
         parser.error(f"unrecognized arguments: {' '.join(extra)}")
-    if options.ping_idle is not None and not 1 <= options.ping_idle <= PING_IDLE_S_MAX:
-        parser.error(f"--ping-idle must be from 1 to {PING_IDLE_S_MAX} seconds")
+    if options.ping_idle is not None and not 1 <= options.ping_idle <= PING_S_MAX:
+        parser.error(f"--ping-idle must be from 1 to {PING_S_MAX} seconds")
     if options.command == "send" and options.retain and (not options.topic or options.deadline is not None):
         parser.error("--retain needs --topic, and has no --deadline")
     if options.command == "send" and options.deadline is not None and not 0 < options.deadline <= 86_400:

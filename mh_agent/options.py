@@ -11,9 +11,9 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state_log import StateStore
 from roamcast.middleware.settings import SECOND
 from roamcast.transport.errors import KeyFileError
+from roamcast.transport.limits import PING_S_MAX
 
 BESIDE: Final = "beside the credential"
-PING_IDLE_S_MAX: Final = 86_400
 
 Acknowledge = Literal["auto", "manual"]
 Body = bytes | bytearray | memoryview | str
@@ -33,8 +33,8 @@ def settings_with(settings: AgentSettings | None, ping_idle: float | None) -> Ag
         return settings
     if isinstance(ping_idle, bool) or not isinstance(ping_idle, (int, float)):
         raise TypeError(f"ping_idle must be a number of seconds, not {type(ping_idle).__name__}")
-    if not 1 <= ping_idle <= PING_IDLE_S_MAX:
-        raise ValueError(f"ping_idle must be from 1 to {PING_IDLE_S_MAX} seconds, not {ping_idle}")
+    if not 1 <= ping_idle <= PING_S_MAX:
+        raise ValueError(f"ping_idle must be from 1 to {PING_S_MAX} seconds, not {ping_idle}")
     return dataclasses.replace(settings, ping_idle=round(ping_idle * SECOND))
 
 

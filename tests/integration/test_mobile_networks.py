@@ -2,7 +2,6 @@
 
 import contextlib
 import socket
-import threading
 from dataclasses import replace
 
 import pytest
@@ -85,15 +84,10 @@ def test_an_agent_learns_to_keep_a_nat_open(bench, open_agent):
     assert bob.receive(20).body == b"after a long silence" and bob.status["epoch"] == epoch
 
 
-def test_every_address_of_a_name_is_tried(bench, open_agent, monkeypatch):
+def test_every_address_of_a_name_is_tried(bench, open_agent, dns):
     hosts = bench.station("s1").hosts
     over_ipv6 = bench.relay.gate(hosts, host="::1")
-    ipv4 = (socket.AF_INET, ("127.0.0.1", port_of(hosts)))
-    ipv6 = (socket.AF_INET6, ("::1", 0, 0, 0))
-    answers = {"six-first.test": [ipv6, ipv4], "four-first.test": [ipv4, ipv6]}
-    monkeypatch.setattr(
-        socket, "getaddrinfo", lambda host, *_, **__: [(family, 1, 6, "", at) for family, at in answers[host]]
-    )
+    dns.records = {"six-first.test": ["::1", "127.0.0.1"], "four-first.test": ["127.0.0.1", "::1"]}
     attached(open_agent("ada", over_ipv6.endpoint))
     attached(open_agent("bob", f"tcp://four-first.test:{port_of(over_ipv6.endpoint)}"))
     attached(open_agent("cleo", f"tcp://six-first.test:{port_of(hosts)}"))
@@ -102,24 +96,16 @@ def test_every_address_of_a_name_is_tried(bench, open_agent, monkeypatch):
     assert over_ipv6.connections == 2
 
 
-def test_a_slow_lookup_is_reported_and_blocks_nothing(bench, open_agent, monkeypatch):
-    answering, known = threading.Event(), threading.Event()
-
-    def resolve(host, port, **_):
-        answering.wait(60)
-        if not known.is_set():
-            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-        return [(socket.AF_INET, 1, 6, "", ("127.0.0.1", port))]
-
-    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+def test_a_slow_lookup_is_reported_and_blocks_nothing(bench, open_agent, dns):
+    dns.answering.clear()
     ada = open_agent("ada", f"tcp://station.test:{port_of(bench.station('s1').hosts)}")
     until(lambda: ada.status["problem"] == "name lookup for 'station.test' has not finished", "a slow lookup")
     receipt = ada.send("bob", b"queued")
     ada.suspend()
     ada.resume()
-    answering.set()
+    dns.answering.set()
     until(lambda: "name lookup failed for 'station.test'" in ada.status["problem"], "a failed lookup")
-    known.set()
+    dns.records["station.test"] = ["127.0.0.1"]
     assert receipt.wait(30) == "stored"
 
 
