@@ -1,8 +1,9 @@
 """Track which reader holds which event, and how far the stream may be acknowledged.
 
 The protocol's acknowledgement is cumulative, but readers finish their events in any order. The stream is acknowledged
-up to the first unfinished event. The events of a reader that failed are delivered again. Those of a reader that
-returned pass to the next reader, because a short-lived thread or task often only fetches an event for its caller.
+up to the newest finished event, and unfinished ones before it are parked in the agent's state. The events of a reader
+that failed are delivered again. Those of a reader that returned pass to the next reader, because a short-lived thread
+or task often only fetches an event for its caller.
 """
 
 from __future__ import annotations
@@ -16,12 +17,13 @@ from typing import Final
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.readers import Outcome, Reader
 from roamcast.middleware.mobile_host.effects import Delivered, Notice
+from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.settings import SECOND
 
 BLOCKED_AFTER: Final = 30 * SECOND
 BLOCKED: Final = (
-    "an event that one thread or task has not finished holds back later acknowledgements, and delivery stops when "
-    "the window is full; call ack() on that event"
+    "too many unfinished events: the oldest that cannot be parked holds back later acknowledgements, and delivery "
+    "stops when the window is full; call ack() on the events of every thread and task"
 )
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
@@ -54,7 +56,10 @@ class Acknowledgements:
         self.deliveries = 0
         self._name = name
         self._tokens: deque[int] = deque()
-        """All unacknowledged events, ascending."""
+        """The events that the stream's acknowledgement does not cover, ascending."""
+        self._newest_finished = 0
+        self._just_finished: list[int] = []
+        """The events finished since the last `advance`."""
         self._unfinished: dict[int, _Entry] = {}
         self._held: dict[Reader, deque[_Entry]] = {}
         """Each reader's unfinished events, in order of delivery."""
@@ -65,7 +70,7 @@ class Acknowledgements:
 
     def deliver(self, given: Delivered | Notice, request: Request) -> None:
         """Record that `request` returns this event."""
-        if given.token not in self._unfinished:
+        if given.token > 0 and given.token not in self._unfinished:  # neither restored nor delivered before
             self._tokens.append(given.token)
         self.deliveries += 1
         entry = _Entry(given.token, given, request.reader, request.exception, self.deliveries)
@@ -114,7 +119,8 @@ class Acknowledgements:
         entry = self._unfinished.get(token)
         if entry is not None and entry.reader is not None:
             self._finish(entry.reader, entry.delivery)
-        self._unfinished.pop(token, None)
+        elif entry is not None:
+            self._mark_finished(token)
 
     def is_unwinding(self, request: Request) -> bool:
         """Return whether the caller is handling an exception that was raised after its last event was delivered."""
@@ -125,15 +131,22 @@ class Acknowledgements:
         """Return whether another reader is still handling an event."""
         return any(other != reader and other.outcome() is Outcome.RUNNING for other in self._held)
 
-    def advance(self) -> int | None:
-        """Return the token up to which the stream can be acknowledged, if it has moved."""
+    def advance(self, parking: Parking) -> int | None:
+        """Park overtaken events and release finished ones.
+
+        Returns the token up to which the stream must be acknowledged in this tick, or None if it has not moved.
+        """
+        while self._just_finished:
+            parking.release(self._just_finished.pop())
         token = None
-        while self._tokens and self._tokens[0] not in self._unfinished:
+        while self._tokens and self._tokens[0] <= self._newest_finished:
+            overtaken = self._unfinished.get(self._tokens[0])
+            if overtaken is not None and not parking.park(overtaken.given):
+                self._blocked_since = self._blocked_since or clock.now()
+                break
             token = self._tokens.popleft()
             self._blocked_since = None
             self._warned = False
-        if self._blocked_since is None and len(self._tokens) > len(self._unfinished):
-            self._blocked_since = clock.now()
         return token
 
     def problem(self) -> str | None:
@@ -148,9 +161,14 @@ class Acknowledgements:
     def _finish(self, reader: Reader, last_delivery: int) -> None:
         held = self._held.get(reader)
         while held and held[0].delivery <= last_delivery:
-            del self._unfinished[held.popleft().token]
+            self._mark_finished(held.popleft().token)
         if not held:
             self._held.pop(reader, None)
+
+    def _mark_finished(self, token: int) -> None:
+        del self._unfinished[token]
+        self._just_finished.append(token)
+        self._newest_finished = max(self._newest_finished, token)
 
     def _abandon(self, entry: _Entry) -> None:
         entry.reader = None

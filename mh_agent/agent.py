@@ -249,7 +249,7 @@ class Agent(Driver):
         self._finish_previous(request)
         if self._closing:
             return None
-        given = self._acks.next_abandoned() or self._core.take()
+        given = self._acks.next_abandoned() or self._core.parking.take() or self._core.take()
         if given is not None and not isinstance(given, (do.Ended, do.LiveDelivered)):
             self._acks.deliver(given, request)
         return given
@@ -275,7 +275,7 @@ class Agent(Driver):
             self._require_saved()
 
     def _advance(self, core: AgentCore) -> None:
-        if (token := self._acks.advance()) is not None:
+        if (token := self._acks.advance(core.parking)) is not None:
             core.ack(token)
 
     # ---- the link ----

@@ -49,6 +49,7 @@ from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.journal import Journal
+from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station
@@ -103,6 +104,7 @@ class AgentCore:
         self._at_bad_frame = False
         """No frame was taken since then: it may be met again and again."""
         self._journal = Journal(image, mutants)
+        self.parking = Parking(image, self._journal)
         self._session = Session(name, image, settings, self._journal, mutants)
         self._link = Attachment(name, stations, image, settings, self._journal, self._session, rng, ephemeral)
         self._identity = Identity(enrolled_at, self._journal, self._session, self._link, rng)
@@ -262,7 +264,8 @@ class AgentCore:
         Two, since the first may have been on its way before the acknowledgement opened the window.
         """
         session = self._session
-        return session.is_open and session.quiet >= 2 and not session.outbox and not session.inbox.unacknowledged
+        pending = session.outbox or session.inbox.unacknowledged or self.parking.undelivered
+        return session.is_open and session.quiet >= 2 and not pending
 
     def status(self) -> dict[str, Any]:
         """What an application may show; plain values. Stations by their ids."""
@@ -277,7 +280,7 @@ class AgentCore:
             "waiting": {"reason": wait.reason, "station": name(wait.station), "since": wait.since} if wait else None,
             "problem": link.problem or (self._bad_frame if self._at_bad_frame else session.problem),
             "outbox": len(session.outbox),
-            "in_hand": session.inbox.in_hand,
+            "in_hand": session.inbox.in_hand + self.parking.undelivered,
             "unacknowledged": session.inbox.unacknowledged,
             "live": session.live_counts,
             "round_trip": None if round_trip is None else round_trip / SECOND,

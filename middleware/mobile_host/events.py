@@ -21,8 +21,7 @@ class _Given:
     def ack(self) -> None:
         """Acknowledge this event and all earlier events that the same reader (thread or task) received.
 
-        The acknowledgement is saved once the earlier events of other readers are acknowledged too.
-        Raises StateWriteError, AgentClosed.
+        The events of other readers stay unacknowledged. Raises StateWriteError, AgentClosed.
         """
         self._acknowledge(self._token)
 

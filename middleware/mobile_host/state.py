@@ -16,6 +16,8 @@ same facts as records. What must be durable before what: overview section 7.
     SubsEnded: what it knows        nothing: without it an end is told again
     Epoch                           the HELLO that says it (a late HELLO of an earlier life would pass for a newer one)
     Stations                        nothing: without it the list of before is used
+    Parked                          the Acked, LateAck or Told that covers its event (the same Save)
+    Unparked                        before `ack` returns
 """
 
 from __future__ import annotations
@@ -151,6 +153,22 @@ class Stations:
     stations: tuple[Station, ...]
 
 
+@dataclass(slots=True, frozen=True)
+class Parked:
+    """An event that the application has not finished is kept here instead of at the station; see parking.py."""
+
+    key: int
+    """Ascending in the order of delivery."""
+    event: tuple[Any, ...]
+
+
+@dataclass(slots=True, frozen=True)
+class Unparked:
+    """The application has finished a parked event."""
+
+    key: int
+
+
 Fact = (
     Checkpoint
     | NewIncarnation
@@ -164,6 +182,8 @@ Fact = (
     | Told
     | Stations
     | SubsEnded
+    | Parked
+    | Unparked
 )
 
 
@@ -180,6 +200,8 @@ _FACTS: Final[tuple[type[Any], ...]] = (
     Stations,
     Sent,
     SubsEnded,
+    Parked,
+    Unparked,
 )
 """A fact's tag on disk is its index here: append only."""
 
@@ -208,6 +230,9 @@ def from_plain(plain: Any) -> Fact:
         return SubsEnded(tuple((slot, n, topic) for slot, n, topic in ended), _ids(told), _ids(settled))
     if _FACTS[tag] is Stations:
         return Stations(tuple((id_, slot, endpoint, key) for id_, slot, endpoint, key in values[0]))
+    if _FACTS[tag] is Parked:
+        key, event = values
+        return Parked(key, tuple(tuple(value) if isinstance(value, list) else value for value in event))
     fact: Fact = _FACTS[tag](*values)
     if isinstance(fact, Queued) and fact.kind not in SENT_KINDS:
         raise ValueError(f"a message of kind {fact.kind}, of a later release")
@@ -239,6 +264,8 @@ class AgentImage:
     """SUB -> topic of a subscription that has ended; None: the application knows."""
     stations: tuple[Station, ...] = ()
     """The newest list that a station told; () = none yet."""
+    parked: dict[int, tuple[Any, ...]] = field(default_factory=dict)
+    """Key -> event, ascending; see Parked. They outlive an incarnation."""
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -273,6 +300,10 @@ class AgentImage:
                 self._end(fact)
             case Stations(stations):
                 self.stations = stations
+            case Parked(key, event):
+                self.parked[key] = event
+            case Unparked(key):
+                self.parked.pop(key, None)
             case NewIncarnation(incarnation, last, lost):
                 self.incarnation, self.last = incarnation, last
                 self.le = self.c = self.highest = self.tx = 0
@@ -283,6 +314,7 @@ class AgentImage:
                 self.le, self.c, self.highest, self.gap, self.lost = fact.le, fact.c, fact.highest, fact.gap, fact.lost
                 self.tx = fact.highest if fact.tx < 0 else fact.tx
                 self.outbox, self.late, self.seen, self.ended, self.stations = {}, {}, {}, {}, ()
+                self.parked = {}
 
     def snapshot(self) -> tuple[Fact, ...]:
         """Facts that make a new image equal to this one."""
@@ -294,7 +326,8 @@ class AgentImage:
         known = tuple(sub for sub, topic in self.ended.items() if topic is None)
         ends = SubsEnded(tuple((*sub, topic) for sub, topic in self.ended.items() if topic is not None), known)
         acked = Acked(self.le, self.c, (), tuple(self.seen.items()))
-        return (head, *queued, *late, acked, Stations(self.stations), *([ends] if self.ended else []))
+        parked = [Parked(key, event) for key, event in self.parked.items()]
+        return (head, *queued, *late, *parked, acked, Stations(self.stations), *([ends] if self.ended else []))
 
     def _end(self, fact: SubsEnded) -> None:
         self.ended.update({(slot, n): topic for slot, n, topic in fact.ended})

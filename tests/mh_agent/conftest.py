@@ -16,6 +16,8 @@ import zmq
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.state_file import MAGIC
 from roamcast.middleware.host_frames import PROTOCOL_VERSION, Hello, Msg, Welcome
+from roamcast.middleware.mobile_host.journal import Journal
+from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.mobile_host.state_log import StateLog
 from roamcast.middleware.rows import Item, Kind
@@ -134,5 +136,16 @@ def saved_state(credential: Path) -> Callable[[], AgentImage]:
         content = credential.with_suffix(".state").read_bytes().removeprefix(MAGIC)
         store = SimpleNamespace(load=lambda: content, replace=lambda data: None)
         return StateLog(store, cbor2.dumps, cbor2.loads, zlib.crc32).image
+
+    return read
+
+
+@pytest.fixture
+def parked_bodies(saved_state):
+    """Read the messages that the next run would deliver from its own state."""
+
+    def read():
+        image = saved_state()
+        return [event.body for event in iter(Parking(image, Journal(image, frozenset())).take, None)]
 
     return read

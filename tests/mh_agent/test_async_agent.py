@@ -102,7 +102,7 @@ async def test_a_cancelled_receive_loses_and_reorders_nothing(loaded, saved_stat
 
 @pytest.mark.parametrize("mode", ["auto", "manual"])
 @in_loop
-async def test_tasks_are_separate_readers_also_through_wait_for(loaded, saved_state, mode):
+async def test_tasks_are_separate_readers_also_through_wait_for(loaded, saved_state, parked_bodies, mode):
     async def read_the_rest():
         await asyncio.wait_for(agent.receive(), 10)
         await agent.ack(await asyncio.wait_for(anext(agent), 10))
@@ -110,9 +110,9 @@ async def test_tasks_are_separate_readers_also_through_wait_for(loaded, saved_st
     async with loaded(acknowledge=mode) as agent:
         first = await asyncio.wait_for(agent.receive(), 10)
         await asyncio.create_task(read_the_rest())
-        assert saved_state().c == 0
+        assert (saved_state().c, parked_bodies()) == (3, [b"1"])
         await agent.ack(first)
-        assert saved_state().c == 3
+        assert (saved_state().c, parked_bodies()) == (3, [])
 
 
 @in_loop

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from roamcast.mh_agent import Agent, acknowledgements
+from roamcast.middleware.mobile_host import parking
 
 
 @pytest.fixture
@@ -77,23 +78,56 @@ def test_an_exception_older_than_the_event_does_not_count(loaded, saved_state):
 
 
 @pytest.mark.parametrize("mode", ["auto", "manual"])
-def test_a_reader_does_not_acknowledge_for_another(loaded, saved_state, mode):
+def test_a_reader_does_not_acknowledge_for_another(loaded, saved_state, parked_bodies, mode):
     agent = loaded(acknowledge=mode)
     with busy_reader(agent):
         events = list(iter(lambda: agent.receive(0), None))
         if mode == "manual":
             events[-1].ack()
-        assert (len(events), saved_state().c) == (5, 0)
-    assert saved_state().c == 6
+        assert (len(events), saved_state().c, parked_bodies()) == (5, 6, [b"1"])
+    assert (saved_state().c, parked_bodies()) == (6, [])
 
 
-def test_a_reader_that_holds_back_others_is_reported(loaded, monkeypatch, caplog):
+def test_parked_events_come_first_in_every_run_until_they_are_finished(loaded, make_agent, station, parked_bodies):
+    agent = loaded()
+    with busy_reader(agent), busy_reader(agent):
+        agent.receive(10)
+        agent.close(0)
+    for expected in ([b"1", b"2", b"4"], [b"2", b"4"], [b"4"]):
+        with make_agent(acknowledge="manual") as agent:
+            assert station.welcome(at=3).c == 3
+            station.deliver(3, b"4")
+            events = [agent.receive(10) for _ in expected]
+            assert [event.body for event in events] == expected
+            events[0].ack()
+    assert parked_bodies() == []
+
+
+def test_a_crash_at_any_byte_neither_loses_nor_repeats_a_parked_event(loaded, credential, saved_state, parked_bodies):
+    state = credential.with_suffix(".state")
+    agent = loaded()
+    with busy_reader(agent):
+        start = state.stat().st_size
+        agent.receive(10)
+        agent.close(0)
+    content = state.read_bytes()
+    outcomes = set()
+    for end in range(start, len(content) + 1):
+        state.write_bytes(content[:end])
+        outcomes.add((saved_state().c, *parked_bodies()))
+    assert outcomes == {(0,), (2, b"1")}
+
+
+def test_a_reader_that_holds_back_others_is_reported(loaded, saved_state, monkeypatch, caplog):
     monkeypatch.setattr(acknowledgements, "BLOCKED_AFTER", 0)
+    monkeypatch.setattr(parking, "EVENTS_MAX", 0)
     agent = loaded()
     with busy_reader(agent):
         assert agent.status["problem"] is None
         agent.receive(10).ack()
         assert "call ack()" in agent.status["problem"]
+        assert saved_state().c == 0
+    assert saved_state().c == 2
     assert agent.status["problem"] is None
     assert caplog.text.count("holds back") == 1
 

@@ -1,0 +1,86 @@
+"""Save unfinished events in the agent's state, so that later events can be acknowledged.
+
+The protocol's acknowledgement is cumulative. One event that a reader keeps would hold back those that other readers
+have finished, and delivery would stop once the window is full. The agent therefore *parks* that event: it saves the
+event in the same record as the acknowledgement that passes it. From then on the agent, not the station, delivers it
+again after a restart.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import astuple
+from typing import Any, Final
+
+from roamcast.middleware.mobile_host.effects import Delivered, Discontinuity, Notice, StateLost, SubscriptionEnded
+from roamcast.middleware.mobile_host.journal import Journal
+from roamcast.middleware.mobile_host.state import AgentImage, Parked, Unparked
+from roamcast.middleware.rows import Kind
+from roamcast.middleware.settings import MIB
+
+EVENTS_MAX: Final = 1_000
+BYTES_MAX: Final = 8 * MIB
+_TYPES: Final = (Delivered, Discontinuity, StateLost, SubscriptionEnded)
+"""An event is stored as its index here, followed by its fields without the token. Append only, fields too."""
+
+
+class Parking:
+    """The parked events of one agent. Those of an earlier run have negative tokens, in their order of delivery."""
+
+    def __init__(self, image: AgentImage, journal: Journal) -> None:
+        self._journal = journal
+        self._next_key = max(image.parked, default=0) + 1
+        self._bytes = 0
+        self._parked: dict[int, tuple[int, int]] = {}
+        """Token -> (key in the state, bytes of the body)."""
+        self._restored: deque[Delivered | Notice] = deque()
+        for key, stored in image.parked.items():
+            event = _from_stored(key - self._next_key, stored)
+            self._restored.append(event)
+            self._count(key, event)
+
+    @property
+    def undelivered(self) -> int:
+        """The number of events from an earlier run that `take` has not returned yet."""
+        return len(self._restored)
+
+    def take(self) -> Delivered | Notice | None:
+        """Return the next event that an earlier run left unfinished. It stays parked until `release`."""
+        return self._restored.popleft() if self._restored else None
+
+    def park(self, event: Delivered | Notice) -> bool:
+        """Save `event` with this tick's facts. Return False, and save nothing, if that would exceed a limit."""
+        if len(self._parked) >= EVENTS_MAX or self._bytes + _size(event) > BYTES_MAX:
+            return False
+        self._journal.save(Parked(self._next_key, _to_stored(event)))
+        self._count(self._next_key, event)
+        self._next_key += 1
+        return True
+
+    def release(self, token: int) -> None:
+        """Remove a finished event from the state, if it was parked."""
+        if token in self._parked:
+            key, size = self._parked.pop(token)
+            self._bytes -= size
+            self._journal.save(Unparked(key))
+
+    def _count(self, key: int, event: Delivered | Notice) -> None:
+        self._parked[event.token] = (key, _size(event))
+        self._bytes += _size(event)
+
+
+def _size(event: Delivered | Notice) -> int:
+    return len(event.body) if isinstance(event, Delivered) else 0
+
+
+def _to_stored(event: Delivered | Notice) -> tuple[Any, ...]:
+    _token, *values = astuple(event)
+    return (_TYPES.index(type(event)), *(int(value) if isinstance(value, Kind) else value for value in values))
+
+
+def _from_stored(token: int, stored: tuple[Any, ...]) -> Delivered | Notice:
+    index, *values = stored
+    event: Delivered | Notice = _TYPES[index](token, *values)
+    if isinstance(event, Delivered):
+        event.kind = Kind(event.kind)
+    return event
