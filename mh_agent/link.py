@@ -12,12 +12,11 @@ from dataclasses import replace
 import zmq
 
 from roamcast.mh_agent.connection import Connection, Monitored
-from roamcast.middleware.fragments import FRAGMENT_BYTES, Reassembly, split
+from roamcast.middleware.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.host_frames import (
     EXTENDED_VERSION,
     Data,
     DownFrame,
-    Fragment,
     Hello,
     LinkOptions,
     LiveData,

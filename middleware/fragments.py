@@ -1,4 +1,4 @@
-"""Split large host-link frames and reassemble them.
+"""Split large frames and reassemble them, on host links and between stations.
 
 ZeroMQ reports a frame only when its last byte has arrived, so a large frame on a slow link looks like a dead link.
 Fragments make the progress visible. Their size is fixed: a link can slow down while a whole window is in flight, and
@@ -7,18 +7,33 @@ a station can send the same fragments to all receivers of a message.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
-from roamcast.middleware.host_frames import Fragment
-
 FRAGMENT_BYTES: Final = 4_096
-"""3.3 s of line time at 10 kbit/s. Framing and encryption add 1.3 %."""
+"""Fragment size on host links: 3.3 s of line time at 10 kbit/s. Framing and encryption add 1.3 %."""
+PEER_FRAGMENT_BYTES: Final = 32 << 10
+"""Fragment size between stations: one second at 256 kbit/s."""
+PEER_FIRST_FRAGMENT_BYTES: Final = 1 << 10
+"""The first fragment is short, so that the peer learns early that a frame is coming."""
 
 
-def split(encoded: bytes) -> list[Fragment]:
-    """Return the fragments of an encoded frame, in order."""
+@dataclass(slots=True, frozen=True)
+class Fragment:
+    """Part of a large encoded frame. Drivers reassemble it; cores count it as progress."""
+
+    offset: int
+    total: int
+    """Length of the whole encoded frame."""
+    data: bytes
+
+
+def split(encoded: bytes, size: int = FRAGMENT_BYTES, first_size: int | None = None) -> list[Fragment]:
+    """Cut an encoded frame into fragments of `size` bytes; the first has `first_size` bytes if that is given."""
     total = len(encoded)
-    return [Fragment(at, total, encoded[at : at + FRAGMENT_BYTES]) for at in range(0, total, FRAGMENT_BYTES)]
+    cuts = (0, *range(first_size or size, total, size), total)
+    return [Fragment(start, total, encoded[start:end]) for start, end in pairwise(cuts)]
 
 
 class Reassembly:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.rows import Item, Kind
 
 PROTOCOL_VERSION = (1, 1)
@@ -327,16 +328,6 @@ class LiveRefused:
 
 
 # ---- host link 1.2 ----
-
-
-@dataclass(slots=True, frozen=True)
-class Fragment:
-    """Part of a large encoded frame, in either direction. Drivers reassemble it; cores count it as progress."""
-
-    offset: int
-    total: int
-    """Length of the whole encoded frame."""
-    data: bytes
 
 
 @dataclass(slots=True, frozen=True)

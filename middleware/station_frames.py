@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from roamcast.middleware.causal_unicast.frames import MailLinkFrame
 from roamcast.middleware.fifo_broadcast.claims import Beyond
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.lan_update.records import LanFrame
 from roamcast.middleware.live_frames import LiveCast, LiveClock, LiveTags
 from roamcast.middleware.membership.view import GroupView, View
@@ -65,15 +66,6 @@ class Refusal:
 
     code: str
     text: str
-
-
-@dataclass(slots=True, frozen=True)
-class Fragment:
-    """The bytes from `offset` on of an encoded frame that has `size` bytes in all."""
-
-    size: int
-    offset: int
-    data: bytes
 
 
 @dataclass(slots=True, frozen=True)

@@ -17,7 +17,7 @@ from typing import Final, cast
 
 import zmq
 
-from roamcast.middleware.fragments import FRAGMENT_BYTES, split
+from roamcast.middleware.fragments import FRAGMENT_BYTES, Fragment, split
 from roamcast.middleware.host_frames import (
     EXTENDED_VERSION,
     PROTOCOL_VERSION,
@@ -25,7 +25,6 @@ from roamcast.middleware.host_frames import (
     Data,
     Detach,
     DownFrame,
-    Fragment,
     Hello,
     LiveData,
     LiveFlow,

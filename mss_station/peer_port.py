@@ -16,15 +16,14 @@ import zmq
 
 from roamcast.middleware.causal_unicast.frames import MailLinkFrame
 from roamcast.middleware.effects import Notice, Reject
+from roamcast.middleware.fragments import PEER_FIRST_FRAGMENT_BYTES, Fragment, Reassembly
 from roamcast.middleware.in_transit import Keys
 from roamcast.middleware.lan_update.records import LanAck, LanPacket
 from roamcast.middleware.link_effects import Answer, Linked, LinkEffect, Remember, SayLink, Seen, Stop
 from roamcast.middleware.links import Links
 from roamcast.middleware.live_frames import LiveCast, LiveClock
-from roamcast.middleware.peer_fragments import FIRST_FRAGMENT_BYTES, Reassembly
 from roamcast.middleware.publication import Audience, PublishFrame
 from roamcast.middleware.station_frames import (
-    Fragment,
     Link,
     LinkFrame,
     Mark,
@@ -96,7 +95,8 @@ class PeerPort:
         """By slot, for linked peers that understand fragments and marks."""
         self._flush_at: dict[int, int] = {}
         """By slot: when its sender has work to do; absent while it is idle."""
-        self._arriving: dict[int, Reassembly] = {}
+        self._arriving: dict[int, tuple[bytes, Reassembly]] = {}
+        """By slot: the channel on which the newest fragmented frame began, and that frame."""
         self._marks: dict[int, Mark] = {}
         self._echoes: dict[int, MarkEcho] = {}
         self.round_trips: dict[int, int] = {}
@@ -194,7 +194,7 @@ class PeerPort:
                 self._perform(self.links.stray(channel, now), now)
             else:
                 self._perform(self.links.received(channel, now, wall), now)
-                if len(data) >= FIRST_FRAGMENT_BYTES:
+                if len(data) >= PEER_FIRST_FRAGMENT_BYTES:
                     self.transferring.add(slot)
                 whole = self._reassemble(slot, channel, frame) if isinstance(frame, Fragment) else frame
                 if whole is not None:
@@ -202,7 +202,16 @@ class PeerPort:
         return limit
 
     def _reassemble(self, slot: int, channel: bytes, fragment: Fragment) -> StationFrame | None:
-        data = self._arriving.setdefault(slot, Reassembly()).add(channel, fragment)
+        """Return the frame that `fragment` completes. A frame with a gap is dropped; its protocol retransmits it."""
+        if fragment.offset == 0:
+            self._arriving[slot] = (channel, Reassembly())
+        began_on, reassembly = self._arriving.get(slot, (None, None))
+        if reassembly is None or began_on != channel:
+            return None
+        try:
+            data = reassembly.add(fragment)
+        except ValueError:
+            return None
         return None if data is None else self._decode(data, slot, None)
 
     def _dispatch(self, slot: int, frame: StationFrame, feed: Feed) -> None:

@@ -7,8 +7,8 @@ from typing import Final
 
 import zmq
 
+from roamcast.middleware.fragments import PEER_FIRST_FRAGMENT_BYTES, PEER_FRAGMENT_BYTES, split
 from roamcast.middleware.in_transit import InTransit, Keys
-from roamcast.middleware.peer_fragments import FRAGMENT_BYTES, split
 from roamcast.middleware.settings import MIB, MS
 from roamcast.transport.station_codec import encode_peer
 
@@ -32,7 +32,7 @@ class PeerSender:
         """Accept all of an encoded frame, or return False because the queue is full."""
         if self._queued_bytes >= QUEUE_BYTES_MAX or len(self._queue) >= QUEUE_FRAMES_MAX:
             return False
-        for piece in (data,) if len(data) <= FRAGMENT_BYTES else map(encode_peer, split(data)):
+        for piece in _pieces(data):
             if self._queue or not write(self._dealer, piece):
                 self._queue.append(piece)
                 self._queued_bytes += len(piece)
@@ -52,6 +52,12 @@ class PeerSender:
     def is_blocked(self) -> bool:
         """Whether frames wait for room in libzmq's queue."""
         return bool(self._queue)
+
+
+def _pieces(data: bytes) -> list[bytes]:
+    if len(data) <= PEER_FRAGMENT_BYTES:
+        return [data]
+    return [encode_peer(fragment) for fragment in split(data, PEER_FRAGMENT_BYTES, PEER_FIRST_FRAGMENT_BYTES)]
 
 
 def write(dealer: zmq.Socket[bytes], data: bytes) -> bool:

@@ -10,7 +10,7 @@ from typing import Any, Final
 from cbor2 import dumps
 
 from roamcast.middleware import host_frames as frames
-from roamcast.middleware.fragments import FRAGMENT_BYTES
+from roamcast.middleware.fragments import FRAGMENT_BYTES, Fragment
 from roamcast.middleware.rows import VALUE_KINDS, Item, Kind
 from roamcast.transport import limits
 from roamcast.transport.layout import (
@@ -161,7 +161,7 @@ UP: Final[Link[frames.UpFrame]] = Link(
     Layout(21, frames.Seen, NATURAL, PAIRS, NATURAL, NATURAL, _STORED),
     Layout(26, frames.Heard, NATURAL),
     Layout(27, frames.LiveData, NATURAL, NATURAL, optional(_TOPIC), FLAG, NATURAL, _BODY, NATURAL),
-    Layout(90, frames.Fragment, NATURAL, integer(1, limits.UP_FRAME_BYTES_MAX), _FRAGMENT),
+    Layout(90, Fragment, NATURAL, integer(1, limits.UP_FRAME_BYTES_MAX), _FRAGMENT),
     Layout(91, frames.LiveFlow, FLAG),
 )
 DOWN: Final[Link[frames.DownFrame]] = Link(
@@ -210,7 +210,7 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
         _BODY,
     ),
     Layout(29, frames.LiveRefused, sentence(limits.CODE_BYTES_MAX), _TEXT, NATURAL),
-    Layout(92, frames.Fragment, NATURAL, integer(1, limits.DOWN_FRAME_BYTES_MAX), _FRAGMENT),
+    Layout(92, Fragment, NATURAL, integer(1, limits.DOWN_FRAME_BYTES_MAX), _FRAGMENT),
     Layout(93, frames.LinkOptions, NATURAL),
     Layout(94, frames.Progress),
     Layout(95, frames.Rejected, NATURAL, NATURAL, SLOT, COUNTER, _TEXT),

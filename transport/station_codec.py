@@ -8,6 +8,7 @@ from typing import Any, Final
 from roamcast.middleware import station_frames as frames
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.fifo_broadcast.claims import Beyond
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.live_frames import LiveCast, LiveClock
 from roamcast.middleware.publication import Hearing, Publish
 from roamcast.middleware.rows import Row, SpoolItem
@@ -140,7 +141,7 @@ PEER: Final[Link[frames.StationFrame]] = Link(
     Layout(61, frames.Claimed, MH, NATURAL),
     Layout(62, frames.Noted, MH, NATURAL),
     Layout(63, frames.GroupQuery, MH, NATURAL),
-    Layout(84, frames.Fragment, _FRAME_BYTES, _FRAME_BYTES, octets(1, limits.BODY_BYTES_MAX)),
+    Layout(84, Fragment, _FRAME_BYTES, _FRAME_BYTES, octets(1, limits.BODY_BYTES_MAX)),
     Layout(85, frames.Mark, NATURAL),
     Layout(86, frames.MarkEcho, NATURAL),
     *LAN_LAYOUTS,

@@ -17,12 +17,12 @@ from roamcast.middleware.custody.stream import passed, statement
 from roamcast.middleware.custody.subscriptions import Subscriptions
 from roamcast.middleware.delivery_log import ACK
 from roamcast.middleware.effects import Channel
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.host_frames import (
     JOINED_AT,
     Ack,
     Data,
     Detach,
-    Fragment,
     Heard,
     Hello,
     Leave,

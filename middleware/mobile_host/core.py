@@ -24,13 +24,13 @@ import random
 from collections.abc import Sequence, Set
 from typing import Any
 
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.host_frames import (
     JOINED_AT,
     PROTOCOL_VERSION,
     Ask,
     Detach,
     DownFrame,
-    Fragment,
     Left,
     LinkOptions,
     Move,

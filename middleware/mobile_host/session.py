@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Container, Set
 
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.host_frames import (
     LIVE_BYTES_MAX,
     Ack,
     Data,
     Fates,
-    Fragment,
     Heard,
     Leave,
     LinkOptions,

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
 
 from roamcast.middleware import station_frames as sf
 from roamcast.middleware.causal_unicast.frames import MailBatch
 from roamcast.middleware.causal_unicast.records import Mail
 from roamcast.middleware.in_transit import InTransit, payload_keys
-from roamcast.middleware.peer_fragments import FIRST_FRAGMENT_BYTES, FRAGMENT_BYTES, Reassembly, split
 from roamcast.middleware.rows import SpoolItem
 from roamcast.middleware.settings import SECOND
 
@@ -77,27 +74,3 @@ def test_an_idle_link_is_measured_once_and_then_gets_no_marks() -> None:
     transit = InTransit(2 * SECOND)
     transit.confirm(echo_of_mark(transit, SECOND), SECOND + 300)
     assert transit.round_trip == 300 and transit.next_deadline() is None
-
-
-@pytest.mark.parametrize("size", [FRAGMENT_BYTES + 1, FRAGMENT_BYTES + FIRST_FRAGMENT_BYTES, 4 << 20])
-def test_fragments_make_up_their_frame(size: int) -> None:
-    data = Random(size).randbytes(size)
-    reassembly = Reassembly()
-    *partial, whole = (reassembly.add("a", fragment) for fragment in split(data))
-    assert whole == data and not any(partial)
-
-
-@pytest.mark.parametrize(
-    ("connection", "fragment"),
-    [
-        ("b", sf.Fragment(4, 2, b"xx")),
-        ("a", sf.Fragment(4, 3, b"x")),
-        ("a", sf.Fragment(3, 2, b"x")),
-        ("a", sf.Fragment(4, 2, b"xxx")),
-    ],
-)
-def test_a_fragment_that_does_not_fit_is_dropped(connection: str, fragment: sf.Fragment) -> None:
-    reassembly = Reassembly()
-    reassembly.add("a", sf.Fragment(4, 0, b"ab"))
-    assert reassembly.add(connection, fragment) is None
-    assert reassembly.add("a", sf.Fragment(4, 2, b"cd")) == b"abcd"

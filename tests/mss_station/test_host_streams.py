@@ -3,8 +3,8 @@
 import pytest
 from host_rig import A, B, Port, hello
 
-from roamcast.middleware.fragments import split
-from roamcast.middleware.host_frames import EXTENDED_VERSION, Ack, Data, Fragment, LiveFlow, NoSession
+from roamcast.middleware.fragments import Fragment, split
+from roamcast.middleware.host_frames import EXTENDED_VERSION, Ack, Data, LiveFlow, NoSession
 from roamcast.mss_station.host_port import Failure
 from roamcast.mss_station.host_streams import BACKLOG_FRAMES_MAX, CHANNELS_PER_HOST, PROGRESS_INTERVAL
 from roamcast.transport.host_codec import encode_down, encode_up

@@ -9,6 +9,7 @@ import pytest
 from peer_rig import unpublished
 
 from roamcast.middleware.delta_causal.past import Past
+from roamcast.middleware.fragments import split
 from roamcast.middleware.lan_update.records import LanAck
 from roamcast.middleware.link_effects import Identity, Member, Seen
 from roamcast.middleware.link_peer import RETRY_MIN, UNSENT_RETRY
@@ -367,3 +368,24 @@ def test_clocks_are_told_and_compared(port: Port, live: Any) -> None:
         port.drain()
     (((slot, ahead)),) = found
     assert slot == 2 and hour - SECOND < ahead < hour + SECOND
+
+
+def test_a_fragment_from_another_connection_does_not_continue_a_frame(port):
+    first, *rest = split(encode_peer(FRAME), 2)
+    for frame in (their_link(), first):
+        port.arrive(frame)
+    for frame in (their_link(), *rest):
+        port.arrive(frame, channel=b"\0othr")
+    assert port.drain() == []
+    for frame in (first, *rest):
+        port.arrive(frame, channel=b"\0othr")
+    assert port.drain() == [(2, FRAME)]
+
+
+@pytest.mark.parametrize("lost", range(3))
+def test_a_frame_that_lacks_a_fragment_is_dropped_and_the_next_arrives(port, lost):
+    damaged = split(encode_peer(Nack(1, 3, 4)), 2)
+    del damaged[lost]
+    for frame in (their_link(), *damaged, *split(encode_peer(FRAME), 2)):
+        port.arrive(frame)
+    assert port.drain() == [(2, FRAME)]

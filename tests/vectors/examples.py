@@ -18,6 +18,7 @@ from roamcast.middleware.causal_unicast.frames import MailBatch, MailNone, MailQ
 from roamcast.middleware.causal_unicast.records import Mail, MailAcks
 from roamcast.middleware.delta_causal.past import Past
 from roamcast.middleware.fifo_broadcast.claims import Beyond
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.lan_update.records import BUCKETS, Entry, LanAck, LanPacket, Version
 from roamcast.middleware.live_frames import LiveCast, LiveClock
 from roamcast.middleware.membership.frames import Join, Joined, JoinFrame, JoinRefused
@@ -92,7 +93,7 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "seen-nothing": hf.Seen(1, (), 0, 0, ()),
     "heard": hf.Heard(9),
     "live-data": hf.LiveData(9, 43, "weather/\u96ea", True, 200_000, b"21.5", 7),
-    "up-fragment": hf.Fragment(4_096, 4_100, b"tail"),
+    "up-fragment": Fragment(4_096, 4_100, b"tail"),
     "live-flow": hf.LiveFlow(paused=True),
 }
 DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
@@ -122,7 +123,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "fates": hf.Fates(9, (38,)),
     "live-msg": hf.LiveMsg(70_003, (WALL, 3), "anna", 7, Kind.MAIL, "", 180_000, WALL + 20_000, b"now"),
     "live-refused": hf.LiveRefused("clock", "the clock of this station is 90 ms behind those of the others", 7),
-    "down-fragment": hf.Fragment(0, 200_000, b"head"),
+    "down-fragment": Fragment(0, 200_000, b"head"),
     "link-options": hf.LinkOptions(1 << 20),
     "progress": hf.Progress(),
     "rejected": hf.Rejected(9, 44, 3, 70_003, "no member host 'nobody'"),
@@ -138,7 +139,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     ),
     "publish": Publish(BIG, 7_003, (0, 4)),
     "hearing": Hearing(BIG, ()),
-    "peer-fragment": sf.Fragment(70_000, 1_024, b"piece"),
+    "peer-fragment": Fragment(1_024, 70_000, b"piece"),
     "mark": sf.Mark(86_400_000_000),
     "mark-echo": sf.MarkEcho(86_400_000_000),
     "live-clock": LiveClock(1_700_000_000_000_000, 86_400_000_000, -250, 86_399_000_000),

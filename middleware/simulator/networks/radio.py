@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from random import Random
 
-from roamcast.middleware.fragments import FRAGMENT_BYTES, split
-from roamcast.middleware.host_frames import Data, DownFrame, Fragment, LinkOptions, Msg, UpFrame
+from roamcast.middleware.fragments import FRAGMENT_BYTES, Fragment, split
+from roamcast.middleware.host_frames import Data, DownFrame, LinkOptions, Msg, UpFrame
 from roamcast.middleware.settings import SECOND
 from roamcast.middleware.simulator.links import Connection, HostSide, LinkModel, RadioNet, StationSide
 from roamcast.middleware.simulator.networks.options import NetworkOptions

@@ -2,9 +2,9 @@
 
 import pytest
 
+from roamcast.middleware.fragments import Fragment
 from roamcast.middleware.host_frames import (
     Ack,
-    Fragment,
     LinkOptions,
     LiveFlow,
     LiveMsg,
