@@ -12,6 +12,7 @@ import numpy as np
 from roamcast.analytics import tables
 from roamcast.analytics.carried import Carried, Log, Row
 from roamcast.analytics.checks.stamps import UNKNOWN
+from roamcast.analytics.days import DAY
 from roamcast.analytics.engine import Report
 from roamcast.analytics.evidence import Segment
 from roamcast.analytics.history import NEVER
@@ -233,7 +234,11 @@ def _without_copies(rows: list[Row]) -> list[Row]:
 
 
 def _kept(case: Case, floor: dict[int, int]) -> list[bool]:
-    """Per session: no later one of its client was seen, or the next such one's base covers something not settled."""
+    """Per session: no later one of its client was seen, or the next such one's base covers something not settled.
+
+    Bases only grow in a correct log. One that is too high is the evidence for `base_unearned`, so a session whose own
+    base covers something not settled is also kept, with all later ones, for up to GIVE_UP_DAYS.
+    """
     sessions, history = case.sessions, case.history
     limit = np.array([floor.get(slot, 0) for slot in history.slots.tolist()], np.int64)
     seen = np.flatnonzero(sessions.seen)
@@ -243,7 +248,11 @@ def _kept(case: Case, floor: dict[int, int]) -> list[bool]:
     later = seen[at[known]]
     same = sessions.client[later] == sessions.client[known]
     known, later = known[same], later[same]
-    kept[known] = (sessions.base[later] >= np.maximum(limit, 1)).any(axis=1)
+    covers_unsettled = np.asarray((sessions.base >= np.maximum(limit, 1)).any(axis=1))
+    kept[known] = covers_unsettled[later]
+    recent = sessions.wall >= case.options.until - GIVE_UP_DAYS * DAY
+    for session in np.flatnonzero(covers_unsettled & sessions.seen & recent & ~kept):
+        kept[session : sessions.range_of[sessions.client[session] + 1]] = True
     flags: list[bool] = kept.tolist()
     return flags
 

@@ -59,6 +59,18 @@ def broken(segments: list[Segment], rng: random.Random) -> str:
     return ""
 
 
+def is_reported_as_settled(violation, separate):
+    """Return whether the message was settled before the violation's day, and a night reports that case instead."""
+    day = ((violation["wall"] or 0) - simulated.FIRST_DAY) // simulated.DAY
+    if not violation["host"] or day < 1 or violation["n"] >= separate[day - 1].state.floor.get(violation["slot"], 0):
+        return False
+    as_missing = key_of(violation | {"kind": "missing"})
+    if violation["kind"] == "base_unearned" and any(as_missing in findings(night) for night in separate[:day]):
+        return True
+    rows = separate[day].report.findings.to_pylist()
+    return any((row["kind"], row["host"]) == ("below_window", violation["host"]) for row in rows)
+
+
 def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
     """Whole runs of the simulator, stretched over days; every second one with one thing changed."""
     rng = random.Random(seed)
@@ -81,7 +93,8 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         print(*(f"{row['kind']}: {row['witness']}" for row in whole), "--", sep="\n")
         print(*(f"{row['kind']}: {row['witness']}" for row in told), sep="\n")
         more = {key_of(row): row["kind"] for row in told if key_of(row) not in {key_of(row) for row in whole}}
-        assert {key_of(row) for row in told} >= {key_of(row) for row in whole}
+        unreported = [row for row in whole if key_of(row) not in set(map(key_of, told))]
+        assert all(what == "base" and is_reported_as_settled(row, separate) for row in unreported), unreported
         # What a base claimed one night may come the next night after all, and so may what stands behind a later one.
         assert not more or what == "base" or (what == "order" and set(more.values()) == {"missing"})
         assert len({key_of(row) for row in told}) == len(told), "told twice"
@@ -89,6 +102,51 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         found += bool(whole)
     print(f"the cut moved in {moved} of 30 runs; {found} had findings")
     assert moved > 10 and found > 3
+
+
+def nights_of_world(world, count):
+    """Audit `count` days from 2027-01-15 on, with one segment per station and day."""
+    segments, made, ends = [], [], {}
+    for number in range(count):
+        day = (date(2027, 1, 15) + timedelta(days=number)).isoformat()
+        begin, end = span(day)
+        for slot, log in world.logs.items():
+            rows = [(wall, event, tuple(values)) for wall, event, values in log if begin <= wall < end]
+            header = {"slot": slot, "id": f"station{slot}", "seq": number + 1, "opened": begin}
+            segment = audit_events.segment(rows, header | {"prev": ends.get(slot, b"")})
+            segment.closed = end
+            ends[slot] = segment.end
+            segments.append(segment)
+        made.append(run_night(segments, day, made[-1].state if made else Carried()))
+    return made
+
+
+def story_with_a_base_too_high():
+    """Bob's second session counts 1:6, which has not been sent yet, as delivered. His third is correct again."""
+    world = story()
+    world.attach(B, 2)
+    world.attach(B, 2)
+    world.change(2, "session", {"host": B, "e": 2}, base=[0, 6, 4])
+    return world
+
+
+def test_a_base_that_is_too_high_is_found_when_the_message_is_delivered_on_a_later_day():
+    world = story_with_a_base_too_high()
+    world.now = NOON + 2 * simulated.DAY
+    assert world.send(C) == (1, 6)
+    world.spread()
+    for host in (A, B, C):
+        world.ack(host)
+    kinds = [night.report.findings.column("kind").to_pylist() for night in nights_of_world(world, 4)]
+    assert kinds == [["messages_unknown"], [], ["base_unearned"], []]
+
+
+def test_a_base_that_is_too_high_is_carried_for_seven_days():
+    def epochs_of_bob(night):
+        return [values[2] for _, values in night.state.events[2]["session"] if values[0] == B]
+
+    carried = [2 in epochs_of_bob(night) for night in nights_of_world(story_with_a_base_too_high(), 9)]
+    assert carried == [True] * 7 + [False] * 2
 
 
 def test_the_same_night_again_is_the_same(tmp_path: Path) -> None:
