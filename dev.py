@@ -43,7 +43,7 @@ COMMANDS = {
         [["python", "tests/bench"]],
     ),
     "fuzz": ("random and mutated frames against the decoders", [["python", "tests/fuzz"]]),
-    "soak": ("the simulator on fresh seeds for --minutes", [["python", "tests/soak"]]),
+    "soak": ("the simulator on fresh seeds for --minutes; --tests: the seeded tests", [["python", "tests/soak"]]),
     "simulate": (
         "the simulator: --scenario mixed|few|long|group|lan --seed N --count M; study NAME",
         [["roamcast-simulate"]],

@@ -1,4 +1,4 @@
-"""What holds for every test run: the right copy is judged, and only under its own name."""
+"""Shared test set-up: check which copy of the code is imported; provide seeds and a stub resolver."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ import socket
 import sys
 import sysconfig
 import threading
+import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import hypothesis
 import pytest
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
@@ -21,6 +23,38 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
+RUN_SEED = os.environ.get("ROAMCAST_SEED") or "0"
+
+# Hypothesis draws the same examples in every run, unless a seed is chosen. Its time limits fail on a busy machine.
+hypothesis.settings.register_profile(
+    "roamcast",
+    derandomize=RUN_SEED == "0",
+    database=None,
+    deadline=None,
+    suppress_health_check=[hypothesis.HealthCheck.too_slow],
+)
+hypothesis.settings.load_profile("roamcast")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "seeded: the test's input depends on ROAMCAST_SEED")
+    if RUN_SEED != "0":
+        config.option.hypothesis_seed = RUN_SEED
+
+
+def pytest_itemcollected(item: pytest.Function) -> None:
+    has_own_seeds = hasattr(item, "callspec") and "seed" in item.callspec.params
+    if ("seed" in item.fixturenames and not has_own_seeds) or hypothesis.is_hypothesis_test(item.obj):
+        item.add_marker("seeded")
+
+
+@pytest.fixture
+def seed(request: pytest.FixtureRequest) -> int:
+    """A seed that depends only on the test's name and ROAMCAST_SEED."""
+    value = zlib.crc32(f"{RUN_SEED} {request.node.name}".encode()) % 1_000_000
+    print(f"seed {value}; repeat with ROAMCAST_SEED={RUN_SEED}")
+    return value
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

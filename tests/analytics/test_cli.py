@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 from datetime import date
 from pathlib import Path
 
@@ -65,7 +65,7 @@ def test_a_broken_promise(logs: Path, capsys: pytest.CaptureFixture[str]) -> Non
 
 @pytest.mark.parametrize("name", ["noise.rclog", "empty.rclog", "notes.txt", "a b%20c"])
 def test_a_bad_file_is_told_and_the_day_is_undecided(logs: Path, name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    (logs / name).write_bytes(b"" if name == "empty.rclog" else os.urandom(3000))
+    (logs / name).write_bytes(b"" if name == "empty.rclog" else random.Random(0).randbytes(3000))
     assert audit(logs, "--date", DAY) == 4
     told = capsys.readouterr().out
     assert told.startswith("UNDECIDED") and name in told

@@ -1,9 +1,7 @@
-"""Real processes: every test gets a directory and leaves no process behind. Seeds are printed and can be set."""
+"""Real processes: every test gets a directory and leaves no process behind."""
 
 from __future__ import annotations
 
-import os
-import random
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -17,14 +15,6 @@ for folder in (EXAMPLES, HERE):
         sys.path.insert(0, folder)
 
 from harness import Bench  # noqa: E402  (found by the path set above)
-
-
-@pytest.fixture
-def seed() -> int:
-    """Fresh for each test; ROAMCAST_SEED sets it. pytest shows the line when the test fails."""
-    value = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1_000_000))
-    print(f"ROAMCAST_SEED={value}")
-    return value
 
 
 @pytest.fixture

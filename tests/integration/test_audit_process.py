@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -32,7 +33,7 @@ def test_a_run_that_is_ended_leaves_nothing_that_is_taken_for_a_report(tmp_path:
     assert audit(logs, out, DAY).wait(30) == 4
     before = (out / DAY / "report.json").read_bytes()
     for i in range(2_000):
-        (logs / f"noise{i}").write_bytes(os.urandom(50_000))
+        (logs / f"noise{i}").write_bytes(random.Random(i).randbytes(50_000))
     running = audit(logs, out, "all")
     end = time.monotonic() + 30
     lock = out / ".lock"

@@ -297,9 +297,7 @@ def follow(live: set[HostCard], changes: list[Change]) -> None:
 
 
 @pytest.mark.parametrize("_", range(50))
-def test_the_order_of_arrival_does_not_matter(_: int) -> None:
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
+def test_the_order_of_arrival_does_not_matter(_: int, seed: int) -> None:
     rng = random.Random(seed)
     arriving = world(rng)
     held = {each.key: each for each in arriving}

@@ -241,9 +241,7 @@ def said(topics: Topics) -> dict[str, tuple[int, str, str]]:
 
 
 @pytest.mark.parametrize("_", range(40))
-def test_topics_are_what_the_entries_say_in_any_order(_: int) -> None:
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
+def test_topics_are_what_the_entries_say_in_any_order(_: int, seed: int) -> None:
     rng = random.Random(seed)
     found, held = directory(), dict[str, Entry]()
     for _step in range(60):

@@ -1,7 +1,7 @@
 """The simulator on fresh seeds until the time is over: ``python3 dev.py soak [--minutes N] [--seed N]``.
 
 Batches of seeds of each scenario, one after the other. The first failure ends it, with the witness and the line that
-replays it, as ``roamcast-simulate`` printed them.
+replays it, as ``roamcast-simulate`` printed them. With ``--tests`` it repeats the seeded tests instead.
 """
 
 from __future__ import annotations
@@ -36,19 +36,39 @@ def soak(seed: int, seconds: float, batches: dict[str, int], jobs: int) -> tuple
                 return code, done
 
 
+def soak_tests(seed: int, seconds: float, paths: Sequence[str], jobs: int) -> tuple[int, int]:
+    """Run the seeded tests once per seed until `seconds` are over. Return (pytest's last exit code, seeds run)."""
+    end, done = time.monotonic() + seconds, 0
+    command = [sys.executable, "-m", "pytest", "-q", "-m", "seeded", "-n", str(jobs), "--dist", "loadfile", *paths]
+    while True:
+        print(f"soak: ROAMCAST_SEED={seed + done}", flush=True)
+        code = subprocess.run(command, env={**os.environ, "ROAMCAST_SEED": str(seed + done)}).returncode
+        done += 1
+        if code or time.monotonic() >= end:
+            return code, done
+
+
 def main(argv: Sequence[str]) -> int:
-    """Run the soak. Return the exit code of the simulator, 0 when every seed passed."""
+    """Run the soak. Return the exit code of the simulator or of pytest, 0 when every seed passed."""
     parser = argparse.ArgumentParser(prog="dev.py soak", description="The simulator on fresh seeds.")
     parser.add_argument("--minutes", type=float, default=10.0, help="how long (default 10)")
     parser.add_argument("--seed", type=int, default=None, help="first seed; default: a fresh one, printed")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes (default: all cores)")
-    parser.add_argument("--scenario", choices=sorted(BATCHES), help="only this one; default: all in turn")
+    subject = parser.add_mutually_exclusive_group()
+    subject.add_argument(
+        "--tests", nargs="*", metavar="PATH", help="run the seeded tests instead (default: all but tests/integration)"
+    )
+    subject.add_argument("--scenario", choices=sorted(BATCHES), help="only this one; default: all in turn")
     options = parser.parse_args(argv)
     seed = secrets.randbits(40) if options.seed is None else options.seed
     batches = {options.scenario: BATCHES[options.scenario]} if options.scenario else BATCHES
     signal.signal(signal.SIGTERM, lambda signum, _frame: sys.exit(128 + signum))
     print(f"soak: first seed {seed}", flush=True)
-    code, done = soak(seed, 60 * options.minutes, batches, options.jobs)
+    if options.tests is None:
+        code, done = soak(seed, 60 * options.minutes, batches, options.jobs)
+    else:
+        paths = options.tests or ["tests", "--ignore=tests/integration"]
+        code, done = soak_tests(seed, 60 * options.minutes, paths, options.jobs)
     print(f"soak: {done:,} seeds, " + ("every one passed" if code == 0 else f"stopped by a failure (exit code {code})"))
     return code
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import runpy
 import time
@@ -118,10 +117,8 @@ def test_any_bytes_give_a_frame_or_a_decode_error(data: bytes) -> None:
             assert 0 <= error.offset <= len(data)
 
 
-def test_random_damage_gives_a_frame_or_a_decode_error() -> None:
-    """Frames cut, joined, overwritten and stretched at random. ROAMCAST_SEED repeats a run."""
-    seed = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1 << 32))
-    print(f"repeat with ROAMCAST_SEED={seed}")
+def test_random_damage_gives_a_frame_or_a_decode_error(seed: int) -> None:
+    """Frames cut, joined, overwritten and stretched at random."""
     rng = random.Random(seed)
     pool = [link.encode(frame) for link, examples in EXAMPLES["LINKS"] for frame in examples.values()]
     for _ in range(20_000):

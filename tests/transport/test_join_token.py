@@ -61,8 +61,7 @@ def test_a_token_that_was_pasted_twice_is_told_so(token: Token) -> None:
         parse(text + text, BEFORE)
 
 
-def test_a_mistyped_sign_is_never_taken_and_no_error_quotes_the_token(token: Token) -> None:
-    seed = random.randrange(1 << 32)
+def test_a_mistyped_sign_is_never_taken_and_no_error_quotes_the_token(token: Token, seed: int) -> None:
     rng = random.Random(seed)
     text = token.secret_text()
     for _ in range(300):

@@ -46,9 +46,7 @@ def test_a_map_above_the_limit_is_refused() -> None:
         decode_map(dumps({"x": b"x" * LAN_VALUE_BYTES_MAX}))
 
 
-def test_hostile_bytes_are_a_map_or_an_error() -> None:
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
+def test_hostile_bytes_are_a_map_or_an_error(seed: int) -> None:
     rng, data = random.Random(seed), encode_map(VALUE)
     for _ in range(5_000):
         broken = bytearray(data)

@@ -111,9 +111,7 @@ def rows_of(segment: Segment, event: str) -> list[tuple[Any, ...]]:
 
 
 @pytest.fixture
-def rng() -> random.Random:
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
+def rng(seed: int) -> random.Random:
     return random.Random(seed)
 
 

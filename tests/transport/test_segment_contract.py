@@ -295,7 +295,7 @@ def looked_at(data: bytes) -> None:
         segment.columns(event)
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=300)
 @given(st.binary(max_size=80))
 def test_any_bytes_are_a_segment_or_an_error(data: bytes) -> None:
     looked_at(data)
@@ -307,7 +307,7 @@ def test_any_bytes_are_a_segment_or_an_error(data: bytes) -> None:
         looked_at(HEAD + block(type, zlib.compress(data)))
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=300)
 @given(PLAIN, st.sampled_from(list(EVENTS)))
 def test_any_value_in_any_place_is_a_segment_or_an_error(value: Any, event: str) -> None:
     looked_at(MAGIC + block(HEADER, dumps(value)))
@@ -323,10 +323,8 @@ def test_any_value_in_any_place_is_a_segment_or_an_error(value: Any, event: str)
         looked_at(HEAD + block(TRAILER, encode_sorted(plain)))
 
 
-def test_random_damage_is_a_segment_or_an_error() -> None:
+def test_random_damage_is_a_segment_or_an_error(seed: int) -> None:
     """Payloads overwritten, cut and stretched at random under checksums that hold."""
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
     rng = random.Random(seed)
     encoder = SegmentEncoder(read_header(HEAD))
     encoder.accept(encoder.head())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import struct
 from typing import Any
@@ -17,13 +16,6 @@ from roamcast.transport.segment_rows import LAYOUTS, Event, Packed, numbered, pa
 from roamcast.transport.tail_codec import decode_tail, encode_tail
 
 HEADER = SegmentHeader(writer="station", group="g", id="s", seq=1, prev=b"", opened=1, slot=1, generation=1)
-
-
-@pytest.fixture
-def seed() -> int:
-    chosen = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1_000_000))
-    print(f"ROAMCAST_SEED={chosen}")
-    return chosen
 
 
 def value(rng: random.Random, kind: str) -> Any:

@@ -29,9 +29,7 @@ def test_sizes_are_powers_of_two() -> None:
 
 
 @pytest.mark.parametrize("units", [DURATIONS, SIZES], ids=["durations", "sizes"])
-def test_what_is_shown_can_be_read(units: dict[str, int]) -> None:
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
+def test_what_is_shown_can_be_read(units: dict[str, int], seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(1_000):
         number = rng.choice([rng.randrange(100), rng.randrange(1 << 40)]) * rng.choice(list(units.values()))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import random
 import sys
 from collections.abc import Callable
 from itertools import combinations
@@ -19,8 +17,6 @@ from roamcast.middleware.simulator.clusters.options import STORIES, draw_cluster
 from roamcast.middleware.simulator.clusters.run import run_clusters
 
 COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli", "--scenario", "clusters"]
-FRESH_SEED = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1 << 40))
-"""First seed that no run has seen; set by ROAMCAST_SEED to replay it."""
 
 
 def totals(seeds: range, **options: Any) -> dict[str, int]:
@@ -47,11 +43,10 @@ def test_promises_are_kept_in_every_layout(shape: str) -> None:
     assert totals(range(1, 1 + count), shape=shape, story="loss", rows=12, **size)["level 3"] > 0
 
 
-def test_promises_are_kept_under_fresh_seeds() -> None:
-    print(f"ROAMCAST_SEED={FRESH_SEED}")
-    for seed in range(FRESH_SEED, FRESH_SEED + 10):
-        result = run_clusters(seed, overrides={"rows": 10})
-        replay = f"roamcast-simulate --scenario clusters --seed {seed} --set rows=10"
+def test_promises_are_kept_under_random_seeds(seed: int) -> None:
+    for run_seed in range(seed, seed + 10):
+        result = run_clusters(run_seed, overrides={"rows": 10})
+        replay = f"roamcast-simulate --scenario clusters --seed {run_seed} --set rows=10"
         assert not result.rule, "\n".join([result.rule, *result.witness, *result.tail, replay])
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import random
 import sys
 from collections.abc import Callable
 from dataclasses import replace
@@ -22,8 +20,6 @@ from roamcast.middleware.simulator.lan.keys_run import KeysRun, run_keys
 from roamcast.middleware.simulator.lan.schedule import Schedule
 
 COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli", "--scenario", "lan"]
-FRESH_SEED = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1 << 40))
-"""First seed that no run has seen; set by ROAMCAST_SEED to replay it."""
 
 
 # ---- runs ----
@@ -37,11 +33,10 @@ def test_promises_are_kept(story: str) -> None:
         assert result.counts["updates"] > 0
 
 
-def test_promises_are_kept_under_fresh_seeds() -> None:
-    print(f"ROAMCAST_SEED={FRESH_SEED}")
-    for seed in range(FRESH_SEED, FRESH_SEED + 25):
-        result = run_keys(seed)
-        replay = f"roamcast-simulate --scenario lan --seed {seed}"
+def test_promises_are_kept_under_random_seeds(seed: int) -> None:
+    for run_seed in range(seed, seed + 25):
+        result = run_keys(run_seed)
+        replay = f"roamcast-simulate --scenario lan --seed {run_seed}"
         assert not result.rule, "\n".join([result.rule, *result.witness, *result.tail, replay])
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import random
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -18,8 +16,6 @@ from roamcast.middleware.simulator.live.options import STORIES, draw_live
 from roamcast.middleware.simulator.live.run import LiveRun, run_live
 
 COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli", "--scenario", "live"]
-FRESH_SEED = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1 << 40))
-"""First seed that no run has seen; set by ROAMCAST_SEED to replay it."""
 
 
 def totals(seeds: range, **options: Any) -> dict[str, int]:
@@ -46,11 +42,10 @@ def test_promises_are_kept_however_short_the_lists(entries_max: int) -> None:
     assert entries_max != -1 or sums["prompt"] == sums["deliveries"]
 
 
-def test_promises_are_kept_under_fresh_seeds() -> None:
-    print(f"ROAMCAST_SEED={FRESH_SEED}")
-    for seed in range(FRESH_SEED, FRESH_SEED + 60):
-        result = run_live(seed)
-        replay = f"roamcast-simulate --scenario live --seed {seed}"
+def test_promises_are_kept_under_random_seeds(seed: int) -> None:
+    for run_seed in range(seed, seed + 60):
+        result = run_live(run_seed)
+        replay = f"roamcast-simulate --scenario live --seed {run_seed}"
         assert not result.rule, "\n".join([result.rule, *result.witness, *result.tail, replay])
 
 

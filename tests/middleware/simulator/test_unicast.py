@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import sys
 from collections.abc import Callable
@@ -22,8 +21,6 @@ from roamcast.middleware.simulator.unicast.patterns import PATTERNS, targets
 from roamcast.middleware.simulator.unicast.run import UnicastRun, run_unicast
 
 COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli", "--scenario", "cmd"]
-FRESH_SEED = int(os.environ.get("ROAMCAST_SEED") or random.SystemRandom().randrange(1 << 40))
-"""First seed that no run has seen; set by ROAMCAST_SEED to replay it."""
 
 
 # ---- runs ----
@@ -45,11 +42,10 @@ def test_in_every_pattern_all_deliveries_are_those_of_the_matrix(pattern: str) -
         assert result.counts["compared"] == result.counts["deliveries"] == result.counts["mails"]
 
 
-def test_promises_are_kept_under_fresh_seeds() -> None:
-    print(f"ROAMCAST_SEED={FRESH_SEED}")
-    for seed in range(FRESH_SEED, FRESH_SEED + 200):
-        result = run_unicast(seed)
-        replay = f"roamcast-simulate --scenario cmd --seed {seed}"
+def test_promises_are_kept_under_random_seeds(seed: int) -> None:
+    for run_seed in range(seed, seed + 200):
+        result = run_unicast(run_seed)
+        replay = f"roamcast-simulate --scenario cmd --seed {run_seed}"
         assert not result.rule, "\n".join([result.rule, *result.witness, *result.tail, replay])
 
 

@@ -193,10 +193,8 @@ def test_what_was_cut_off_by_somebody_is_told(life: Life, count: int) -> None:
     assert last.header.note or last.header.seq == 1
 
 
-def test_any_deaths_and_rollbacks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_any_deaths_and_rollbacks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """What was committed is logged once, in order; what was told without a commit at most once."""
-    seed = random.SystemRandom().randrange(1 << 32)
-    print("seed", seed)
     write = os.write
     doomed: list[random.Random] = []
 

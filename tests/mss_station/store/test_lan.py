@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import runpy
 import sqlite3
@@ -188,14 +187,12 @@ def test_a_look_changes_nothing_and_is_refused_like_a_start(directory: Path, ide
 
 
 def test_the_oldest_versions_leave_the_history_whatever_way_they_came(
-    directory: Path, identity: StationIdentity
+    directory: Path, identity: StationIdentity, seed: int
 ) -> None:
     """Times, counts, authors and starts in turn decide; a start's number has no sign."""
     nodes, boots = ("a", "h\u00f6st", "\U0001f4e1"), (0, (1 << 63) - 1, 1 << 63, (1 << 64) - 1)
     versions = [Version(t, c, node, boot) for t in range(3) for c in range(2) for node in nodes for boot in boots]
     assert len(versions) == HISTORY_MAX + 22
-    seed = int.from_bytes(os.urandom(4), "big")
-    print("seed", seed)
     random.Random(seed).shuffle(versions)
     with Store.open(directory, identity, durability="process") as store:
         for version in versions:

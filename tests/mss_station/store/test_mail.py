@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import sqlite3
 from pathlib import Path
@@ -92,10 +91,11 @@ class Workload:
         return Mail(src, dst, tuple(sorted(vector.items())), tuple(pairs), rng.choice((b"", rng.randbytes(9_000))))
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, None])
-def test_same_as_the_image_after_random_writes(directory: Path, identity: StationIdentity, seed: int | None) -> None:
-    known, seed = seed is not None, int.from_bytes(os.urandom(4), "big") if seed is None else seed
-    print("seed", seed)
+@pytest.mark.parametrize("known_seed", [1, 2, 3, None])
+def test_same_as_the_image_after_random_writes(
+    directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
+) -> None:
+    seed = known_seed or seed
     workload = Workload(seed)
     seen: set[str] = set()
     store = Store.open(directory, identity, durability="process")
@@ -107,7 +107,7 @@ def test_same_as_the_image_after_random_writes(directory: Path, identity: Statio
         assert form(store.load_mail(OWN)) == form(workload.image)
         seen |= {name for name, value in form(workload.image).items() if value}
     store.close()
-    assert not known or seen == set(MailImage.__slots__)
+    assert known_seed is None or seen == set(MailImage.__slots__)
 
 
 def test_a_tick_may_take_send_and_drop_one_mail(directory: Path, identity: StationIdentity) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 import runpy
 from pathlib import Path
 from typing import Any
@@ -55,11 +54,11 @@ def check(store: Store, directory: Path, workload: Any) -> set[str]:
     return {name for name, value in expected.items() if value}
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4, 5, None])
-def test_same_as_the_image_after_random_writes(directory: Path, identity: StationIdentity, seed: int | None) -> None:
-    is_known = seed is not None
-    seed = int.from_bytes(os.urandom(4), "big") if seed is None else seed
-    print("seed", seed)
+@pytest.mark.parametrize("known_seed", [1, 2, 3, 4, 5, None])
+def test_same_as_the_image_after_random_writes(
+    directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
+) -> None:
+    seed = known_seed or seed
     workload = WORKLOAD["Workload"](seed)
     seen: set[str] = set()
     store = Store.open(directory, identity, durability="process")
@@ -73,17 +72,17 @@ def test_same_as_the_image_after_random_writes(directory: Path, identity: Statio
     check(store, directory, workload)
     store.close()
     lan = {f"lan.{field.name}" for field in dataclasses.fields(LanImage)}
-    if not is_known:
+    if known_seed is None:
         return  # it has not been seen that these writes come across everything
     assert seen == {field.name for field in dataclasses.fields(DurableState)} | lan
     assert any(len(lines) == HISTORY_MAX for lines in workload.image.lan.history.values())
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, None])
-def test_same_as_the_image_of_a_newcomer(directory: Path, identity: StationIdentity, seed: int | None) -> None:
-    is_known = seed is not None
-    seed = int.from_bytes(os.urandom(4), "big") if seed is None else seed
-    print("seed", seed)
+@pytest.mark.parametrize("known_seed", [1, 2, 3, None])
+def test_same_as_the_image_of_a_newcomer(
+    directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
+) -> None:
+    seed = known_seed or seed
     workload = WORKLOAD["Joining"](seed)
     seen: set[str] = set()
     store = Store.open(directory, identity, durability="process")
@@ -95,7 +94,7 @@ def test_same_as_the_image_of_a_newcomer(directory: Path, identity: StationIdent
         if step % 4 == 0:
             seen |= check(store, directory, workload)
     store.close()
-    assert not is_known or seen >= {"rows", "streams", "last_position", "hlc", "hosts", "view", "last", "items"}
+    assert known_seed is None or seen >= {"rows", "streams", "last_position", "hlc", "hosts", "view", "last", "items"}
 
 
 def test_a_tick_may_accept_spool_and_drop_one_row(directory: Path, identity: StationIdentity, make_row: Any) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
+import random
 import shutil
 import sqlite3
 import stat
@@ -144,7 +145,7 @@ def test_a_damaged_page(directory: Path, identity: StationIdentity, make_row: Ca
     path = directory / STORE_NAME
     with path.open("r+b") as file:
         file.seek(path.stat().st_size // 2)
-        file.write(os.urandom(8192))
+        file.write(random.Random(0).randbytes(8192))
     text = refused(directory, identity, StoreDamaged)
     assert "do not start with an empty or an older one" in text and REMEDY in text
 
