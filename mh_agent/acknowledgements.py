@@ -2,8 +2,11 @@
 
 The protocol's acknowledgement is cumulative, but readers finish their events in any order. The stream is acknowledged
 up to the newest finished event, and unfinished ones before it are parked in the agent's state. The events of a reader
-that failed are delivered again. Those of a reader that returned pass to the next reader, because a short-lived thread
-or task often only fetches an event for its caller.
+that failed are delivered again.
+
+A short-lived thread or task often only fetches an event for its caller. In auto mode, the events of a reader that
+returned therefore pass to the next reader. In manual mode it may have left them unacknowledged on purpose, so the
+readers that have returned count as one separate reader.
 """
 
 from __future__ import annotations
@@ -47,6 +50,15 @@ class _Entry:
     exception: BaseException | None = None
     delivery: int = 0
     """Value of `Acknowledgements.deliveries` when it was last delivered."""
+
+
+class _ReturnedReaders:
+    def outcome(self) -> Outcome:
+        return Outcome.RETURNED
+
+
+RETURNED_READERS: Final[Reader] = _ReturnedReaders()
+"""In manual mode, the holder of the events of all readers that have returned."""
 
 
 class Acknowledgements:
@@ -95,7 +107,7 @@ class Acknowledgements:
         return None
 
     def collect(self, successor: Reader) -> bool:
-        """Take the events from readers that have ended. Return whether some must be delivered again."""
+        """Pass the events of returned readers to `successor`. Return whether a reader failed and left events."""
         abandoned_before = len(self._abandoned)
         for reader in [reader for reader in self._held if reader != successor]:
             outcome = reader.outcome()
@@ -159,6 +171,8 @@ class Acknowledgements:
         return BLOCKED
 
     def _finish(self, reader: Reader, last_delivery: int) -> None:
+        if RETURNED_READERS in self._held and reader is not RETURNED_READERS and reader.outcome() is Outcome.RETURNED:
+            self._finish(RETURNED_READERS, last_delivery)
         held = self._held.get(reader)
         while held and held[0].delivery <= last_delivery:
             self._mark_finished(held.popleft().token)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, Self, cast
 
 from roamcast.mh_agent import clock
-from roamcast.mh_agent.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.acknowledgements import RETURNED_READERS, Acknowledgements, Request
 from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
@@ -49,6 +49,7 @@ INTERRUPTED_CLOSE_S: Final = 1.0
 """How long queued messages get to leave after Ctrl-C."""
 LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
 DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
+DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them"
 _log = logging.getLogger(__name__)
 _open_agents: set[Agent] = set()
 
@@ -224,7 +225,9 @@ class Agent(Driver):
             self._tick(lambda _: self._finish_previous(request))
             complete = self._core.drained
             if not complete:
-                problem = self._status()["problem"] or DRAIN_UNFINISHED
+                status = self._status()
+                held = status["state"] == "open" and status["unacknowledged"] > status["in_hand"]
+                problem = status["problem"] or (DRAIN_UNACKNOWLEDGED if held else DRAIN_UNFINISHED)
                 _log.warning("%s: drain timed out: %s", self.name, problem)
         self._rest(AgentCore.detach)
         return complete
@@ -262,7 +265,7 @@ class Agent(Driver):
                 self._notify()
 
     def _finish_previous(self, request: Request) -> None:
-        if self._acks.collect(request.reader):
+        if self._acks.collect(request.reader if self._auto else RETURNED_READERS):
             self._notify()
         if self._auto:
             self._acks.finish_before(request)

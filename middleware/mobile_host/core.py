@@ -281,6 +281,7 @@ class AgentCore:
             "problem": link.problem or (self._bad_frame if self._at_bad_frame else session.problem),
             "outbox": len(session.outbox),
             "in_hand": session.inbox.in_hand + self.parking.undelivered,
+            "parked": len(self.parking),
             "unacknowledged": session.inbox.unacknowledged,
             "live": session.live_counts,
             "round_trip": None if round_trip is None else round_trip / SECOND,

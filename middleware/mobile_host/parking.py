@@ -39,6 +39,9 @@ class Parking:
             self._restored.append(event)
             self._count(key, event)
 
+    def __len__(self) -> int:
+        return len(self._parked)
+
     @property
     def undelivered(self) -> int:
         """The number of events from an earlier run that `take` has not returned yet."""

@@ -12,12 +12,13 @@ The log therefore keeps the current state in memory, and `repair` replaces the s
 
 from __future__ import annotations
 
+import contextlib
 import struct
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from roamcast.middleware.mobile_host.errors import StateError
-from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, from_plain, to_plain
+from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, Unparked, from_plain, to_plain
 
 COMPACT_BYTES: Final = 1 << 20
 _HEAD: Final = struct.Struct(">II")
@@ -76,6 +77,8 @@ class StateLog:
         self._size = 0
         self._compact_at = COMPACT_BYTES
         self._unsynced = False
+        self._compact_on_close = False
+        """Set once a parked event is finished: its body should not stay on disk, and 0.1.0 cannot read its records."""
         self._current = AgentImage()
         """The state with every saved fact applied, including those that the store failed to take."""
         self.error: Exception | None = None
@@ -101,6 +104,7 @@ class StateLog:
             return
         for fact in facts:
             self._current.apply(fact)
+            self._compact_on_close |= isinstance(fact, Unparked)
         if self.error is not None:
             return
         try:
@@ -147,6 +151,9 @@ class StateLog:
         """Sync, and let go of the store."""
         try:
             self.sync()
+            if self._compact_on_close:
+                with contextlib.suppress(Exception):  # `replace` is atomic, and the next open compacts the log too
+                    self._compact()
         finally:
             if self._close is not None:
                 self._close()

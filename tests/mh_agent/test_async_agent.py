@@ -116,6 +116,18 @@ async def test_tasks_are_separate_readers_also_through_wait_for(loaded, saved_st
 
 
 @in_loop
+async def test_a_task_does_not_acknowledge_what_an_earlier_task_left(loaded, saved_state, parked_bodies):
+    async def handle():
+        if (event := await agent.receive()).body != b"1":
+            await agent.ack(event)
+
+    async with loaded(acknowledge="manual") as agent:
+        for _ in range(3):
+            await asyncio.create_task(handle())
+    assert (saved_state().c, parked_bodies()) == (3, [b"1"])
+
+
+@in_loop
 async def test_overlapping_receives_do_not_acknowledge_each_other(loaded, saved_state):
     async with loaded() as agent:
         events = await asyncio.gather(agent.receive(), agent.receive())

@@ -191,6 +191,43 @@ def test_threads_that_fetch_one_event_each_count_as_one_reader(loaded, saved_sta
     assert saved_state().c == 3
 
 
+@pytest.mark.parametrize("run", [run_in_thread, run_in_pool])
+def test_a_job_does_not_acknowledge_what_an_earlier_job_left(loaded, saved_state, parked_bodies, run):
+    with loaded(acknowledge="manual") as agent:
+        for _ in range(2):
+            run(lambda: agent.receive(10))
+            run(lambda: agent.receive(10).ack())
+        assert agent.status["parked"] == 2
+    assert (saved_state().c, parked_bodies()) == (4, [b"1", b"3"])
+
+
+@pytest.mark.parametrize("last", [2, 3])
+def test_events_fetched_by_helpers_are_acknowledged_as_a_batch(loaded, saved_state, parked_bodies, last):
+    agent = loaded(acknowledge="manual")
+    with ThreadPoolExecutor(1) as pool:
+        events = [pool.submit(agent.receive, 10).result() for _ in range(3)]
+        events[last - 1].ack()
+    assert (saved_state().c, parked_bodies()) == (last, [])
+
+
+def test_close_removes_finished_parked_events_from_the_file(make_agent, station, credential):
+    state = credential.with_suffix(".state")
+    with make_agent() as agent:
+        station.welcome()
+        station.deliver(0, b"confidential", b"2")
+        with busy_reader(agent):
+            agent.receive(10).ack()
+            assert b"confidential" in state.read_bytes()
+    assert b"confidential" not in state.read_bytes()
+
+
+def test_drain_names_a_missing_acknowledgement(loaded, caplog):
+    agent = loaded(acknowledge="manual")
+    agent.receive(10)
+    assert list(agent.drain(0)) == []
+    assert "drain timed out: events were received and not acknowledged" in caplog.text
+
+
 def test_close_in_a_signal_handler_does_not_acknowledge(loaded, saved_state):
     agent = loaded()
     previous = signal.signal(signal.SIGUSR1, lambda *_: agent.close())
