@@ -73,7 +73,7 @@ class Driver:
         self._asked = 0
         """Connects and disconnects that the core has requested."""
         self._reached = 0
-        """How many of those the thread has performed."""
+        """Connects and disconnects that the thread has performed."""
         self._sleep_until = NEVER
         self._repair_at = NEVER
         self._callback: StatusCallback | None = None

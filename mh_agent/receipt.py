@@ -10,7 +10,7 @@ WaitFunction = Callable[[Callable[[], bool], float | None], object]
 
 
 class Receipt:
-    """What became of a sent message. The agent updates the attributes as it learns more.
+    """The outcome of a sent message. The agent updates the attributes as it learns more.
 
     Attributes:
         state: one of

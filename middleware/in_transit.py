@@ -19,7 +19,7 @@ from roamcast.middleware.causal_unicast.frames import MailBatch
 from roamcast.middleware.settings import MS, SECOND
 
 MARK_INTERVAL: Final = SECOND
-"""Between marks while anything is in transit. An echo confirms all earlier marks, so lost echoes do no harm."""
+"""Time between marks while frames are in transit. An echo confirms all earlier marks, so one may be lost."""
 URGENT_MARK_INTERVAL: Final = 200 * MS
 """The same, after a copy was dropped: the original may have arrived and been discarded."""
 KEYS_MAX: Final = 1 << 16

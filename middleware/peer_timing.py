@@ -1,4 +1,4 @@
-"""What the driver has measured of the links to peers, for the retransmission timers of the cores."""
+"""Round trips and transfer progress on the links to peers, for the retransmission timers of the cores."""
 
 from __future__ import annotations
 

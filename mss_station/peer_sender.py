@@ -16,7 +16,7 @@ NOBLOCK: Final = int(zmq.NOBLOCK)
 QUEUE_BYTES_MAX: Final = 64 * MIB
 QUEUE_FRAMES_MAX: Final = 8_192
 QUEUE_RETRY: Final = 10 * MS
-"""Between attempts to move queued frames to libzmq."""
+"""Time between attempts to move queued frames to libzmq."""
 
 
 class PeerSender:

@@ -101,7 +101,7 @@ class ConnectionEvent:
     connection: int
     state: Literal["pending", "established", "failed"]
     reason: str = ""
-    """Why it is still pending, or has failed."""
+    """Why the connection is still pending, or has failed."""
 
 
 # ---- what the application is given ----

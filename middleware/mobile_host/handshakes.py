@@ -13,7 +13,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Station
 
 ROUND_TRIPS: Final = 5
-"""Of one handshake: one for TCP, two for the ZMTP greeting, two for CURVE."""
+"""Round trips of one handshake: one for TCP, two for the ZMTP greeting, two for CURVE."""
 
 
 @dataclass(slots=True)

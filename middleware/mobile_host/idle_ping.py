@@ -24,7 +24,7 @@ class IdlePing:
         self._shortest = max(SECOND, min(15 * SECOND, settings.ping_idle // 8))
         self._changed_at = 0
         self._loss: tuple[int, int, int] | None = None
-        """Of the last lost connection: station, time of the loss, and idle time before it."""
+        """The last lost connection: station, time of the loss, and idle time before it."""
 
     def connection_lost(self, station: int, now: int, idle: int) -> None:
         """Record that a connection was lost after `idle` microseconds without traffic."""

@@ -71,7 +71,7 @@ class Session:
         self.live_sent = self.live_dropped = 0
         """Own live messages."""
         self.options: LinkOptions | None = None
-        """Of the present connection; None if its station speaks host link 1.1."""
+        """The options of the present connection; None if its station speaks host link 1.1."""
         self._rejected: dict[int, Rejected] = {}
         """Refusals by own number, until the UACK that makes them final."""
         self._pongs_until_live = 0
