@@ -12,7 +12,6 @@ The log therefore keeps the current state in memory, and `repair` replaces the s
 
 from __future__ import annotations
 
-import contextlib
 import struct
 from collections.abc import Callable
 from typing import Any, Final, Protocol
@@ -116,10 +115,7 @@ class StateLog:
         self._size += len(record)
         self._unsynced = True
         if self._size > self._compact_at:
-            try:
-                self._compact()
-            except Exception:  # `replace` is atomic, so the log is intact; there may be no room for a second copy
-                self._compact_at = self._size + COMPACT_BYTES
+            self._try_compact()
 
     def sync(self) -> None:
         """Make everything saved durable. Does nothing while `error` is set."""
@@ -152,8 +148,7 @@ class StateLog:
         try:
             self.sync()
             if self._compact_on_close:
-                with contextlib.suppress(Exception):  # `replace` is atomic, and the next open compacts the log too
-                    self._compact()
+                self._try_compact()
         finally:
             if self._close is not None:
                 self._close()
@@ -227,6 +222,12 @@ class StateLog:
             self._current.apply(fact)
         self._compact()
         return image
+
+    def _try_compact(self) -> None:
+        try:
+            self._compact()
+        except Exception:  # `replace` is atomic, so the log is intact; there may be no room for a second copy
+            self._compact_at = self._size + COMPACT_BYTES
 
     def _compact(self) -> None:
         if self._replace is not None:
