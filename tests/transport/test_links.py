@@ -170,21 +170,23 @@ def test_something_silent_is_told_apart(context: Context) -> None:
     assert outcome(None, monitor) in (sockets.BROKEN_OFF, sockets.WRONG_KEY)
 
 
-def test_without_an_answer_of_zap_nobody_gets_in(context: Context) -> None:
-    """BL-37: a ROUTER for which nobody answers, and one whose answerer has gone."""
-    for with_responder in (False, True):
-        if with_responder:
-            station = Station(context)
-            server, server_keys = station.hosts, station.keys
+@pytest.mark.parametrize("responder", ["absent", "closed", "silent"])
+def test_without_an_answer_of_zap_nobody_gets_in(context, monkeypatch, responder):
+    """A request that reaches a silent responder, or one that is closing, ends only with the handshake's timeout."""
+    monkeypatch.setattr(station_sockets, "HANDSHAKE_MS", 2_000)
+    if responder == "absent":
+        server_keys = curve.generate()
+        server = bind_hosts(context, ANYWHERE, server_keys)
+    else:
+        station = Station(context)
+        server, server_keys = station.hosts, station.keys
+        if responder == "closed":
             station.zap.close()
-        else:
-            server_keys = curve.generate()
-            server = bind_hosts(context, ANYWHERE, server_keys)
-        endpoint = server.getsockopt_string(zmq.LAST_ENDPOINT)
-        link, monitor = connect_host(context, endpoint, curve.generate(), server_keys.public)
-        assert outcome(None, monitor) != sockets.UP
-        with pytest.raises(zmq.Again):
-            link.send(b"let me in", zmq.NOBLOCK)
+    endpoint = server.getsockopt_string(zmq.LAST_ENDPOINT)
+    link, monitor = connect_host(context, endpoint, curve.generate(), server_keys.public)
+    assert outcome(None, monitor) != sockets.UP
+    with pytest.raises(zmq.Again):
+        link.send(b"let me in", zmq.NOBLOCK)
 
 
 def test_a_client_without_curve_gets_nowhere(context: Context, station: Station) -> None:
