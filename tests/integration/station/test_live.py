@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from typing import Any
@@ -105,7 +106,9 @@ def test_a_station_whose_clock_is_off_has_no_live_service_and_all_else(
     group.ann.live(b"x")
     while (refused := group.ann.next(LiveRefused)).code == "quiet":  # of before
         pass
-    assert refused.code == "clock" and "has jumped ahead by 3600" in refused.text, "or the machine has slept"
+    jump = re.search(r"has jumped ahead by (\d+) ms, or the machine has slept", refused.text)
+    assert refused.code == "clock" and jump, refused
+    assert round(int(jump[1]) / 1_000) == 3_600  # the two clocks are not read at the same instant
     until(lambda: " ms ahead of those of the others" in (one.status()["live_refused"] or ""))
     capsys.readouterr()
     assert main(["status", str(one.path)]) == 0
