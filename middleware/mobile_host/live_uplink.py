@@ -14,7 +14,7 @@ from roamcast.middleware.settings import SECOND
 PROBE_INTERVAL: Final = SECOND
 QUEUE_DELAY_MAX: Final = SECOND
 HARMLESS_BYTES: Final = 1_024
-"""Live traffic below this is never dropped: less than a second of line time at 10 kbit/s."""
+"""Live traffic that is too little to start a probe or a pause: under a second of line time at 10 kbit/s."""
 
 
 class LiveUplink:

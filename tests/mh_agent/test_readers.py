@@ -8,11 +8,16 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from zlib import crc32
 
+import cbor2
 import pytest
 
 from roamcast.mh_agent import Agent, acknowledgements
+from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.middleware.mobile_host import parking
+from roamcast.middleware.mobile_host.state import Parked
+from roamcast.middleware.mobile_host.state_log import StateLog
 
 
 @pytest.fixture
@@ -118,10 +123,14 @@ def test_a_crash_at_any_byte_neither_loses_nor_repeats_a_parked_event(loaded, cr
     assert outcomes == {(0,), (2, b"1")}
 
 
-def test_a_reader_that_holds_back_others_is_reported(loaded, saved_state, monkeypatch, caplog):
+def test_a_reader_that_holds_back_others_is_reported(make_agent, station, credential, saved_state, monkeypatch, caplog):
     monkeypatch.setattr(acknowledgements, "BLOCKED_AFTER", 0)
-    monkeypatch.setattr(parking, "EVENTS_MAX", 0)
-    agent = loaded()
+    with contextlib.closing(StateLog(StateFile(credential.with_suffix(".state")), encode, cbor2.loads, crc32)) as state:
+        state.save(tuple(Parked(key, (1,)) for key in range(1, parking.EVENTS_MAX + 1)))  # each a Discontinuity
+    agent = make_agent(acknowledge="manual")
+    station.welcome()
+    station.deliver(0, b"1", b"2")
+    run_in_thread(lambda: [agent.receive(10) for _ in range(parking.EVENTS_MAX)])
     with busy_reader(agent):
         assert agent.status["problem"] is None
         agent.receive(10).ack()
