@@ -40,17 +40,17 @@ COMMANDS = {
     "test": ("all that CI runs, through tox (one part: -e lint|types|agent59|tests|integration)", [["tox", "run"]]),
     "bench": (
         "costs, beside bare pyzmq; instead: --links, --lan, --log, --audit, --topics, --live, --clusters",
-        [["python", "tests/bench"]],
+        [["python", "-m", "benchmarks"]],
     ),
-    "fuzz": ("random and mutated frames against the decoders", [["python", "tests/fuzz"]]),
-    "soak": ("the simulator on fresh seeds for --minutes; --tests: the seeded tests", [["python", "tests/soak"]]),
+    "fuzz": ("random and mutated frames against the decoders", [["python", "-m", "tests.fuzz"]]),
+    "soak": ("the simulator on fresh seeds for --minutes; --tests: the seeded tests", [["python", "-m", "tests.soak"]]),
     "simulate": (
         "the simulator: --scenario mixed|few|long|group|lan --seed N --count M; study NAME",
         [["roamcast-simulate"]],
     ),
     "lint": ("ruff: rules and format", [["ruff", "check", "."], ["ruff", "format", "--check", "."]]),
     "types": ("mypy --strict", [["mypy"]]),
-    "vectors": ("what a change does to the golden vectors; --rewrite", [["python", "tests/vectors/examples.py"]]),
+    "vectors": ("what a change does to the golden vectors; --rewrite", [["python", "-m", "tests.vectors.examples"]]),
 }
 """Name -> (one line of help, steps). A step is a program of the environment and its arguments."""
 

@@ -15,8 +15,8 @@ import numpy as np
 from roamcast.analytics.columns import N_MAX
 from roamcast.analytics.evidence import DAMAGED, OPEN, TORN, Columns, Segment, rows
 from roamcast.analytics.tables import PLACE_ZERO, Flags
-from roamcast.middleware.delivery_log import EVENTS, INTS, ORDER, TEXT, WORD
-from roamcast.middleware.rows import PRESENCE_KINDS, Kind
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, ORDER, TEXT, WORD
+from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 
 SLOT_MAX = 1_023
 """As in transport/limits.py; a test compares them."""

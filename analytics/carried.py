@@ -17,7 +17,7 @@ import numpy as np
 
 from roamcast.analytics.checks.completeness import Before
 from roamcast.analytics.evidence import Segment
-from roamcast.middleware.delivery_log import EVENTS, INTS, TEXT, WORD
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 SCHEMA = 1
 

@@ -9,7 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 from roamcast.analytics.tables import PLACE_SHIFT, PLACE_ZERO, Flags, Ints
-from roamcast.middleware.rows import PRESENCE
+from roamcast.middleware.model.rows import PRESENCE
 
 N_BITS = 44
 N_MAX = (1 << N_BITS) - 1

@@ -1,6 +1,6 @@
 """What the audit starts from: segments, read and verified, with their events as columns.
 
-Source: docs/protocols/delivery-log.md. A reader makes one `Segment` per file; ingest joins them. No file is
+Source: docs/reference/delivery-log.md. A reader makes one `Segment` per file; ingest joins them. No file is
 read here.
 """
 

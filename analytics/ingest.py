@@ -1,6 +1,6 @@
 """Segments -> tables: joins what all stations tell, gives clients their numbers, and compares facts.
 
-Source: audit.md 3.1; docs/protocols/delivery-log.md. Facts of a message are told by every station that ordered it;
+Source: audit.md 3.1; docs/reference/delivery-log.md. Facts of a message are told by every station that ordered it;
 they must agree. Where they do not, the origin's word is used and the difference is a violation. Nothing here trusts an
 order, a clock or a completeness: that is for the checks. Memory: at its peak some 350 bytes for each message and
 station, 128 of them the events themselves.

@@ -1,6 +1,6 @@
 """Journals of agents -> the tables `given`, `sent` and `holes`.
 
-Source: docs/protocols/delivery-log.md, 'A journal of an agent'.
+Source: docs/reference/delivery-log.md, 'A journal of an agent'.
 """
 
 from __future__ import annotations

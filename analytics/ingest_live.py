@@ -1,4 +1,4 @@
-"""Live messages: from events to tables. Source: docs/protocols/delivery-log.md, `live`, `handed`, `missed`, `heard`."""
+"""Live messages: from events to tables. Source: docs/reference/delivery-log.md, `live`, `handed`, `missed`, `heard`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from roamcast.analytics.evidence import Segment, joined, joined_lists, origin_of
 from roamcast.analytics.ingest_journals import owners, rows_of
 from roamcast.analytics.ingest_mails import lists
 from roamcast.analytics.tables import Ints, Tables
-from roamcast.middleware.delivery_log import HANDED, HEARD, LIVE, MISSED, UNTOLD
+from roamcast.middleware.model.delivery_log import HANDED, HEARD, LIVE, MISSED, UNTOLD
 
 ClientOf = Callable[[Ints, npt.NDArray[np.uint64]], Ints]
 

@@ -1,4 +1,4 @@
-"""Station mail: from events to tables. Source: docs/protocols/delivery-log.md, `posted` and `arrived`."""
+"""Station mail: from events to tables. Source: docs/reference/delivery-log.md, `posted` and `arrived`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from roamcast.analytics import tables
 from roamcast.analytics.columns import laid_out
 from roamcast.analytics.evidence import Segment, joined, joined_lists, origin_of
 from roamcast.analytics.tables import Flags, Ints, Tables
-from roamcast.middleware.delivery_log import ARRIVED, POSTED
+from roamcast.middleware.model.delivery_log import ARRIVED, POSTED
 
 
 def mail_tables(stations: Sequence[Segment]) -> Tables:

@@ -17,7 +17,7 @@ from roamcast.analytics import tables
 from roamcast.analytics.columns import message_key, starts_of
 from roamcast.analytics.evidence import Segment, joined, joined_lists, origin_of
 from roamcast.analytics.tables import PLACE_SHIFT, PLACE_ZERO, Ints
-from roamcast.middleware.rows import Kind
+from roamcast.middleware.model.rows import Kind
 
 FACTS = ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size")
 """What every station's order event says of a message, and what has to be the same everywhere."""

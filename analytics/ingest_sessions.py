@@ -1,6 +1,6 @@
 """Sessions, acknowledgements, membership, handoffs and closed stations: from events to tables.
 
-Source: docs/protocols/delivery-log.md, 'Deliveries'. How far a host came in a session is the largest of its
+Source: docs/reference/delivery-log.md, 'Deliveries'. How far a host came in a session is the largest of its
 acknowledgements and of what it says of the session in a later HELLO, at whatever station that arrived.
 """
 

@@ -1,6 +1,6 @@
 """Subscriptions, their ends, and SUBs that others than the host have ended: from events to tables.
 
-Source: docs/protocols/delivery-log.md, 'Topics'. There are few of these rows, beside messages. What of a host is in
+Source: docs/reference/delivery-log.md, 'Topics'. There are few of these rows, beside messages. What of a host is in
 force where is for subscriptions.py.
 """
 
@@ -16,7 +16,7 @@ from roamcast.analytics.evidence import Segment
 from roamcast.analytics.ingest_orders import OrderRows
 from roamcast.analytics.ingest_sessions import Clients, columns_of_event
 from roamcast.analytics.tables import Ints, Tables
-from roamcast.middleware.delivery_log import ENDED, SUBSCRIBED
+from roamcast.middleware.model.delivery_log import ENDED, SUBSCRIBED
 
 
 def subscription_tables(stations: Sequence[Segment], order: OrderRows, client_of: Clients) -> Tables:

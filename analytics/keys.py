@@ -2,7 +2,7 @@
 
 A station's signature holds by a key that its own keys.json lists, if the others list it for that station, too. What
 they contradict each other in, or do not say, makes the audit undecided. A file speaks for the station in whose folder
-it lies, and for no other. Source: security.md; docs/protocols/delivery-log.md, 'Keys'.
+it lies, and for no other. Source: security.md; docs/reference/delivery-log.md, 'Keys'.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any
 from roamcast.analytics.reading import Verify, files, no_keys
 from roamcast.analytics.tables import UNDECIDED
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment_keys import FILE_BYTES_MAX, KEYS_NAME, KeysFile, SignedBy, publics, read_keys
+from roamcast.transport.segment.keys import FILE_BYTES_MAX, KEYS_NAME, KeysFile, SignedBy, publics, read_keys
 
 Finding = dict[str, Any]
 

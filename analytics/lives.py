@@ -1,6 +1,6 @@
 """Live messages of a run as arrays, and what came before each: by what stations handed down before they took it.
 
-Source: docs/protocols/delta-causal.md, B.b; docs/protocols/audit.md, 'Live messages'. Everything live is over after
+Source: docs/internals/delta-causal.md, B.b; docs/internals/audit.md, 'Live messages'. Everything live is over after
 delta, so a run is cut into *parts* by stamps; a part has the two deltas before it along, and is judged by itself.
 A message is known by its key: stamp << 10 | slot, which sorts in causal order.
 """

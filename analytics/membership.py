@@ -1,6 +1,6 @@
 """Who is owed what from where: the incarnations of each host in turn, their starts and ends, and streams that ended.
 
-Source: docs/protocols/delivery-log.md, `member`, `session`, `closed`; overview 8. A host's first incarnation is owed
+Source: docs/reference/delivery-log.md, `member`, `session`, `closed`; overview 8. A host's first incarnation is owed
 what the enrolment's base does not cover. A later one goes on where the one before it stood, or, if it was told of a
 gap, from its first session's base.
 """

@@ -1,6 +1,6 @@
 """What a client is owed for the sake of its subscriptions, whether it was given it or not, and what it may be given.
 
-Source: docs/protocols/delivery-log.md, 'Topics'. A host passes a message in the last of its sessions whose base does
+Source: docs/reference/delivery-log.md, 'Topics'. A host passes a message in the last of its sessions whose base does
 not cover it, by the order of that session's station; or, where that was retired meanwhile, by that of its heir. It is
 owed what all orders say in which it can have passed the message; and may be given what any of them says.
 """

@@ -1,6 +1,6 @@
 """Files -> segments for the audit. A file that cannot be used is one too: it is reported, and the others are read.
 
-Source: docs/protocols/delivery-log.md, 'Segments'; BL-73. The format itself is known to transport/segment.py alone.
+Source: docs/reference/delivery-log.md, 'Segments'; BL-73. The format itself is known to transport/segment.py alone.
 """
 
 from __future__ import annotations

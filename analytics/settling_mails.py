@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from roamcast.analytics.carried import Row
 from roamcast.analytics.checks.mails import SETTLED
 from roamcast.analytics.judgement import Case
-from roamcast.middleware.delivery_log import ARRIVED, POSTED
+from roamcast.middleware.model.delivery_log import ARRIVED, POSTED
 
 
 def mails(case: Case) -> Iterator[tuple[int, str, Row]]:

@@ -17,7 +17,7 @@ from roamcast.analytics.ingest_sessions import session_keys
 from roamcast.analytics.judgement import Case
 from roamcast.analytics.subscription_ends import BEFORE
 from roamcast.analytics.tables import Flags, Ints
-from roamcast.middleware.delivery_log import ENDED, SUBSCRIBED
+from roamcast.middleware.model.delivery_log import ENDED, SUBSCRIBED
 
 Kept = list[tuple[int, str, Row]]
 """(station, event, row)"""

@@ -1,6 +1,6 @@
 """Deliveries, derived: what each host was given in its sessions, and at which place.
 
-Source: docs/protocols/delivery-log.md, 'Deliveries'. All sessions of a bucket are expanded at once; there is no loop
+Source: docs/reference/delivery-log.md, 'Deliveries'. All sessions of a bucket are expanded at once; there is no loop
 per delivery or per session. `Places` answers the opposite question: when was this host first given that message?
 """
 

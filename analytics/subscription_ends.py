@@ -1,7 +1,7 @@
 """SUBs that others than the host have ended: by a right that went, with custody that was given up, or with a station
 that was lost and took along what it knew of its hosts.
 
-Source: docs/protocols/delivery-log.md, `ended`. An end counts if the host took part in the session in which it was
+Source: docs/reference/delivery-log.md, `ended`. An end counts if the host took part in the session in which it was
 told. One in a session that the host never saw counts if its custody was at that station: then it had ended before the
 next session that it saw. Elsewhere it was the end of a copy that nobody has used.
 """

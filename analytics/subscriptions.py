@@ -1,6 +1,6 @@
 """Who is subscribed to what where: which SUB of a client is in force at a position of a session.
 
-Source: docs/protocols/delivery-log.md, 'Topics'; one-order.md 3.2, 4.1. Subscriptions evolve along a host's stream:
+Source: docs/reference/delivery-log.md, 'Topics'; one-order.md 3.2, 4.1. Subscriptions evolve along a host's stream:
 what counts for a message is the last change on its topic, in the order of the host's own numbers, that the base of the
 session covers or that stands before the message in the order of the session's station. If that is a SUB, the host is
 owed the message, unless others have ended the SUB before. Size: one row per change and station.

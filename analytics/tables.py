@@ -1,6 +1,6 @@
 """The tables of the audit: what ingest makes of delivery logs, and what checks return. Columns, types, units.
 
-Source: audit.md 3.1; docs/protocols/delivery-log.md. Times are microseconds since 1970 UTC. A *client* is one
+Source: audit.md 3.1; docs/reference/delivery-log.md. Times are microseconds since 1970 UTC. A *client* is one
 incarnation of a host; it has a dense number that means nothing outside of one run. A message is named (slot, n) and,
 inside of one run, by its index in the `messages` table (see history.py). A *place* orders everything that one client
 was given or has sent: `middleware.delivery_log.place`; by its journal where there is one.

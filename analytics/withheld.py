@@ -1,6 +1,6 @@
 """What an agent acknowledges without giving it to its application: so a journal does not have it, and nothing is lost.
 
-Source: docs/protocols/host-link.md; middleware/mobile_host/inbox.py. Refused messages are told by receipts. Of the
+Source: docs/reference/host-link.md; middleware/mobile_host/inbox.py. Refused messages are told by receipts. Of the
 presence of a host nothing is given that is older than what was given before. And at another station a message on a
 topic may stand before the end of its subscription that the application was given already.
 """

@@ -9,8 +9,7 @@ from __future__ import annotations
 import tempfile
 from pathlib import Path
 
-from demo.cluster import Cluster
-
+from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message
 
 PATIENCE_S = 20.0

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-from demo.cluster import Cluster
 
+from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message
 
 NONCE_BYTES = 12

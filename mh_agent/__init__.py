@@ -5,20 +5,12 @@ from typing import TYPE_CHECKING, Any
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.drain import AsyncDrain, Drain
 from roamcast.mh_agent.errors import AgentClosed, StateWriteError
+from roamcast.mh_agent.events import Discontinuity, Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.state_log import StateStore
 from roamcast.middleware.errors import Error, LocalProtocolError
 from roamcast.middleware.mobile_host.errors import AgentEnded, BadAddressee, MessageTooLarge, OutboxFull, StateError
-from roamcast.middleware.mobile_host.events import (
-    Discontinuity,
-    Event,
-    Live,
-    Message,
-    Presence,
-    StateLost,
-    Subscription,
-)
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state_log import StateStore
 from roamcast.transport.errors import KeyFileError
 
 if TYPE_CHECKING:

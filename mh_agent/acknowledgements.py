@@ -21,7 +21,7 @@ from roamcast.mh_agent import clock
 from roamcast.mh_agent.readers import Outcome, Reader
 from roamcast.middleware.mobile_host.effects import Delivered, Notice
 from roamcast.middleware.mobile_host.parking import Parking
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
 
 BLOCKED_AFTER: Final = 30 * SECOND
 BLOCKED: Final = (

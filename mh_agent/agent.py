@@ -1,4 +1,4 @@
-"""The agent's interface for synchronous code. docs/agent.md is its manual."""
+"""The agent's interface for synchronous code. docs/applications/agent.md is its manual."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from roamcast.mh_agent.acknowledgements import RETURNED_READERS, Acknowledgement
 from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
+from roamcast.mh_agent.events import Event, Live, event_of
 from roamcast.mh_agent.options import (
     BESIDE,
     Acknowledge,
@@ -34,11 +35,10 @@ from roamcast.mh_agent.receipt import Receipt
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
-from roamcast.middleware.mobile_host.events import Event, Live, event_of
 from roamcast.middleware.mobile_host.settings import AgentSettings, deadline_of
-from roamcast.middleware.rows import Kind
-from roamcast.middleware.settings import SECOND
-from roamcast.transport.credential import CredentialSource, load_credential
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.identity.credential import CredentialSource, load_credential
 
 LIVE_TODO_MAX: Final = 64
 """Live frames that may wait for the thread."""
@@ -64,7 +64,7 @@ class Agent(Driver):
             the agent without an exception. "manual" leaves that to `event.ack()`.
         on_status: called with `status` when that changes, in a thread of its own. It may call the agent.
         settings: limits and timers.
-        journal: a folder for the witness journal, see docs/protocols/delivery-log.md.
+        journal: a folder for the witness journal, see docs/reference/delivery-log.md.
         ping_idle: seconds between pings on an idle connection, from 1 to 86,400. Overrides `settings`.
 
     Raises:

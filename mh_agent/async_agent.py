@@ -25,14 +25,14 @@ from roamcast.mh_agent.agent import INTERRUPTED_CLOSE_S, LEAVE_UNCONFIRMED, POLL
 from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.errors import AgentClosed
+from roamcast.mh_agent.events import Event
 from roamcast.mh_agent.options import BESIDE, Acknowledge, Body, State, body_bytes, check_acknowledge, settings_with
 from roamcast.mh_agent.readers import Outcome, Reader, current_reader
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
-from roamcast.middleware.mobile_host.events import Event
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.transport.credential import CredentialSource
+from roamcast.transport.identity.credential import CredentialSource
 
 T = TypeVar("T")
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from roamcast.mh_agent.agent import Agent
+from roamcast.mh_agent.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.middleware.errors import Error
-from roamcast.middleware.mobile_host.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.limits import PING_S_MAX
 from roamcast.transport.plain_text import plain

@@ -9,8 +9,8 @@ from typing import Final
 
 import zmq
 
-from roamcast.transport.resolver import Lookup
-from roamcast.transport.sockets import UNREACHABLE, UP, LinkMonitor
+from roamcast.transport.sockets.agent import UNREACHABLE, UP, LinkMonitor
+from roamcast.transport.sockets.resolver import Lookup
 
 NEXT_ADDRESS_S: Final = 0.25
 """The head start of each address over the next (RFC 8305, section 5)."""

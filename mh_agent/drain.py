@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from typing import Any
 
-from roamcast.middleware.mobile_host.events import Event
+from roamcast.mh_agent.events import Event
 
 
 class Drain(Generator[Event, None, None]):

@@ -29,13 +29,13 @@ from roamcast.mh_agent.linger import Linger
 from roamcast.mh_agent.link import Link
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.mh_agent.state_file import StateFile, encode
+from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status_callback import StatusCallback
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state_log import StateLog, StateStore
-from roamcast.middleware.settings import SECOND
-from roamcast.transport.credential import Credential
+from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.identity.credential import Credential
 
 T = TypeVar("T")
 
@@ -106,7 +106,7 @@ class Driver:
     def _make_core(self, credential: Credential, settings: AgentSettings, journal: Path | None) -> AgentCore:
         make: Callable[..., AgentCore] = AgentCore
         if journal is not None:
-            from roamcast.transport.witness import witnessed  # imported on demand: most agents keep no journal
+            from roamcast.mh_agent.journal import witnessed
 
             make = witnessed(journal, credential.group, self._resources)
         return make(

@@ -12,8 +12,9 @@ from dataclasses import replace
 import zmq
 
 from roamcast.mh_agent.connection import Connection, Monitored
-from roamcast.middleware.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
-from roamcast.middleware.host_frames import (
+from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
+from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
+from roamcast.middleware.model.host_frames import (
     EXTENDED_VERSION,
     Data,
     DownFrame,
@@ -23,12 +24,11 @@ from roamcast.middleware.host_frames import (
     TopicData,
     UpFrame,
 )
-from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
-from roamcast.transport.curve import CurveKeys
 from roamcast.transport.errors import DecodeError, UnknownKind
-from roamcast.transport.host_codec import decode_down, encode_up
-from roamcast.transport.resolver import Lookup
-from roamcast.transport.sockets import connect_host, new_context
+from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.sockets.agent import connect_host, new_context
+from roamcast.transport.sockets.resolver import Lookup
+from roamcast.transport.wire.host import decode_down, encode_up
 
 FRAMES_PER_READ = 512
 POLITE_MS = 1_000

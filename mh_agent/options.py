@@ -7,9 +7,9 @@ import os
 from pathlib import Path
 from typing import Final, Literal
 
+from roamcast.mh_agent.state_log import StateStore
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state_log import StateStore
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import PING_S_MAX
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from roamcast.middleware.rows import MessageId
+from roamcast.middleware.model.rows import MessageId
 
 WaitFunction = Callable[[Callable[[], bool], float | None], object]
 

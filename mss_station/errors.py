@@ -5,11 +5,11 @@ from __future__ import annotations
 from roamcast.middleware.errors import Error
 
 
-class WrongUse(Error):
+class UsageError(Error):
     """A command was given what it cannot take."""
 
 
-class SchemaError(WrongUse):
+class SchemaError(UsageError):
     """A key or a value of the replicated configuration is not of the form that its schema asks for."""
 
 
@@ -87,3 +87,6 @@ class StoreWentBack(StoreError):
 
 class DirectoryInUse(StoreError):
     """Another process works on this station's directory."""
+
+
+WrongUse = UsageError  # released name

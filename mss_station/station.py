@@ -19,55 +19,60 @@ from typing import Any, Self, TypeVar
 
 import zmq
 
-from roamcast.middleware.custody.log_events import begin_log
-from roamcast.middleware.effects import Notice
-from roamcast.middleware.link_effects import Identity
-from roamcast.middleware.links import Links
+from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.writes import DurableState
+from roamcast.middleware.peer_link.core import Links
+from roamcast.middleware.peer_link.effects import Identity
+from roamcast.middleware.state.log_events import begin_log
 from roamcast.middleware.station.core import StationCore
-from roamcast.middleware.writes import DurableState
-from roamcast.mss_station import went_back
-from roamcast.mss_station.access import Access
-from roamcast.mss_station.clock import Clock
-from roamcast.mss_station.cluster_port import ClusterPort
-from roamcast.mss_station.control import ControlServer
+from roamcast.mss_station.admin.handlers import CommandHandlers
+from roamcast.mss_station.admin.status import build
+from roamcast.mss_station.config.keys import read_host_keys, recover, rotate_hosts
+from roamcast.mss_station.config.own_record import OwnRecord, check_membership
+from roamcast.mss_station.config.replicator import ConfigReplicator
+from roamcast.mss_station.config.signing import Signer
+from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.errors import StoreError, StoreWentBack
-from roamcast.mss_station.follower import Follower
-from roamcast.mss_station.group_port import GroupPort
-from roamcast.mss_station.guard import StoreGuard
-from roamcast.mss_station.host_port import HostPort
-from roamcast.mss_station.invitations import Invitations
-from roamcast.mss_station.key_probes import KeyProbes
-from roamcast.mss_station.key_rotation import KeyRotation
-from roamcast.mss_station.kill_points import KillPoint
-from roamcast.mss_station.lan_port import LanPort
-from roamcast.mss_station.live_port import LivePort
-from roamcast.mss_station.lock import DirectoryLock, network_filesystem
 from roamcast.mss_station.log.heads import OwnHead, read_heads
 from roamcast.mss_station.log.uploader import Uploader
-from roamcast.mss_station.mail_desk import MailDesk
-from roamcast.mss_station.mail_door import MailDoor, MailLoss, StationMessage
-from roamcast.mss_station.mail_service import MailService
-from roamcast.mss_station.opening import Opened, count_start, greet, group_value, make_core, make_log, open_store
-from roamcast.mss_station.outputs import Outputs
-from roamcast.mss_station.own_record import OwnRecord, check_membership
-from roamcast.mss_station.peer_connections import PeerConnections
-from roamcast.mss_station.peer_port import PeerPort
-from roamcast.mss_station.peers_seen import PeersSeen
-from roamcast.mss_station.publish_port import PublishPort, PublishSockets
-from roamcast.mss_station.requests import Requests
-from roamcast.mss_station.rotation import read_host_keys, recover, rotate_hosts
-from roamcast.mss_station.server import Server
-from roamcast.mss_station.signing import Signer
-from roamcast.mss_station.sponsor import Sponsor
-from roamcast.mss_station.status import build
-from roamcast.mss_station.tally import Tally
-from roamcast.mss_station.topic_updates import past_topics
-from roamcast.transport.endpoints import BadEndpoint, normalise
-from roamcast.transport.listener import Listener
-from roamcast.transport.rekeying import rekey_router
-from roamcast.transport.sockets import new_context
-from roamcast.transport.station_files import read_signing_key, read_station
-from roamcast.transport.station_sockets import (
+from roamcast.mss_station.mail.api import Mailbox, MailLoss, StationMessage
+from roamcast.mss_station.mail.requests import MailRequestHandler
+from roamcast.mss_station.mail.service import MailService
+from roamcast.mss_station.net.auth import Authenticator
+from roamcast.mss_station.net.dialer import Dialer
+from roamcast.mss_station.net.hosts import HostPort
+from roamcast.mss_station.net.live import LivePort
+from roamcast.mss_station.net.peers import PeerPort
+from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
+from roamcast.mss_station.runtime.bootstrap import (
+    Opened,
+    count_start,
+    greet,
+    group_value,
+    make_core,
+    make_log,
+    open_store,
+)
+from roamcast.mss_station.runtime.commit import Committer
+from roamcast.mss_station.runtime.dispatch import Dispatcher
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.services.clusters import ClusterMonitor
+from roamcast.mss_station.services.invitations import Invitations
+from roamcast.mss_station.services.key_rotation import KeyProbes, KeyRotation
+from roamcast.mss_station.services.membership import MembershipService
+from roamcast.mss_station.services.reconciler import Reconciler
+from roamcast.mss_station.services.sponsor import Sponsor
+from roamcast.mss_station.system import datadir
+from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.control import ControlServer
+from roamcast.mss_station.system.datadir import DirectoryLock, PeersSeen, network_filesystem
+from roamcast.mss_station.system.failpoints import KillPoint
+from roamcast.mss_station.system.files import read_signing_key, read_station
+from roamcast.mss_station.system.metrics import Metrics
+from roamcast.transport.identity.endpoints import BadEndpoint, normalise
+from roamcast.transport.sockets.agent import new_context
+from roamcast.transport.sockets.listener import Listener
+from roamcast.transport.sockets.station import (
     HOSTS,
     STATIONS,
     HandshakeMonitor,
@@ -76,9 +81,10 @@ from roamcast.transport.station_sockets import (
     connect_live,
     connect_peer,
     raise_limits,
+    rekey_router,
     seed_ids,
 )
-from roamcast.transport.zap import ZapResponder
+from roamcast.transport.sockets.zap import ZapResponder
 
 T = TypeVar("T")
 _log = logging.getLogger("roamcast.station")
@@ -119,11 +125,11 @@ class Station:
         self._alone = alone
         self._log_level = log_level
         self._kill = KillPoint(kill_point)
-        self._tally = Tally()
+        self._metrics = Metrics()
         self._clock = Clock()
         self._stopping = False
-        self._running: Server | None = None
-        self._door = MailDoor()
+        self._running: Engine | None = None
+        self._door = Mailbox()
         self.ready = threading.Event()
         """Set once hosts and stations may connect."""
         self._lock = DirectoryLock(self._path)
@@ -146,7 +152,7 @@ class Station:
             StationRetired: the group has ended this station's membership.
             InvariantError: a fault of ours; the process must end.
         """
-        went_back.check(self._path)
+        datadir.check(self._path)
         with ExitStack() as stack:
             stack.callback(lambda: self._door.close("this station has ended"))
             server = self._compose(stack)
@@ -160,7 +166,7 @@ class Station:
             try:
                 server.run()
             except StoreWentBack as error:
-                went_back.note(self._path, str(error))
+                datadir.note(self._path, str(error))
                 raise
 
     def stop(self) -> None:
@@ -212,7 +218,7 @@ class Station:
 
     # ---- composition ----
 
-    def _compose(self, stack: ExitStack) -> Server:
+    def _compose(self, stack: ExitStack) -> Engine:
         if (kind := network_filesystem(self._path)) is not None:
             _log.warning("network_filesystem: %s is on %s; its locks are not safe there", self._path, kind)
         self._warn_of_bad_addresses()
@@ -222,10 +228,10 @@ class Station:
         minor = frozenset(self._directory.early_faults())
         for text in self._directory.faults:
             level = "warning" if text in minor else "alarm"
-            self._tally.notice(Notice(level, "configuration_fault", {"text": text}))
+            self._metrics.notice(Notice(level, "configuration_fault", {"text": text}))
         self._invitations = Invitations(opened.image.invitations)
         self._starts = count_start(opened, self._config.card.slot)
-        self._log = make_log(self._path, self._config.card, self._signer, opened, self._clock, self._tally)
+        self._log = make_log(self._path, self._config.card, self._signer, opened, self._clock, self._metrics)
         stack.callback(self._end_log)
         server = self._make_server(opened.image)
         self._log.name_of = lambda number: server.core.ledger.names.get(number)
@@ -249,7 +255,7 @@ class Station:
             return None
         log = self._log
         uploader = Uploader(
-            self._path, self._config.log_upload, lambda: log.head and log.head[0], self._clock, self._tally
+            self._path, self._config.log_upload, lambda: log.head and log.head[0], self._clock, self._metrics
         )
         log.is_safe = uploader.has
         stack.callback(uploader.stop)
@@ -262,15 +268,15 @@ class Station:
             with suppress(StoreError):
                 self._store.commit(writes)
 
-    def _make_server(self, image: DurableState) -> Server:
-        return Server(
+    def _make_server(self, image: DurableState) -> Engine:
+        return Engine(
             path=self._path,
             settings=self._directory.settings(),
             slot=self._config.card.slot,
             clock=self._clock,
             image=image,
             store=self._store,
-            guard=StoreGuard(self._store, self._starts, self._tally, self._kill, self._clock.wall),
+            guard=Committer(self._store, self._starts, self._metrics, self._kill, self._clock.wall),
             log=self._log,
             make_core=self._make_core,
             greet=self._greet,
@@ -290,15 +296,15 @@ class Station:
         greet(self._directory, core)
         self._group.greet()
 
-    def _bind(self, stack: ExitStack, clock: Clock) -> tuple[_Sockets, Access]:
+    def _bind(self, stack: ExitStack, clock: Clock) -> tuple[_Sockets, Authenticator]:
         seed_ids()
         context = new_context()
         stack.callback(context.destroy, 0)
         files_max = raise_limits(context)
-        access = Access(
+        access = Authenticator(
             self._directory,
             files_max,
-            self._tally,
+            self._metrics,
             clock.now,
             lambda key: self._invitations.admits(key, clock.wall()),
         )
@@ -311,36 +317,38 @@ class Station:
             stack.callback(watching.close)
         return _Sockets(context, zap, hosts, stations, handshakes), access
 
-    def _connect(self, stack: ExitStack, server: Server, opened: Opened) -> None:
-        card, tally, directory = self._config.card, self._tally, self._directory
+    def _connect(self, stack: ExitStack, server: Engine, opened: Opened) -> None:
+        card, metrics, directory = self._config.card, self._metrics, self._directory
         control = stack.enter_context(closing(ControlServer(self._path, server.poller)))
         sockets, access = self._bind(stack, server.clock)
         seen = PeersSeen(self._path)
-        mail = MailService(card, directory, server, self._store, self._door, tally)
-        desk = MailDesk(mail, server, self._door)
+        mail = MailService(card, directory, server, self._store, self._door, metrics)
+        desk = MailRequestHandler(mail, server, self._door)
         links = self._make_links(server, seen, mail)
-        live = LivePort(links, tally, server.clock)
+        live = LivePort(links, metrics, server.clock)
         making = PublishSockets(sockets.context, lambda: self._config, sockets.stations.addresses)
         own = card.slot
         most_alone = partial(group_value, directory, "publish-peers")
-        published = PublishPort(links, tally, server, making, own, lambda: int(most_alone()), directory.peer_keys)
-        hosts = HostPort(sockets.hosts, server.settings, tally, access.number_of, access.ban, live.share)
+        published = PublishPort(links, metrics, server, making, own, lambda: int(most_alone()), directory.peer_keys)
+        hosts = HostPort(sockets.hosts, server.settings, metrics, access.number_of, access.ban, live.share)
         sponsor = Sponsor(card, directory, server, self._invitations)
         known = access.slot_of, access.retired, seen.remember
-        peers = PeerPort(sockets.stations, links, tally, *known, sponsor.join, live, published)
+        peers = PeerPort(sockets.stations, links, metrics, *known, sponsor.join, live, published)
         calls = self._call(connect_peer, sockets.context), self._call(connect_live, sockets.context)
-        connections = PeerConnections(server, peers, *calls, self._config.routes, seen.seen, directory.keys, tally)
+        connections = Dialer(server, peers, *calls, self._config.routes, seen.seen, directory.keys, metrics)
         stack.callback(connections.close)
-        lan = LanPort(card, opened.image.lan, self._signer, directory, tally, peers.send_lan, peers.is_lan_in_transit)
+        lan = ConfigReplicator(
+            card, opened.image.lan, self._signer, directory, metrics, peers.send_lan, peers.is_lan_in_transit
+        )
         self._log.heads = lambda: read_heads(lan.entries)
-        own_head = OwnHead(card, self._log, server.open_tick, lan.put, tally)
-        own_record = OwnRecord(self._path, card, directory.own_value, server.open_tick, lan.put, tally)
-        self._group = GroupPort(card, directory, server, sponsor.slot_given, tally)
+        own_head = OwnHead(card, self._log, server.open_tick, lan.put, metrics)
+        own_record = OwnRecord(self._path, card, directory.own_value, server.open_tick, lan.put, metrics)
+        self._group = MembershipService(card, directory, server, sponsor.slot_given, metrics)
         live.compared = self._group.compare_clock
-        follower = Follower(card, directory, server, connections, self._group, own_record, tally, self._log_level)
-        outputs = Outputs(hosts, peers, tally, self._kill, self._store.load_item, self._group.perform)
-        status = partial(build, card, self._starts, server, self._store, tally, sockets.zap, sockets.handshakes)
-        clusters = ClusterPort(directory, server, tally)
+        follower = Reconciler(card, directory, server, connections, self._group, own_record, metrics, self._log_level)
+        outputs = Dispatcher(hosts, peers, metrics, self._kill, self._store.load_item, self._group.perform)
+        status = partial(build, card, self._starts, server, self._store, metrics, sockets.zap, sockets.handshakes)
+        clusters = ClusterMonitor(directory, server, metrics)
         rotation = KeyRotation(
             self._path,
             directory,
@@ -348,10 +356,10 @@ class Station:
             connections.addresses,
             own_record.announce,
             lambda: self._take_over(sockets.stations, connections, own_record, sponsor),
-            tally,
+            metrics,
         )
         stack.callback(rotation.close)
-        requests = Requests(
+        requests = CommandHandlers(
             card.slot,
             directory,
             server,
@@ -387,9 +395,7 @@ class Station:
         """With the keys that this station has when it calls."""
         return lambda endpoint, key: connect(context, endpoint, self._config.keys, key)
 
-    def _take_over(
-        self, router: Listener, connections: PeerConnections, own_record: OwnRecord, sponsor: Sponsor
-    ) -> None:
+    def _take_over(self, router: Listener, connections: Dialer, own_record: OwnRecord, sponsor: Sponsor) -> None:
         """Use the keys for the links and for signatures that are in the directory now."""
         self._log.cut()
         self._config = read_station(self._path)
@@ -403,7 +409,7 @@ class Station:
         rekey_router(router, rotate_hosts(self._path))
         own_record.announce()
 
-    def _make_links(self, server: Server, seen: PeersSeen, mail: MailService) -> Links:
+    def _make_links(self, server: Engine, seen: PeersSeen, mail: MailService) -> Links:
         def highest(slot: int) -> int:
             known = server.core.ledger.fifo.known
             return known[slot] if slot < len(known) else 0

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from roamcast.transport.host_codec import DOWN, UP, decode_down, encode_down, encode_up
-from roamcast.transport.join_codec import (
+from roamcast.transport.wire.host import DOWN, UP, decode_down, encode_down, encode_up
+from roamcast.transport.wire.host_fast import decode_item, decode_up, encode_item, encode_msg
+from roamcast.transport.wire.membership import (
     JOIN,
     JOIN_ANSWER,
     decode_join,
@@ -11,8 +12,7 @@ from roamcast.transport.join_codec import (
     encode_join,
     encode_join_answer,
 )
-from roamcast.transport.serving_codec import decode_item, decode_up, encode_item, encode_msg
-from roamcast.transport.station_codec import PEER, decode_peer, encode_peer
+from roamcast.transport.wire.peer import PEER, decode_peer, encode_peer
 
 __all__ = [
     "DOWN",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from roamcast.middleware import rows
+from roamcast.middleware.model import rows
 
 BODY_BYTES_MAX = 256 << 10
 """Body of one message; the setting `message_bytes_max` can only lower it."""

@@ -1,6 +1,6 @@
 """Each host gets each message of its audience exactly once: duplicates, skipped messages, and what sessions claim.
 
-Source: audit.md 3.3, R6; docs/protocols/delivery-log.md. A message is *missing* if the host is past it (some station's
+Source: audit.md 3.3, R6; docs/reference/delivery-log.md. A message is *missing* if the host is past it (some station's
 stream of it is, or the base of a session) and it was never acknowledged, and no Discontinuity was told for it. What the
 host has not come to yet is *pending*. What a base claims that no session explains, because the session that the host
 names is in no log, cannot be told.

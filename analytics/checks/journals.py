@@ -1,6 +1,6 @@
 """Journals of agents against what the stations claim.
 
-Source: docs/protocols/delivery-log.md. The application's own record is the better witness: where a host has a journal,
+Source: docs/reference/delivery-log.md. The application's own record is the better witness: where a host has a journal,
 exactly-once and order are judged by it, and this check tells where the stations' claims differ. Of what an agent had
 not written yet when it was killed the stations' word is taken, and that is told.
 """

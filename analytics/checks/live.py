@@ -1,6 +1,6 @@
 """Live messages: in one causal order with all else at every station, once, in time; and the same at hosts by journals.
 
-Source: docs/protocols/delta-causal.md, 'In the one order'; its specification, B.c: J2, J3, J7. Every finding rests on
+Source: docs/internals/delta-causal.md, 'In the one order'; its specification, B.c: J2, J3, J7. Every finding rests on
 rows that are there: a log may lack what it tells of live messages, and nothing follows from that. All of a part is
 looked up in sorted columns; the loops are over stations and over hosts with journals.
 """

@@ -1,6 +1,6 @@
 """Station mail: posted before it arrives, once, nothing skipped, in causal order; its numbers and headers.
 
-Source: docs/protocols/causal-unicast.md, Promise. A header's V is not believed: it must be what its sender had been
+Source: docs/internals/causal-unicast.md, Promise. A header's V is not believed: it must be what its sender had been
 delivered by then. If that holds everywhere, V is the past of a mail, and what V counts to a station must have been
 delivered there before. Per pair of stations these are sorted numbers and searches; nothing is looked at mail by mail.
 Memory: 8 bytes per mail and station.

@@ -23,7 +23,7 @@ from roamcast.analytics.history import NEVER
 from roamcast.analytics.streams import Sessions
 from roamcast.analytics.tables import Ints, is_given
 from roamcast.analytics.verdict import CLEAN, VIOLATED
-from roamcast.middleware.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
+from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
 
 Floats = npt.NDArray[np.float64]
 

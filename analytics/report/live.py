@@ -11,7 +11,7 @@ from roamcast.analytics import tables
 from roamcast.analytics.engine import Report
 from roamcast.analytics.report.figures import names_of_stations
 from roamcast.analytics.tables import Ints
-from roamcast.middleware.delivery_log import CAUSES
+from roamcast.middleware.model.delivery_log import CAUSES
 
 OVER = ("late", "behind", "expired")
 """Causes by which a message has missed its deadline."""

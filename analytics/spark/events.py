@@ -24,7 +24,7 @@ from roamcast.analytics.days import DAY
 from roamcast.analytics.evidence import Columns, Segment, rows
 from roamcast.analytics.staging import Folder
 from roamcast.analytics.tables import Ints
-from roamcast.middleware.delivery_log import EVENTS, INTS, TEXT, WORD
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 DAYS_MAX = 64
 """Of one part: where more are told of, clocks are no clocks, and what is left goes to UNKNOWN_DAY."""

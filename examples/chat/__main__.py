@@ -10,15 +10,14 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from chat.companions import NAMES, Bob, Eve
-from chat.group import Group, credential
-from chat.session import HELP, Session
-from chat.terminal import Terminal
-from demo import interrupts
-from demo.cluster import CommandFailed
-
+from examples.chat.companions import NAMES, Bob, Eve
+from examples.chat.group import Group, credential
+from examples.chat.session import HELP, Session
+from examples.chat.terminal import Terminal
+from examples.support import interrupts
+from examples.support.cluster import CommandFailed
 from roamcast.mh_agent import Error
 
 READY_S_MAX = 20.0

@@ -7,8 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from chat.client import ChatClient, News
-
+from examples.chat.client import ChatClient, News
 from roamcast.mh_agent import Agent
 
 NAMES: Final = ("bob", "eve")

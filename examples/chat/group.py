@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from demo.cluster import Cluster, CommandFailed, station_command
+from examples.support.cluster import Cluster, CommandFailed, station_command
 
 STATIONS: Final = 3
 ROOMS: Final = ("lobby", "garden", "vault")

@@ -8,11 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from chat.client import ChatClient, News
-from chat.group import change_rights
-from chat.terminal import Terminal
-from demo import interrupts
-
+from examples.chat.client import ChatClient, News
+from examples.chat.group import change_rights
+from examples.chat.terminal import Terminal
+from examples.support import interrupts
 from roamcast.mh_agent import Agent, Error
 
 POLL_S: Final = 0.05

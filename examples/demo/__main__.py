@@ -9,14 +9,14 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from demo import interrupts
-from demo.cluster import CommandFailed
-from demo.crew import WorkerFailed
-from demo.link_profiles import PROFILES
-from demo.run import Options, Run
-from demo.sites import STATIONS_MIN
+from examples.demo.crew import WorkerFailed
+from examples.demo.run import Options, Run
+from examples.demo.sites import STATIONS_MIN
+from examples.support import interrupts
+from examples.support.cluster import CommandFailed
+from examples.support.link_profiles import PROFILES
 
 HOSTS_MAX, STATIONS_MAX = 200, 16
 STATIONS, STATIONS_WITH_SITES = 3, 6

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from demo.cluster import GROUP, CommandFailed, Station, program, station_command
+from examples.support.cluster import GROUP, CommandFailed, Station, program, station_command
 
 AUDIT_S_MAX = 300.0
 

@@ -30,15 +30,15 @@ from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from demo.counting import Count
-from demo.history import History, load
-from demo.last_values import LastValues
-from demo.ordering import Order
-from demo.presence import Presence
-from demo.subscriptions import Subscriptions
-from demo.verdict import Case, Message, Verdict
+from examples.demo.counting import Count
+from examples.demo.history import History, load
+from examples.demo.last_values import LastValues
+from examples.demo.ordering import Order
+from examples.demo.presence import Presence
+from examples.demo.subscriptions import Subscriptions
+from examples.demo.verdict import Case, Message, Verdict
 
 FATES = {"unknown": "doubt", "refused": "refused", "lost": "lost"}
 """What a receipt makes of a message; any other outcome: it was sent."""

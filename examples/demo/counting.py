@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from demo.history import Event
+from examples.demo.history import Event
 
 
 class Count:

@@ -11,7 +11,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from demo.interrupts import shielded
+from examples.support.interrupts import shielded
 
 WORKER = Path(__file__).with_name("worker.py")
 ANSWER_S_MAX = 30.0

@@ -8,8 +8,8 @@ import socket
 import struct
 import time
 
-from demo.link_profiles import LinkProfile
-from demo.shaper import Shaper
+from examples.support.link_profiles import LinkProfile
+from examples.support.shaper import Shaper
 
 CHUNK_BYTES = 65_536
 IN_FLIGHT_BYTES_MAX = 4 * 1024 * 1024

@@ -10,8 +10,8 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 
-from demo.history import Event
-from demo.verdict import Case, Message
+from examples.demo.history import Event
+from examples.demo.verdict import Case, Message
 
 Stamp = tuple[int, ...]
 

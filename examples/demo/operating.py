@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from demo.cluster import READY_S_MAX, Cluster, CommandFailed, Station, station_command
-from demo.progress import Progress
-from demo.sites import Sites
+from examples.demo.progress import Progress
+from examples.demo.sites import Sites
+from examples.support.cluster import READY_S_MAX, Cluster, CommandFailed, Station, station_command
 
 OPEN_TOPICS, CREW = ("road", "weather"), "crew"
 """Topics that everybody may send and receive on, and one for the hosts of a group of the same name."""

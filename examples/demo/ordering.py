@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from demo.verdict import Message
+from examples.demo.verdict import Message
 
 
 class Order:

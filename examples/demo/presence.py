@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from demo.history import Event
-from demo.verdict import Case
+from examples.demo.history import Event
+from examples.demo.verdict import Case
 
 PREFIX = "$presence/"
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from demo.history import History
-from demo.verdict import Verdict
+from examples.demo.history import History
+from examples.demo.verdict import Verdict
 
 
 def percentile(values: Sequence[float], share: float) -> float:

@@ -8,19 +8,18 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from demo import interrupts
-from demo.auditing import audit, upload
-from demo.checker import judge
-from demo.cluster import Cluster, Station
-from demo.crew import Worker, WorkerFailed
-from demo.history import load
-from demo.link_profiles import PROFILES, LinkProfile
-from demo.operating import CREW, OPEN_TOPICS, Operator
-from demo.progress import Progress
-from demo.relay import Gate, Relay
-from demo.report import table
-from demo.sites import Sites
-
+from examples.demo.auditing import audit, upload
+from examples.demo.checker import judge
+from examples.demo.crew import Worker, WorkerFailed
+from examples.demo.history import load
+from examples.demo.operating import CREW, OPEN_TOPICS, Operator
+from examples.demo.progress import Progress
+from examples.demo.report import table
+from examples.demo.sites import Sites
+from examples.support import interrupts
+from examples.support.cluster import Cluster, Station
+from examples.support.link_profiles import PROFILES, LinkProfile
+from examples.support.relay import Gate, Relay
 from roamcast.mh_agent import Presence
 
 WORKERS = 3

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from demo.cluster import Station, station_command
+from examples.support.cluster import Station, station_command
 
 NORTH, SOUTH = "north", "south"
 STATIONS_MIN = 5

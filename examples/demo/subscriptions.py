@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from demo.history import Event
-from demo.verdict import Case, Message
+from examples.demo.history import Event
+from examples.demo.verdict import Case, Message
 
 
 @dataclass(slots=True)

@@ -37,10 +37,9 @@ from collections import deque
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from demo.load import PATIENCE_S, Load
-
+from examples.demo.load import PATIENCE_S, Load
 from roamcast.mh_agent import Agent, AgentEnded, Discontinuity, Message, OutboxFull, Presence, StateLost, Subscription
 from roamcast.middleware.errors import LocalProtocolError
 

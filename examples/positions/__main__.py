@@ -16,16 +16,15 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from demo import interrupts
-from demo.cluster import CommandFailed
-from positions.board import Board
-from positions.group import VIEWER, Group, Refused
-from positions.page_server import PageServer
-from positions.streets import HEIGHT, LOOKOUT, WIDTH, Drive, Town
-from positions.vehicle import Vehicle
-
+from examples.positions.board import Board
+from examples.positions.group import VIEWER, Group, Refused
+from examples.positions.page_server import PageServer
+from examples.positions.streets import HEIGHT, LOOKOUT, WIDTH, Drive, Town
+from examples.positions.vehicle import Vehicle
+from examples.support import interrupts
+from examples.support.cluster import CommandFailed
 from roamcast.mh_agent import Error
 
 NAMES: Final = (

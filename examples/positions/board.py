@@ -14,10 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from positions.group import TOPIC
-from positions.streets import LOOKOUT
-from positions.vehicle import Air, Roaming, Vehicle, read
-
+from examples.positions.group import TOPIC
+from examples.positions.streets import LOOKOUT
+from examples.positions.vehicle import Air, Roaming, Vehicle, read
 from roamcast.mh_agent import Agent, Discontinuity, Error, Live, Message
 
 POLL_S: Final = 0.1

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from demo.cluster import Cluster, Station, program, station_command
-from demo.interrupts import shielded
-from positions.streets import MASTS
+from examples.positions.streets import MASTS
+from examples.support.cluster import Cluster, Station, program, station_command
+from examples.support.interrupts import shielded
 
 TOPIC: Final = "positions"
 VIEWER: Final = "viewer"

@@ -16,9 +16,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from positions.group import TOPIC
-from positions.streets import Drive
-
+from examples.positions.group import TOPIC
+from examples.positions.streets import Drive
 from roamcast.mh_agent import Agent, Error, Message, OutboxFull
 
 DEADLINE_S: Final = 0.4

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from roamcast.middleware.causal_unicast.records import COUNT_MAX, Mail
 from roamcast.middleware.causal_unicast.settings import MailSettings
+from roamcast.middleware.model.mail_records import COUNT_MAX, Mail
 
 Fault = tuple[str, str]
 """(code, text)."""

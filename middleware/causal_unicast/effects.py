@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from roamcast.middleware.causal_unicast.records import InboxItem, MailFrame, MailWrite
-from roamcast.middleware.effects import Notice, Reject
+from roamcast.middleware.model.effects import Notice, Reject
+from roamcast.middleware.model.mail_records import InboxItem, MailFrame, MailWrite
 
 
 @dataclass(slots=True)

@@ -6,8 +6,8 @@ from bisect import insort
 from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
 
-from roamcast.middleware.causal_unicast.records import Mail, MailId, MailImage
 from roamcast.middleware.causal_unicast.rules import Rules
+from roamcast.middleware.model.mail_records import Mail, MailId, MailImage
 
 
 class Holding:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from roamcast.middleware.causal_unicast.records import Key, Mail
+from roamcast.middleware.model.mail_records import Key, Mail
 
 
 class Rules:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Mapping
 
-from roamcast.middleware.causal_unicast.records import Mail
 from roamcast.middleware.causal_unicast.settings import MailSettings
+from roamcast.middleware.model.mail_records import Mail
 
 
 class Sending:

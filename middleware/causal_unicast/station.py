@@ -3,7 +3,7 @@
 Promise: a mail that was taken is delivered to its addressee exactly once, whatever is lost, doubled or overtaken on the
 way and whoever crashes; a mail is delivered only after every mail to the same station that was sent in its past. It is
 delivered as soon as these are: nothing waits without need. Ground: paper 002 and causal-unicast.md A.b; where it
-differs: docs/protocols/causal-unicast.md.
+differs: docs/internals/causal-unicast.md.
 
 Sans-IO. The driver works in ticks: `begin`, any inputs, `flush`; a tick without inputs is all that the timer wants. The
 effects of `flush` are ordered; every MailPersist must be durable before anything behind it leaves the process.
@@ -18,7 +18,12 @@ from roamcast.middleware.causal_unicast.checks import fault_of
 from roamcast.middleware.causal_unicast.effects import Arrived, MailEffect, MailLost, MailPersist, SendMail
 from roamcast.middleware.causal_unicast.errors import MailRefused
 from roamcast.middleware.causal_unicast.holding import Holding
-from roamcast.middleware.causal_unicast.records import (
+from roamcast.middleware.causal_unicast.rules import Rules, superseded
+from roamcast.middleware.causal_unicast.sending import Sending
+from roamcast.middleware.causal_unicast.settings import MailSettings
+from roamcast.middleware.errors import LocalProtocolError, ensure
+from roamcast.middleware.model.effects import Notice, Reject
+from roamcast.middleware.model.mail_records import (
     COUNT_MAX,
     DropHeldMail,
     DropInbox,
@@ -37,11 +42,6 @@ from roamcast.middleware.causal_unicast.records import (
     PutRetired,
     PutSRecord,
 )
-from roamcast.middleware.causal_unicast.rules import Rules, superseded
-from roamcast.middleware.causal_unicast.sending import Sending
-from roamcast.middleware.causal_unicast.settings import MailSettings
-from roamcast.middleware.effects import Notice, Reject
-from roamcast.middleware.errors import LocalProtocolError, ensure
 
 
 class MailStation:

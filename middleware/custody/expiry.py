@@ -7,26 +7,25 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from roamcast.middleware.custody.asking import Asking
-from roamcast.middleware.custody.downlink import Downlink
-from roamcast.middleware.custody.gate import Gate
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.record import Record
-from roamcast.middleware.custody.subscriptions import Subscriptions
+from roamcast.middleware.custody.retries import Asking
 from roamcast.middleware.custody.takeovers import Takeovers
-from roamcast.middleware.delivery_log import EXPIRED, LEFT, MEMBER
-from roamcast.middleware.host_frames import Refused, Replaced
-from roamcast.middleware.rows import Kind, Row
-from roamcast.middleware.station_frames import Accept, Expire
-from roamcast.middleware.vectors import merged
-from roamcast.middleware.writes import HostEntry, PutHost, PutRecord, Write
+from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.delivery.subscriptions import Subscriptions
+from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
+from roamcast.middleware.model.host_frames import Refused, Replaced
+from roamcast.middleware.model.rows import Kind, Row, merged
+from roamcast.middleware.model.station_frames import Accept, Expire
+from roamcast.middleware.model.writes import HostEntry, PutHost, PutRecord, Write
+from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
 
 
 class Expiry:
     """Turns records into tombs and says what rows mean for members."""
 
     def __init__(
-        self, ledger: Ledger, downlink: Downlink, asking: Asking, gate: Gate, subscriptions: Subscriptions
+        self, ledger: StationState, downlink: Downlink, asking: Asking, gate: Gate, subscriptions: Subscriptions
     ) -> None:
         self.ledger = ledger
         self.subscriptions = subscriptions

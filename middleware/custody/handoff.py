@@ -8,19 +8,14 @@ station had announced before custody came. Sources: causal-broadcast.md (b); one
 
 from __future__ import annotations
 
-from roamcast.middleware.custody import extras
-from roamcast.middleware.custody.asking import Asking
 from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.custody.gate import Gate
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.record import EVERYWHERE, Record
+from roamcast.middleware.custody.retries import Asking
 from roamcast.middleware.custody.sessions import EPOCH_LEAP_MAX, Pending, Sessions
-from roamcast.middleware.custody.stream import is_unsettled
-from roamcast.middleware.delivery_log import HANDOFF
-from roamcast.middleware.effects import Reject, SendPeer
-from roamcast.middleware.host_frames import Replaced, Stale, Wait
-from roamcast.middleware.rows import MH, SpoolItem, Vector
-from roamcast.middleware.station_frames import (
+from roamcast.middleware.model.delivery_log import HANDOFF
+from roamcast.middleware.model.effects import Reject, SendPeer
+from roamcast.middleware.model.host_frames import Replaced, Stale, Wait
+from roamcast.middleware.model.rows import MH, SpoolItem, Vector, entry, merged
+from roamcast.middleware.model.station_frames import (
     Accept,
     Cancel,
     CustodyFrame,
@@ -36,14 +31,18 @@ from roamcast.middleware.station_frames import (
     State,
     XAck,
 )
-from roamcast.middleware.vectors import entry, merged
-from roamcast.middleware.writes import PutClock, Write
+from roamcast.middleware.model.writes import PutClock, Write
+from roamcast.middleware.state import record as extras
+from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.record import EVERYWHERE, Record
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import is_unsettled
 
 
 class Handoff:
     """The wired part of custody at one station."""
 
-    def __init__(self, ledger: Ledger, sessions: Sessions, asking: Asking, expiry: Expiry, gate: Gate) -> None:
+    def __init__(self, ledger: StationState, sessions: Sessions, asking: Asking, expiry: Expiry, gate: Gate) -> None:
         self.ledger = ledger
         self.gate = gate
         self.sessions = sessions

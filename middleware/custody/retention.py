@@ -10,18 +10,16 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from roamcast.middleware.custody.asking import Asking
-from roamcast.middleware.custody.bodies import Bodies
-from roamcast.middleware.custody.downlink import Downlink
 from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.record import Record
-from roamcast.middleware.custody.stream import advance, first_owed, fold
+from roamcast.middleware.custody.retries import Asking
+from roamcast.middleware.delivery.bodies import Bodies
+from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.fifo_broadcast.core import GUARD
-from roamcast.middleware.rows import MH, STATION_KINDS, Row, Vector
-from roamcast.middleware.spool_writes import RecordKey
-from roamcast.middleware.vectors import entry, merged, minimum, raised
-from roamcast.middleware.writes import DropRows, HostEntry, PutHost, PutRecord, Write
+from roamcast.middleware.model.rows import MH, STATION_KINDS, Row, Vector, entry, merged, minimum, raised
+from roamcast.middleware.model.writes import DropRows, HostEntry, PutHost, PutRecord, RecordKey, Write
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import advance, first_owed, fold
 
 PAIR_TIMES = 12
 """A tomb of a pair is kept for so many times away_max."""
@@ -49,7 +47,9 @@ def with_numbers(ranges: Ranges, numbers: Iterable[int]) -> Ranges:
 class Retention:
     """Spooling, REDUCE and garbage collection of one station."""
 
-    def __init__(self, ledger: Ledger, downlink: Downlink, asking: Asking, expiry: Expiry, bodies: Bodies) -> None:
+    def __init__(
+        self, ledger: StationState, downlink: Downlink, asking: Asking, expiry: Expiry, bodies: Bodies
+    ) -> None:
         self.ledger = ledger
         self._bodies = bodies
         self.downlink = downlink

@@ -8,10 +8,10 @@ its custody stays where it is. Source: security.md, 'a cloned agent state'; fiel
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.effects import Channel
-from roamcast.middleware.host_frames import Wait
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.host_frames import Wait
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.state.station import StationState
 
 SPAN = 60 * SECOND
 
@@ -19,7 +19,7 @@ SPAN = 60 * SECOND
 class Takeovers:
     """Counts, per host, devices that lost their name here while they were attached."""
 
-    def __init__(self, ledger: Ledger) -> None:
+    def __init__(self, ledger: StationState) -> None:
         self.ledger = ledger
         self._counts: dict[int, tuple[int, int]] = {}
         """Host -> (since, count)."""

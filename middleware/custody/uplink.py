@@ -5,20 +5,16 @@ Sources: causal-broadcast.md (b) 'ACK, DATA' with P10, P12; hot-path.md rules 12
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.asking import Asking
-from roamcast.middleware.custody.downlink import Downlink
 from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.custody.gate import Gate
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.presence import Presence
-from roamcast.middleware.custody.record import Record
+from roamcast.middleware.custody.retries import Asking
 from roamcast.middleware.custody.sessions import Sessions
-from roamcast.middleware.custody.stream import passed, statement
-from roamcast.middleware.custody.subscriptions import Subscriptions
-from roamcast.middleware.delivery_log import ACK
-from roamcast.middleware.effects import Channel
-from roamcast.middleware.fragments import Fragment
-from roamcast.middleware.host_frames import (
+from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.delivery.presence import Presence
+from roamcast.middleware.delivery.subscriptions import Subscriptions
+from roamcast.middleware.model.delivery_log import ACK
+from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import (
     JOINED_AT,
     Ack,
     Data,
@@ -38,10 +34,13 @@ from roamcast.middleware.host_frames import (
     Uack,
     UpFrame,
 )
-from roamcast.middleware.rows import Kind
-from roamcast.middleware.topics import PRESENCE_PREFIX
-from roamcast.middleware.vectors import covers
-from roamcast.middleware.writes import PutLastSeq
+from roamcast.middleware.model.rows import Kind, covers
+from roamcast.middleware.model.topics import PRESENCE_PREFIX
+from roamcast.middleware.model.writes import PutLastSeq
+from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import passed, statement
 
 ACKS_PER_PROGRESS = 64
 """ACKs have no answer, and hundreds can pile up behind a long upload. This many take about as long as a fragment."""
@@ -52,7 +51,7 @@ class Uplink:
 
     def __init__(
         self,
-        ledger: Ledger,
+        ledger: StationState,
         downlink: Downlink,
         asking: Asking,
         expiry: Expiry,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from roamcast.middleware.delta_causal.messages import STAMP_MAX, LiveMessage
-from roamcast.middleware.delta_causal.past import Past
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
+from roamcast.middleware.model.live_past import Past
 
 Fault = tuple[str, str]
 """(code, text)."""

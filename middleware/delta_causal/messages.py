@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from roamcast.middleware.delta_causal.past import Id, Lists
-from roamcast.middleware.effects import Reject
+from roamcast.middleware.model.effects import Reject
+from roamcast.middleware.model.live_past import Id, Lists
 
 STAMP_MAX = (1 << 63) - 1
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from roamcast.middleware.settings import MIB, MS
+from roamcast.middleware.model.settings import MIB, MS
 
 
 class Rule(Enum):
@@ -31,7 +31,7 @@ class LiveSettings:
     """Two clocks of the group differ by no more than this, stamps that run ahead of a clock included."""
     entries_max: int | None = 4
     """MAX_CB: entries of one list of a tag; None: all. 0: only the stamp of what was cut. Measured in
-    docs/protocols/delta-causal.md: 4 waits little longer than all."""
+    docs/internals/delta-causal.md: 4 waits little longer than all."""
     rule: Rule = Rule.HORIZON
     body_bytes_max: int = 64 << 10
     kept_max: int = 10_000

@@ -3,7 +3,7 @@
 Promise: of two messages to the same station, m1 in the past of m2 and stamped at most delta before it, m1 is never
 delivered after m2. Nothing is taken that is older than delta, everything that is taken is delivered by then, nothing
 twice. A message waits only for what it has to, unless its tag was cut (`entries_max`). No loss, delay, restart or wrong
-clock changes that. Ground: paper 003 and delta-causal.md B.b; where it differs: docs/protocols/delta-causal.md.
+clock changes that. Ground: paper 003 and delta-causal.md B.b; where it differs: docs/internals/delta-causal.md.
 
 Sans-IO. Every input takes `now`, a reading of the station's clock in microseconds; the core goes on with the largest
 reading that it has seen. Nothing is durable: a start, like a change of delta, is a pause (`LiveSettings.quiet`).
@@ -16,11 +16,11 @@ from collections.abc import Iterable
 from roamcast.middleware.delta_causal.checks import Fault, fault_of
 from roamcast.middleware.delta_causal.errors import LiveRefused
 from roamcast.middleware.delta_causal.messages import Deliver, Drop, LiveEffect, LiveMessage, Why
-from roamcast.middleware.delta_causal.past import NOTHING, HorizonRule, Lists, PaperRule, Past, lists_of
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.delta_causal.window import Window
-from roamcast.middleware.effects import Reject
 from roamcast.middleware.errors import ensure
+from roamcast.middleware.model.effects import Reject
+from roamcast.middleware.model.live_past import NOTHING, HorizonRule, Lists, PaperRule, Past, lists_of
 
 
 class LiveStation:

@@ -10,8 +10,8 @@ from collections import Counter
 from heapq import heappop, heappush
 
 from roamcast.middleware.delta_causal.messages import LiveMessage
-from roamcast.middleware.delta_causal.past import Id, Past
 from roamcast.middleware.errors import ensure
+from roamcast.middleware.model.live_past import Id, Past
 
 Block = tuple[int, Id | None]
 """(reading from which it blocks no more, the message whose delivery lifts it too)."""

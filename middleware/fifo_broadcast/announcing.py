@@ -3,18 +3,17 @@
 Claims go to the stations near. What the group looks like to this station goes to all, directly, whenever that changes,
 and with each heartbeat while an end is not settled: the rules of membership wait for every living station. A far
 station that has shown another group is asked, and answers the asker alone.
-Source: fifo-broadcast.md Q5, composition.md section 3; docs/protocols/clusters.md.
+Source: fifo-broadcast.md Q5, composition.md section 3; docs/internals/clusters.md.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from roamcast.middleware.effects import Broadcast, Effect, SendPeer
-from roamcast.middleware.fifo_broadcast.claims import Beyond
-from roamcast.middleware.fifo_broadcast.standing import Standing
-from roamcast.middleware.membership.view import GroupView
-from roamcast.middleware.station_frames import Claims
+from roamcast.middleware.fifo_broadcast.peer_state import PeerState
+from roamcast.middleware.model.effects import Broadcast, Effect, SendPeer
+from roamcast.middleware.model.station_frames import Beyond, Claims
+from roamcast.middleware.model.view import GroupView
 
 Entries = tuple[tuple[int, int], ...]
 
@@ -25,7 +24,7 @@ NO_MARK = 0
 class Announcing:
     """When one station says what."""
 
-    def __init__(self, standing: Standing) -> None:
+    def __init__(self, standing: PeerState) -> None:
         self._standing = standing
         self.owe_full = True
         self._want_all = True

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from roamcast.middleware.effects import Broadcast, Effect, SendPeer
-from roamcast.middleware.rows import Row
-from roamcast.middleware.settings import Settings
-from roamcast.middleware.station_frames import DataBatch
+from roamcast.middleware.model.effects import Broadcast, Effect, SendPeer
+from roamcast.middleware.model.rows import Row
+from roamcast.middleware.model.settings import Settings
+from roamcast.middleware.model.station_frames import DataBatch
 
 
 def batches(origin: int, rows: Sequence[Row], settings: Settings) -> Iterator[DataBatch]:

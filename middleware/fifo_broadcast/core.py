@@ -7,31 +7,30 @@ station knows to be stable (level 3). Nothing waits for level 3.
 No claim rides in DATA. Once per claims tick one CLAIMS frame says stored (ACK), stable (PACK) and R of the causal
 layer. Losses are found by gaps and by `sent` of CLAIMS, and repaired point to point by NACK.
 
-Sources: paper 001; fifo-broadcast.md Q1-Q6 and (b). Deviations from the paper: docs/protocols/fifo-broadcast.md.
+Sources: paper 001; fifo-broadcast.md Q1-Q6 and (b). Deviations from the paper: docs/internals/fifo-broadcast.md.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from roamcast.middleware.effects import Effect, Notice, Reject
 from roamcast.middleware.fifo_broadcast.announcing import Announcing
-from roamcast.middleware.fifo_broadcast.claims import Beyond
 from roamcast.middleware.fifo_broadcast.forwarding import Forwarding
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
+from roamcast.middleware.fifo_broadcast.peer_state import GUARD, PeerState
 from roamcast.middleware.fifo_broadcast.repair import Repair
-from roamcast.middleware.fifo_broadcast.stamps import UNKNOWN_BASE, is_stamp
-from roamcast.middleware.fifo_broadcast.standing import GUARD, Standing
-from roamcast.middleware.membership.view import View
-from roamcast.middleware.message_table import MessageTable
-from roamcast.middleware.rows import CONTROL_KINDS, Kind, Row, Vector
-from roamcast.middleware.settings import Settings
-from roamcast.middleware.station_frames import Claims, DataBatch, Nack
+from roamcast.middleware.fifo_broadcast.timestamps import UNKNOWN_BASE, is_stamp
+from roamcast.middleware.model.effects import Effect, Notice, Reject
+from roamcast.middleware.model.message_table import MessageTable
+from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, Vector
+from roamcast.middleware.model.settings import Settings
+from roamcast.middleware.model.station_frames import Beyond, Claims, DataBatch, Nack
+from roamcast.middleware.model.view import View
 
 __all__ = ["GUARD", "FifoEntity"]
 
 
-class FifoEntity(Standing):
+class FifoEntity(PeerState):
     """One station's entity of the broadcast. Rows go to and come from the message table it shares with its parent."""
 
     def __init__(

@@ -3,7 +3,7 @@
 Of each group of gateways one forwards: the first in rank that is not silent. What it needs is in its table: nothing
 waits in memory. A row that comes twice is dropped, so two that forward the same only waste it. Each window is over what
 stations near have stored themselves: whoever stands still somewhere else stops nobody here (B18).
-Source: docs/protocols/clusters.md; fifo-broadcast.md Q3 (b).
+Source: docs/internals/clusters.md; fifo-broadcast.md Q3 (b).
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import permutations
 
-from roamcast.middleware.effects import Effect
 from roamcast.middleware.fifo_broadcast.batches import batches, first_sends
-from roamcast.middleware.fifo_broadcast.place import Place
-from roamcast.middleware.fifo_broadcast.standing import Standing
-from roamcast.middleware.rows import Row
+from roamcast.middleware.fifo_broadcast.peer_state import PeerState
+from roamcast.middleware.fifo_broadcast.topology import Place
+from roamcast.middleware.model.effects import Effect
+from roamcast.middleware.model.rows import Row
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class _Route:
 class Forwarding:
     """What one station sends for the first time."""
 
-    def __init__(self, standing: Standing) -> None:
+    def __init__(self, standing: PeerState) -> None:
         self._standing = standing
         self.sent = standing.known[standing.own]
         """Highest own number that was sent."""

@@ -1,7 +1,7 @@
 """Who belongs to which cluster, and which stations are gateways: plain data, the same at every station.
 
 Any two clusters share one gateway, and perhaps standbys of it: so all that a station does not see itself is seen by a
-gateway that it sees. Source: paper 001 (composite clusters); docs/protocols/clusters.md.
+gateway that it sees. Source: paper 001 (composite clusters); docs/internals/clusters.md.
 """
 
 from __future__ import annotations

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from roamcast.middleware.effects import Effect, Reject, SendPeer
 from roamcast.middleware.fifo_broadcast.batches import batches
-from roamcast.middleware.fifo_broadcast.standing import Standing
-from roamcast.middleware.station_frames import Nack
+from roamcast.middleware.fifo_broadcast.peer_state import PeerState
+from roamcast.middleware.model.effects import Effect, Reject, SendPeer
+from roamcast.middleware.model.station_frames import Nack
 
 
 @dataclass(slots=True)
@@ -28,7 +28,7 @@ class _Request:
 class Repair:
     """The requests of one station, and its answers."""
 
-    def __init__(self, standing: Standing) -> None:
+    def __init__(self, standing: PeerState) -> None:
         self._standing = standing
         self._requests: dict[int, _Request] = {}
         self._asked_third: dict[int, int] = {}

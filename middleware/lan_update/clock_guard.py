@@ -6,10 +6,10 @@ local updates. Receivers never look at the time of a version: who refused some w
 
 from __future__ import annotations
 
+from roamcast.middleware.lan_update.anti_entropy import Talks
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
-from roamcast.middleware.lan_update.talks import Talks
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
 
 
 class ClockGuard:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 
-from roamcast.middleware.lan_update.records import BUCKETS, Entry
+from roamcast.middleware.model.config_records import BUCKETS, Entry
 
 MODULUS = 1 << 64
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from roamcast.middleware.effects import Notice, Reject
-from roamcast.middleware.lan_update.records import Entry, LanPacket, LanWrite
+from roamcast.middleware.model.config_records import Entry, LanPacket, LanWrite
+from roamcast.middleware.model.effects import Notice, Reject
 
 
 @dataclass(slots=True)

@@ -13,12 +13,11 @@ member. Until then it is not noted as `alive` either, and is stale again at its 
 
 from __future__ import annotations
 
-from roamcast.middleware.lan_update.records import Entry
+from roamcast.middleware.lan_update.anti_entropy import Talk, Talks
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
-from roamcast.middleware.lan_update.talk import Talk
-from roamcast.middleware.lan_update.talks import Talks
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.config_records import Entry
+from roamcast.middleware.model.settings import SECOND
 
 
 class Freshness:

@@ -8,13 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from roamcast.middleware.effects import Reject
+from roamcast.middleware.lan_update.anti_entropy import Talk, Talks
 from roamcast.middleware.lan_update.freshness import Freshness
-from roamcast.middleware.lan_update.records import BUCKETS, Entry, LanPacket, Version
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
-from roamcast.middleware.lan_update.talk import Talk
-from roamcast.middleware.lan_update.talks import Talks
+from roamcast.middleware.model.config_records import BUCKETS, Entry, LanPacket, Version
+from roamcast.middleware.model.effects import Reject
 
 Verify = Callable[[Entry, Mapping[str, Entry]], bool]
 """Whether the signature of the entry is its author's, by the membership entries among those given."""

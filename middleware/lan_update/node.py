@@ -6,7 +6,7 @@ versions have the same values. Deleted keys do not come back.
 
 Sans-IO. The driver works in ticks: `begin`, any inputs, `expire`, `flush`. The effects of `flush` are ordered; every
 LanPersist must be durable before anything behind it leaves the process. Ground: paper 004 and lan-update.md C.b;
-where it differs: docs/protocols/lan-update.md.
+where it differs: docs/internals/lan-update.md.
 """
 
 from __future__ import annotations
@@ -15,19 +15,18 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from roamcast.middleware.effects import Reject
+from roamcast.middleware.lan_update.anti_entropy import Talk, Talks
 from roamcast.middleware.lan_update.clock_guard import ClockGuard
 from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.freshness import Freshness
 from roamcast.middleware.lan_update.merging import Merging, Verify, is_sound
 from roamcast.middleware.lan_update.purging import purge
-from roamcast.middleware.lan_update.records import Entry, LanImage, LanPacket, Version
 from roamcast.middleware.lan_update.replica import Replica, Role
 from roamcast.middleware.lan_update.settings import LanSettings
-from roamcast.middleware.lan_update.talk import Talk
-from roamcast.middleware.lan_update.talks import Talks
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.config_records import Entry, LanImage, LanPacket, Version
+from roamcast.middleware.model.effects import Reject
+from roamcast.middleware.model.settings import SECOND
 
 Sign = Callable[[Entry], bytes]
 """The own signature over key, version, value and `after` of an entry."""

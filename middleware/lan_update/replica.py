@@ -9,10 +9,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
-from roamcast.middleware.effects import Notice
 from roamcast.middleware.lan_update.digest import Digest
 from roamcast.middleware.lan_update.effects import Changed, Dropped, LanEffect, LanPersist
-from roamcast.middleware.lan_update.records import (
+from roamcast.middleware.model.config_records import (
     DropEntry,
     Entry,
     LanImage,
@@ -24,6 +23,7 @@ from roamcast.middleware.lan_update.records import (
     Version,
     has_seen,
 )
+from roamcast.middleware.model.effects import Notice
 
 Role = Callable[[str, bytes | None], tuple[str, bool] | None]
 """(key, value) -> (node, is it an active member) if the key is that of a membership entry, else None."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from roamcast.middleware.settings import DAY, SECOND
+from roamcast.middleware.model.settings import DAY, SECOND
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,20 +11,20 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.record import EVERYWHERE, Record
-from roamcast.middleware.custody.stream import settled
-from roamcast.middleware.delivery_log import CLOSED
-from roamcast.middleware.effects import Halt, SendPeer
-from roamcast.middleware.membership.view import Closing, Ending, GroupView, View
-from roamcast.middleware.station_frames import Claims
-from roamcast.middleware.vectors import merged
+from roamcast.middleware.model.delivery_log import CLOSED
+from roamcast.middleware.model.effects import Halt, SendPeer
+from roamcast.middleware.model.rows import merged
+from roamcast.middleware.model.station_frames import Claims
+from roamcast.middleware.model.view import Closing, Ending, GroupView, View
+from roamcast.middleware.state.record import EVERYWHERE, Record
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import settled
 
 
 class Group:
     """The rules by which `ledger.view` grows."""
 
-    def __init__(self, ledger: Ledger) -> None:
+    def __init__(self, ledger: StationState) -> None:
         self.ledger = ledger
         self._deliverable: list[int] = []
         self._told: dict[int, int] = {}

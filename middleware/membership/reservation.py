@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.effects import SlotGiven
 from roamcast.middleware.errors import ensure
-from roamcast.middleware.settings import SECOND
-from roamcast.middleware.station_frames import Reserve, Reserved
-from roamcast.middleware.writes import PutReservation
+from roamcast.middleware.model.effects import SlotGiven
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Reserve, Reserved
+from roamcast.middleware.model.writes import PutReservation
+from roamcast.middleware.state.station import StationState
 
 OPEN_MAX = 16
 """Newcomers in preparation at one sponsor."""
@@ -36,7 +36,7 @@ class _Proposal:
 class Reservation:
     """Both sides of the agreement on a slot, at one station."""
 
-    def __init__(self, ledger: Ledger, reserved: dict[int, int]) -> None:
+    def __init__(self, ledger: StationState, reserved: dict[int, int]) -> None:
         self.ledger = ledger
         self.reserved = reserved
         """Slot -> generation that it is meant for, as far as is known here; durable."""

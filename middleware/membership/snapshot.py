@@ -9,23 +9,23 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.effects import Halt, Renew, SendPeer
-from roamcast.middleware.rows import Row, SpoolItem
-from roamcast.middleware.settings import MIB, SECOND
-from roamcast.middleware.spool_writes import PutItems
-from roamcast.middleware.station_frames import Claims, Snapshot, SnapshotReq
-from roamcast.middleware.writes import (
+from roamcast.middleware.model.effects import Halt, Renew, SendPeer
+from roamcast.middleware.model.rows import Row, SpoolItem
+from roamcast.middleware.model.settings import MIB, SECOND
+from roamcast.middleware.model.station_frames import Claims, Snapshot, SnapshotReq
+from roamcast.middleware.model.writes import (
     DropSnapshot,
     HostEntry,
     LastValue,
     PutHost,
+    PutItems,
     PutLast,
     PutRow,
     PutStreams,
     PutView,
     Write,
 )
+from roamcast.middleware.state.station import StationState
 
 PART_BYTES = MIB
 PART_ROWS = 4_000
@@ -38,7 +38,7 @@ RETRY = SECOND
 class Sponsor:
     """Answers a newcomer's requests."""
 
-    def __init__(self, ledger: Ledger) -> None:
+    def __init__(self, ledger: StationState) -> None:
         self.ledger = ledger
 
     def receive(self, sender: int, request: SnapshotReq) -> None:
@@ -98,7 +98,7 @@ class Sponsor:
 class Newcomer:
     """Asks its sponsor until it has all; `done` then makes a station of what the store holds."""
 
-    def __init__(self, ledger: Ledger, after: int, rows: int) -> None:
+    def __init__(self, ledger: StationState, after: int, rows: int) -> None:
         """`after`: the last position that came in an earlier life; `rows`: how many did."""
         self.ledger = ledger
         self.rows = rows

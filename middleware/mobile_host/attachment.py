@@ -9,16 +9,16 @@ import random
 from collections.abc import Sequence
 from enum import Enum
 
-from roamcast.middleware.host_frames import PROTOCOL_VERSION, Hello
+from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect
 from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS, Handshake, Handshakes
-from roamcast.middleware.mobile_host.journal import Journal
 from roamcast.middleware.mobile_host.liveness import FAR
 from roamcast.middleware.mobile_host.roaming import Roaming
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station, Stations
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello
+from roamcast.middleware.model.settings import SECOND
 
 EPOCH_LEAP_MAX = 1 << 32
 """An epoch further above the own one than this is nobody's."""
@@ -43,7 +43,7 @@ class Attachment:
         stations: Sequence[Station],
         image: AgentImage,
         settings: AgentSettings,
-        journal: Journal,
+        journal: EffectBuffer,
         session: Session,
         rng: random.Random,
         ephemeral: bool,

@@ -24,8 +24,17 @@ import random
 from collections.abc import Sequence, Set
 from typing import Any
 
-from roamcast.middleware.fragments import Fragment
-from roamcast.middleware.host_frames import (
+from roamcast.middleware.mobile_host.attachment import Attachment, Phase
+from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
+from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Ended, Given, Receipt
+from roamcast.middleware.mobile_host.errors import AgentEnded
+from roamcast.middleware.mobile_host.identity import Identity
+from roamcast.middleware.mobile_host.parking import Parking
+from roamcast.middleware.mobile_host.session import Session
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state import AgentImage, Station
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import (
     JOINED_AT,
     PROTOCOL_VERSION,
     Ask,
@@ -44,17 +53,8 @@ from roamcast.middleware.host_frames import (
     Wait,
     Welcome,
 )
-from roamcast.middleware.mobile_host.attachment import Attachment, Phase
-from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Ended, Given, Receipt
-from roamcast.middleware.mobile_host.errors import AgentEnded
-from roamcast.middleware.mobile_host.identity import Identity
-from roamcast.middleware.mobile_host.journal import Journal
-from roamcast.middleware.mobile_host.parking import Parking
-from roamcast.middleware.mobile_host.session import Session
-from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import AgentImage, Station
-from roamcast.middleware.rows import Kind
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import SECOND
 
 FINAL_CODES = ("version", "name", "gone", "revoked")
 """Codes of REFUSED after which no attempt can succeed."""
@@ -103,7 +103,7 @@ class AgentCore:
         """The last reason of this kind that ended a session."""
         self._at_bad_frame = False
         """No frame was taken since then: it may be met again and again."""
-        self._journal = Journal(image, mutants)
+        self._journal = EffectBuffer(image, mutants)
         self.parking = Parking(image, self._journal)
         self._session = Session(name, image, settings, self._journal, mutants)
         self._link = Attachment(name, stations, image, settings, self._journal, self._session, rng, ephemeral)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from roamcast.middleware.host_frames import LiveData, UpFrame
 from roamcast.middleware.mobile_host.state import Fact
-from roamcast.middleware.rows import Kind, MessageId
+from roamcast.middleware.model.host_frames import LiveData, UpFrame
+from roamcast.middleware.model.rows import Kind, MessageId
 
 # ---- effects ----
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from roamcast.middleware.mobile_host.effects import SubscriptionEnded
 from roamcast.middleware.mobile_host.state import SubsEnded
-from roamcast.middleware.rows import MessageId
+from roamcast.middleware.model.rows import MessageId
 
 EVERY: MessageId = (0, 0)
 

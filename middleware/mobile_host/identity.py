@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 from roamcast.middleware.mobile_host.attachment import Attachment
+from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Receipt, StateLost
-from roamcast.middleware.mobile_host.journal import Journal
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.state import NewIncarnation, Queued
 
@@ -15,7 +15,7 @@ class Identity:
     """The incarnation of one host. `enrolled_at`: slot of the station that a new one names first."""
 
     def __init__(
-        self, enrolled_at: int, journal: Journal, session: Session, link: Attachment, rng: random.Random
+        self, enrolled_at: int, journal: EffectBuffer, session: Session, link: Attachment, rng: random.Random
     ) -> None:
         self.renewed = False
         """The incarnation was renewed and has not been welcomed yet."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
 
 RECOVERY: Final = 3_600 * SECOND
 """A shortened interval doubles after this long, so that a false alarm does not cost battery for ever."""

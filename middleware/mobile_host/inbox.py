@@ -42,7 +42,7 @@ from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.live_age import LiveAge
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Told
-from roamcast.middleware.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
+from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 
 
 class Entry:

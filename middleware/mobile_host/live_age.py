@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
 
 BUCKET: Final = 30 * SECOND
 DRIFT: Final = 10_000

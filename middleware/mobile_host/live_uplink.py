@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
 
 PROBE_INTERVAL: Final = SECOND
 QUEUE_DELAY_MAX: Final = SECOND

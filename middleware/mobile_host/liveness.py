@@ -11,11 +11,11 @@ at the slowest rate: an occasional message must not hide a dead uplink. No timeo
 
 from __future__ import annotations
 
-from roamcast.middleware.host_frames import Wait
 from roamcast.middleware.mobile_host.idle_ping import IdlePing
 from roamcast.middleware.mobile_host.link_delay import LinkDelay
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.host_frames import Wait
+from roamcast.middleware.model.settings import SECOND
 
 FAR = 1 << 62
 """Never."""

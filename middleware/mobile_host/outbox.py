@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Container
 from dataclasses import dataclass
 
-from roamcast.middleware.host_frames import STORED_MAX
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.rows import Kind
+from roamcast.middleware.model.host_frames import STORED_MAX
+from roamcast.middleware.model.rows import Kind
 
 
 @dataclass(slots=True)

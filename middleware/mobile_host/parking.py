@@ -12,11 +12,11 @@ from collections import deque
 from dataclasses import astuple
 from typing import Any, Final
 
+from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Delivered, Discontinuity, Notice, StateLost, SubscriptionEnded
-from roamcast.middleware.mobile_host.journal import Journal
 from roamcast.middleware.mobile_host.state import AgentImage, Parked, Unparked
-from roamcast.middleware.rows import Kind
-from roamcast.middleware.settings import MIB
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import MIB
 
 EVENTS_MAX: Final = 1_000
 BYTES_MAX: Final = 8 * MIB
@@ -27,7 +27,7 @@ _TYPES: Final = (Delivered, Discontinuity, StateLost, SubscriptionEnded)
 class Parking:
     """The parked events of one agent. Those of an earlier run have negative tokens, in their order of delivery."""
 
-    def __init__(self, image: AgentImage, journal: Journal) -> None:
+    def __init__(self, image: AgentImage, journal: EffectBuffer) -> None:
         self._journal = journal
         self._next_key = max(image.parked, default=0) + 1
         self._bytes = 0

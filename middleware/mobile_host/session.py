@@ -10,8 +10,16 @@ from __future__ import annotations
 
 from collections.abc import Container, Set
 
-from roamcast.middleware.fragments import Fragment
-from roamcast.middleware.host_frames import (
+from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
+from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
+from roamcast.middleware.mobile_host.inbox import Inbox
+from roamcast.middleware.mobile_host.live_uplink import LiveUplink
+from roamcast.middleware.mobile_host.liveness import FAR, Liveness
+from roamcast.middleware.mobile_host.outbox import Outbox, OutEntry
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Welcomed
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import (
     LIVE_BYTES_MAX,
     Ack,
     Data,
@@ -35,15 +43,7 @@ from roamcast.middleware.host_frames import (
     Wait,
     Welcome,
 )
-from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
-from roamcast.middleware.mobile_host.inbox import Inbox
-from roamcast.middleware.mobile_host.journal import Journal
-from roamcast.middleware.mobile_host.live_uplink import LiveUplink
-from roamcast.middleware.mobile_host.liveness import FAR, Liveness
-from roamcast.middleware.mobile_host.outbox import Outbox, OutEntry
-from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Welcomed
-from roamcast.middleware.rows import PRESENCE_KINDS, VALUE_KINDS, Item, Kind
+from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, Item, Kind
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 FRAME_OVERHEAD = 48
@@ -57,7 +57,7 @@ class Session:
     """The open session, or the last one. `now` is set by the owner at the beginning of a tick."""
 
     def __init__(
-        self, name: str, image: AgentImage, settings: AgentSettings, journal: Journal, mutants: Set[str]
+        self, name: str, image: AgentImage, settings: AgentSettings, journal: EffectBuffer, mutants: Set[str]
     ) -> None:
         self.now = 0
         self.incarnation = image.incarnation

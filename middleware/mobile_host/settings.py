@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from roamcast.middleware.settings import MIB, MS, SECOND
+from roamcast.middleware.model.settings import MIB, MS, SECOND
 
 DEADLINE_S_MAX = 86_400
 

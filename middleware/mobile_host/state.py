@@ -25,7 +25,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, fields
 from typing import Any, Final
 
-from roamcast.middleware.rows import Kind, MessageId
+from roamcast.middleware.model.rows import Kind, MessageId
 
 Station = tuple[str, int, str, bytes]
 """(id, slot, endpoint, CURVE public key Z85), as in WELCOME."""

@@ -7,19 +7,19 @@ import signal
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from roamcast.middleware.simulator import scenario as stations
-from roamcast.middleware.simulator.clusters.options import draw_clusters
-from roamcast.middleware.simulator.clusters.run import run_clusters
-from roamcast.middleware.simulator.lan.keys_options import draw_keys
-from roamcast.middleware.simulator.lan.keys_run import run_keys
-from roamcast.middleware.simulator.live.options import draw_live
-from roamcast.middleware.simulator.live.run import run_live
-from roamcast.middleware.simulator.networks.options import draw_networks
-from roamcast.middleware.simulator.networks.run import run_networks
-from roamcast.middleware.simulator.result import Drawn, Result
-from roamcast.middleware.simulator.run import run
-from roamcast.middleware.simulator.unicast.options import draw_unicast
-from roamcast.middleware.simulator.unicast.run import run_unicast
+from roamcast.middleware.simulator.engine.result import Drawn, Result
+from roamcast.middleware.simulator.scenarios.clusters.options import draw_clusters
+from roamcast.middleware.simulator.scenarios.clusters.run import run_clusters
+from roamcast.middleware.simulator.scenarios.lan.options import draw_keys
+from roamcast.middleware.simulator.scenarios.lan.run import run_keys
+from roamcast.middleware.simulator.scenarios.live.options import draw_live
+from roamcast.middleware.simulator.scenarios.live.run import run_live
+from roamcast.middleware.simulator.scenarios.networks.options import draw_networks
+from roamcast.middleware.simulator.scenarios.networks.run import run_networks
+from roamcast.middleware.simulator.scenarios.stations import options as stations
+from roamcast.middleware.simulator.scenarios.stations.run import run
+from roamcast.middleware.simulator.scenarios.unicast.options import draw_unicast
+from roamcast.middleware.simulator.scenarios.unicast.run import run_unicast
 
 LAN = "lan"
 """The LAN update layer alone."""

@@ -16,11 +16,11 @@ from types import FrameType
 from typing import Any
 
 from roamcast.middleware.simulator.campaign import SCENARIOS, campaign, draw
-from roamcast.middleware.simulator.clusters.study import study_clusters
-from roamcast.middleware.simulator.lan.study import Finding, study_theorems, study_windows
-from roamcast.middleware.simulator.live.study import study_max_cb
-from roamcast.middleware.simulator.result import Result
-from roamcast.middleware.simulator.unicast.study import study_records
+from roamcast.middleware.simulator.engine.result import Result
+from roamcast.middleware.simulator.studies.clusters import study_clusters
+from roamcast.middleware.simulator.studies.lan import Finding, study_theorems, study_windows
+from roamcast.middleware.simulator.studies.max_cb import study_max_cb
+from roamcast.middleware.simulator.studies.s_records import study_records
 
 Study = Callable[[range, Callable[[str], None]], Finding]
 """Of seeds; the second argument hears of the progress."""

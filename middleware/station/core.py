@@ -9,38 +9,38 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from roamcast.middleware import station_frames as sf
-from roamcast.middleware.custody.admission import Admission
-from roamcast.middleware.custody.asking import Asking
-from roamcast.middleware.custody.bodies import Bodies
-from roamcast.middleware.custody.downlink import Downlink
 from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.custody.gate import Gate
 from roamcast.middleware.custody.handoff import Handoff
-from roamcast.middleware.custody.heir import Heir
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.live import Live
-from roamcast.middleware.custody.log_events import log_enrolled
-from roamcast.middleware.custody.presence import Presence
-from roamcast.middleware.custody.record import Record
 from roamcast.middleware.custody.retention import Retention
+from roamcast.middleware.custody.retries import Asking
 from roamcast.middleware.custody.sessions import Sessions
-from roamcast.middleware.custody.subscriptions import Subscriptions
 from roamcast.middleware.custody.uplink import Uplink
-from roamcast.middleware.effects import Channel, Effect, Halt
+from roamcast.middleware.delivery.bodies import Bodies
+from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.delivery.presence import Presence
+from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
-from roamcast.middleware.host_frames import Move, Seen, UpFrame
-from roamcast.middleware.lan_update.records import LanFrame
-from roamcast.middleware.live_frames import LiveCast
+from roamcast.middleware.live.service import Live
+from roamcast.middleware.membership.drain import Heir
 from roamcast.middleware.membership.group import Group
+from roamcast.middleware.membership.recovery import Admission
 from roamcast.middleware.membership.reservation import Reservation
 from roamcast.middleware.membership.snapshot import Newcomer, Sponsor
-from roamcast.middleware.rows import Item, Kind
-from roamcast.middleware.settings import SECOND, Settings
+from roamcast.middleware.model import station_frames as sf
+from roamcast.middleware.model.config_records import LanFrame
+from roamcast.middleware.model.effects import Channel, Effect, Halt
+from roamcast.middleware.model.host_frames import Move, Seen, UpFrame
+from roamcast.middleware.model.rows import Item, Kind
+from roamcast.middleware.model.settings import SECOND, Settings
+from roamcast.middleware.model.station_frames import LiveCast
+from roamcast.middleware.model.topics import Topics
+from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow
+from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.log_events import log_enrolled
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
 from roamcast.middleware.station.delivery import Delivery
 from roamcast.middleware.station.status import status
-from roamcast.middleware.topics import Topics
-from roamcast.middleware.writes import DurableState, PutRecord, PutRow
 
 WALL_JUMP = 300 * SECOND
 
@@ -62,7 +62,7 @@ class StationCore:
         """Args: slot: own slot. image: what the store holds; taken over. founders: members, if it holds no view.
         mutants: rules switched off, for tests that show that the rules are needed.
         """
-        self.ledger = Ledger(slot, founders, settings, image, encode_item, mutants, layout)
+        self.ledger = StationState(slot, founders, settings, image, encode_item, mutants, layout)
         self.asking = Asking(self.ledger)
         self.subscriptions = Subscriptions(self.ledger)
         self.bodies = Bodies(self.ledger)

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.downlink import Downlink
 from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.custody.last_values import SETTING_KINDS
-from roamcast.middleware.custody.ledger import Ledger
-from roamcast.middleware.custody.live import Live
-from roamcast.middleware.custody.log_events import log_order
-from roamcast.middleware.custody.subscriptions import Subscriptions
-from roamcast.middleware.rows import CONTROL_KINDS, SUBSCRIPTION_KINDS, Kind
-from roamcast.middleware.writes import PlaceRow
+from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.delivery.subscriptions import Subscriptions
+from roamcast.middleware.live.service import Live
+from roamcast.middleware.model.rows import CONTROL_KINDS, SUBSCRIPTION_KINDS, Kind
+from roamcast.middleware.model.writes import PlaceRow
+from roamcast.middleware.state.log_events import log_order
+from roamcast.middleware.state.retained import SETTING_KINDS
+from roamcast.middleware.state.station import StationState
 
 
 class Delivery:
     """From the head of a stream as far as it goes."""
 
     def __init__(
-        self, ledger: Ledger, expiry: Expiry, downlink: Downlink, subscriptions: Subscriptions, live: Live
+        self, ledger: StationState, expiry: Expiry, downlink: Downlink, subscriptions: Subscriptions, live: Live
     ) -> None:
         self.ledger = ledger
         self._expiry = expiry

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from roamcast.middleware.custody.record import Record
+    from roamcast.middleware.state.record import Record
     from roamcast.middleware.station.core import StationCore
 
 

@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.disk_share import has_room
+from roamcast.mss_station.system.datadir import has_room
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment import CutHeader, read_segment
-from roamcast.transport.segment_files import segment_file, segments_in
-from roamcast.transport.segment_writer import SegmentEncoder
+from roamcast.transport.segment.files import segment_file, segments_in
+from roamcast.transport.segment.format import CutHeader
+from roamcast.transport.segment.reader import read_segment
+from roamcast.transport.segment.writer import SegmentEncoder
 
 FOLDER: Final = "logs"
 DIGITS: Final = 8

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from roamcast.middleware.effects import Notice
 from roamcast.middleware.lan_update.errors import LanRefused
-from roamcast.middleware.lan_update.records import Entry
+from roamcast.middleware.model.config_records import Entry
+from roamcast.middleware.model.effects import Notice
+from roamcast.mss_station.config.own_record import Put
+from roamcast.mss_station.config.schema import LOGS, LogHead, log_key, log_value, read_log
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.log.writer import DeliveryLog
-from roamcast.mss_station.own_record import Put
-from roamcast.mss_station.schema import LOGS, LogHead, log_key, log_value, read_log
-from roamcast.mss_station.tally import Tally
-from roamcast.transport.station_files import StationCard
+from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.metrics import Metrics
 
 
 def read_heads(entries: Mapping[str, Entry]) -> dict[int, LogHead]:
@@ -44,13 +44,13 @@ class OwnHead:
         log: DeliveryLog,
         open_tick: Callable[[], None],
         put: Put,
-        tally: Tally,
+        metrics: Metrics,
     ) -> None:
         self._card = card
         self._log = log
         self._open_tick = open_tick
         self._put = put
-        self._tally = tally
+        self._metrics = metrics
         self._told = 0
 
     def publish(self) -> None:
@@ -63,6 +63,6 @@ class OwnHead:
         try:
             self._put(log_key(card.id), log_value(LogHead(card.slot, card.generation, *head)))
         except LanRefused as error:
-            self._tally.notice(Notice("warning", "log_head_not_published", {"reason": str(error)}))
+            self._metrics.notice(Notice("warning", "log_head_not_published", {"reason": str(error)}))
             return
         self._told = head[0]

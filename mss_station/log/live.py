@@ -2,7 +2,7 @@
 
 They are no facts of the store, so they go past its tail: into memory, and from there into the next block, behind what
 that has to hold. A second has at most `PER_SECOND` of them; misses are added up, and of what is taken and handed down
-beyond that only the numbers are kept. A crash loses what no block has yet. Source: docs/protocols/delivery-log.md.
+beyond that only the numbers are kept. A crash loses what no block has yet. Source: docs/reference/delivery-log.md.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from roamcast.middleware.delivery_log import HANDED, HOST, LIVE, LIVE_EVENTS, MISSED, UNTOLD, Logged
-from roamcast.middleware.settings import SECOND
-from roamcast.transport.segment_rows import Packed, numbered, pack
+from roamcast.middleware.model.delivery_log import HANDED, HOST, LIVE, LIVE_EVENTS, MISSED, UNTOLD, Logged
+from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.segment.rows import Packed, numbered, pack
 
 PER_SECOND: Final = 1_000
 WAITING_MAX: Final = 4 * PER_SECOND

@@ -18,9 +18,9 @@ import fsspec  # type: ignore[import-untyped]
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.log.files import segment_path, segments
-from roamcast.transport.segment_files import end_of
-from roamcast.transport.segment_keys import KEYS_NAME
-from roamcast.transport.station_files import StationCard
+from roamcast.mss_station.system.files import StationCard
+from roamcast.transport.segment.files import end_of
+from roamcast.transport.segment.keys import KEYS_NAME
 from roamcast.transport.url_secrets import secrets_of, shown
 
 

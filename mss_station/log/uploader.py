@@ -12,15 +12,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
-from roamcast.middleware.effects import Notice
-from roamcast.middleware.settings import SECOND
-from roamcast.mss_station.asking import look
-from roamcast.mss_station.clock import Clock
+from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.settings import SECOND
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.log.files import segments
 from roamcast.mss_station.log.public_keys import known_keys
 from roamcast.mss_station.log.upload import NOT_CLOSED, upload
-from roamcast.mss_station.tally import Tally
-from roamcast.transport.station_files import LogUpload
+from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.files import LogUpload
+from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.url_secrets import shown
 
 FIRST_S: Final = 1.0
@@ -41,13 +41,13 @@ class Uploader:
     """
 
     def __init__(
-        self, path: Path, wanted: LogUpload, newest: Callable[[], int | None], clock: Clock, tally: Tally
+        self, path: Path, wanted: LogUpload, newest: Callable[[], int | None], clock: Clock, metrics: Metrics
     ) -> None:
         self._path = path
         self._wanted = wanted
         self._newest = newest
         self._clock = clock
-        self._tally = tally
+        self._metrics = metrics
         self._seen: int | None = None
         self._told: str | None = None
         self._failures_told = 0
@@ -80,13 +80,13 @@ class Uploader:
             self._wake.set()
         failures = self._failures
         if failures > self._failures_told:
-            self._tally.count("uploads_failed", failures - self._failures_told)
+            self._metrics.count("uploads_failed", failures - self._failures_told)
             self._failures_told = failures
         problem = self.problem
         if problem is not None and self._told is None:
-            self._tally.notice(Notice("alarm", "upload_failed", {"text": problem}))
+            self._metrics.notice(Notice("alarm", "upload_failed", {"text": problem}))
         elif problem is None and self._told is not None:
-            self._tally.notice(Notice("warning", "upload_works_again", {}))
+            self._metrics.notice(Notice("warning", "upload_works_again", {}))
         self._told = problem
 
     @property

@@ -1,6 +1,6 @@
 """Do the segments of a station's delivery log hold, follow each other, and reach the head that all stations know?
 
-Source: audit.md 2.4; docs/protocols/delivery-log.md, 'Segments'.
+Source: audit.md 2.4; docs/reference/delivery-log.md, 'Segments'.
 """
 
 from __future__ import annotations
@@ -10,13 +10,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from roamcast.mss_station.config.schema import LogHead
 from roamcast.mss_station.log.files import segment_path, segments
-from roamcast.mss_station.schema import LogHead
+from roamcast.mss_station.system.files import StationCard
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment import CLOSED, OPEN, TORN, CutHeader, Segment, Verify, read_segment
-from roamcast.transport.segment_files import end_of
-from roamcast.transport.segment_keys import SignedBy
-from roamcast.transport.station_files import StationCard
+from roamcast.transport.segment.files import end_of
+from roamcast.transport.segment.format import CutHeader
+from roamcast.transport.segment.keys import SignedBy
+from roamcast.transport.segment.reader import CLOSED, OPEN, TORN, Segment, Verify, read_segment
 
 MISSING: Final = "missing"
 

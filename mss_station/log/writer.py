@@ -6,7 +6,7 @@ that part of the tail. So the log holds what the store holds, after any crash; a
 full) stays in memory and in the tail, and the operator is told. What is told of live messages stands in no tail, and a
 block of that alone is not synced.
 
-Source: audit.md 2; docs/protocols/delivery-log.md.
+Source: audit.md 2; docs/reference/delivery-log.md.
 """
 
 from __future__ import annotations
@@ -18,24 +18,23 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
-from roamcast.middleware.delivery_log import ACK, HANDOFF, HOST, LIVE_EVENTS, MEMBER, ORDER, SESSION, Logged
-from roamcast.middleware.effects import Effect, Notice
-from roamcast.middleware.settings import DAY, SECOND
-from roamcast.mss_station.clock import Clock
+from roamcast.middleware.model.delivery_log import ACK, HANDOFF, HOST, LIVE_EVENTS, MEMBER, ORDER, SESSION, Logged
+from roamcast.middleware.model.effects import Effect, Notice
+from roamcast.middleware.model.settings import DAY, SECOND
+from roamcast.mss_station.config.schema import LogHead
+from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.log.files import FOLDER, Resumed, remove_old, resume, segment_path
 from roamcast.mss_station.log.live import LiveRecords
-from roamcast.mss_station.schema import LogHead
-from roamcast.mss_station.signing import Signer
 from roamcast.mss_station.store import STORE_NAME, DropTail, PutTail, TailWrite
 from roamcast.mss_station.store.failures import damaged
-from roamcast.mss_station.tally import Tally
+from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment_blocks import STATION, SegmentHeader, key_id
-from roamcast.transport.segment_rows import Packed, numbered, pack
-from roamcast.transport.segment_writer import SegmentEncoder
-from roamcast.transport.station_files import StationCard
-from roamcast.transport.tail_codec import TailPart, decode_tail, encode_tail, lacking
+from roamcast.transport.segment.format import STATION, SegmentHeader, key_id
+from roamcast.transport.segment.rows import Packed, TailPart, decode_tail, encode_tail, lacking, numbered, pack
+from roamcast.transport.segment.writer import SegmentEncoder
 
 BLOCK_EVENTS: Final = 1_024
 BLOCK_AGE: Final = SECOND
@@ -68,7 +67,7 @@ class DeliveryLog:
         tail: Sequence[PutTail],
         heads: Mapping[int, LogHead],
         clock: Clock,
-        tally: Tally,
+        metrics: Metrics,
     ) -> None:
         self._directory = directory
         self._card = card
@@ -84,7 +83,7 @@ class DeliveryLog:
         self._live = LiveRecords(lambda number: self.name_of(number))
         self._prune_at = 0
         self._now, self._wall = clock.now, clock.wall
-        self._tally = tally
+        self._metrics = metrics
         self._named: set[int] = set()
         self._file: int | None = None
         self._waiting: list[Packed] = []
@@ -140,7 +139,7 @@ class DeliveryLog:
         self._kept = 0 if self._moved else len(self._waiting)
         self._drop = self._tail_id if self._moved or not self._waiting else 0
         if found.note:
-            self._tally.notice(Notice("alarm", "log_incomplete", {"text": found.note}))
+            self._metrics.notice(Notice("alarm", "log_incomplete", {"text": found.note}))
         return found.seq == 1 and found.encoder is None and not tail
 
     def _read(self, data: bytes) -> TailPart:
@@ -228,7 +227,7 @@ class DeliveryLog:
         lost = remove_old(self._directory, self._seq, self._wall() - self.keep(), self.is_safe)
         if lost:
             text = f"{lost} segments were removed although they are not uploaded: less than a tenth of the disk is free"
-            self._tally.notice(Notice("alarm", "log_removed_early", {"text": text}))
+            self._metrics.notice(Notice("alarm", "log_removed_early", {"text": text}))
 
     def next_deadline(self) -> int | None:
         """When `look` has something to do; None: nothing waits."""
@@ -259,7 +258,7 @@ class DeliveryLog:
             return
         if self.problem is not None:
             self.problem = None
-            self._tally.notice(Notice("warning", "log_works_again", {}))
+            self._metrics.notice(Notice("warning", "log_works_again", {}))
 
     def _write(self) -> None:
         """Append the waiting events as a block, and sync. Raises OSError."""
@@ -315,7 +314,7 @@ class DeliveryLog:
         encoder = self._encoder
         assert encoder is not None
         note = f"segment {self._seq} was cut or replaced by something else while it was written: {encoder.size} bytes"
-        self._tally.notice(Notice("alarm", "log_incomplete", {"text": note}))
+        self._metrics.notice(Notice("alarm", "log_incomplete", {"text": note}))
         self._let_go()
         self._seq, self._prev, self._encoder, self._note, self._reached = self._seq + 1, encoder.end, None, note, 0
         self._waiting = [numbered(event, number) for number, event in enumerate(self._waiting)]
@@ -361,7 +360,7 @@ class DeliveryLog:
         if self.problem is None:
             self.problem = f"{error.strerror}"
             text = f"the delivery log cannot be written: {error.strerror}; its events wait in the store"
-            self._tally.notice(Notice("alarm", "log_failed", {"text": text}))
+            self._metrics.notice(Notice("alarm", "log_failed", {"text": text}))
 
     def cut(self) -> None:
         """What waits is written, and the segment is closed: before the key that signs is renewed."""

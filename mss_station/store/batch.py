@@ -14,24 +14,15 @@ from dataclasses import replace
 from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError, ensure
-from roamcast.middleware.lan_update.records import DropEntry, LanWrite, PutAlive, PutEntry, PutFound, PutHistory
-from roamcast.middleware.membership.invitations import DropInvitation, PutInvitation
-from roamcast.middleware.rows import MessageId, SpoolItem
-from roamcast.middleware.spool_writes import (
-    DropSpoolItems,
-    PutItems,
-    RecordKey,
-    SpoolAdd,
-    SpoolDrop,
-    SpoolMove,
-    SpoolRenumber,
-    SpoolTrim,
-)
-from roamcast.middleware.writes import (
+from roamcast.middleware.model.config_records import DropEntry, LanWrite, PutAlive, PutEntry, PutFound, PutHistory
+from roamcast.middleware.model.invitations import DropInvitation, PutInvitation
+from roamcast.middleware.model.rows import MessageId, SpoolItem
+from roamcast.middleware.model.writes import (
     DropHeld,
     DropLast,
     DropRecord,
     DropRows,
+    DropSpoolItems,
     HostEntry,
     LastValue,
     PlaceRow,
@@ -39,6 +30,7 @@ from roamcast.middleware.writes import (
     PutClock,
     PutHeld,
     PutHost,
+    PutItems,
     PutLast,
     PutLastSeq,
     PutRecord,
@@ -47,6 +39,12 @@ from roamcast.middleware.writes import (
     PutStart,
     PutView,
     RecordImage,
+    RecordKey,
+    SpoolAdd,
+    SpoolDrop,
+    SpoolMove,
+    SpoolRenumber,
+    SpoolTrim,
     Write,
 )
 from roamcast.mss_station.store.columns import (

@@ -12,9 +12,8 @@ from functools import cache
 from itertools import chain
 from typing import Any, Final
 
-from roamcast.middleware.rows import Kind, MessageId, Row, Vector
-from roamcast.middleware.spool_writes import RecordKey
-from roamcast.middleware.writes import HostEntry, RecordImage
+from roamcast.middleware.model.rows import Kind, MessageId, Row, Vector
+from roamcast.middleware.model.writes import HostEntry, RecordImage, RecordKey
 
 NUMBER_BITS: Final = 40
 NUMBER_MASK: Final = (1 << NUMBER_BITS) - 1

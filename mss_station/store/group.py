@@ -7,9 +7,9 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Any, Final
 
-from roamcast.middleware.membership.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
-from roamcast.middleware.membership.view import Ending, View
-from roamcast.middleware.writes import DurableState, PutReservation, PutView
+from roamcast.middleware.model.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
+from roamcast.middleware.model.view import Ending, View
+from roamcast.middleware.model.writes import DurableState, PutReservation, PutView
 from roamcast.mss_station.store.columns import signed, unsigned
 from roamcast.mss_station.store.sums import checked, summed
 

@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Any, Final
 
-from roamcast.middleware.lan_update.records import (
+from roamcast.middleware.model.config_records import (
     FOUND_MAX,
     HISTORY_MAX,
     DropEntry,

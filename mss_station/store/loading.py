@@ -5,8 +5,8 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from roamcast.middleware.rows import SpoolItem
-from roamcast.middleware.writes import DurableState, Stream
+from roamcast.middleware.model.rows import SpoolItem
+from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.group import load_group
 from roamcast.mss_station.store.lan import load_lan

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Final, get_args
 
-from roamcast.middleware.causal_unicast.records import (
+from roamcast.middleware.model.mail_records import (
     DropHeldMail,
     DropInbox,
     DropOutgoing,

@@ -9,7 +9,7 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Final
 
-from roamcast.middleware.writes import DropSnapshot, PutStreams
+from roamcast.middleware.model.writes import DropSnapshot, PutStreams
 from roamcast.mss_station.store.batch import Batch, StoreWrite
 
 SnapshotWrite = PutStreams | DropSnapshot

@@ -20,10 +20,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, TypeVar
 
-from roamcast.middleware.causal_unicast.records import MailImage
 from roamcast.middleware.errors import Error
-from roamcast.middleware.lan_update.records import LanImage, PutFound, PutHistory
-from roamcast.middleware.writes import DurableState
+from roamcast.middleware.model.config_records import LanImage, PutFound, PutHistory
+from roamcast.middleware.model.mail_records import MailImage
+from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.errors import StoreFull, StoreNotCommitted
 from roamcast.mss_station.store import columns, opening
 from roamcast.mss_station.store.batch import Batch, StoreWrite

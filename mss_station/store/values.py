@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Mapping
 from typing import Final
 
-from roamcast.middleware.writes import LastValue
+from roamcast.middleware.model.writes import LastValue
 from roamcast.mss_station.store.columns import message_id, message_key
 from roamcast.mss_station.store.sums import checked, summed
 

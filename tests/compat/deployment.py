@@ -14,11 +14,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from compat.driver import TIMEOUT_S
-from demo.relay import free_port
-from harness import until
-
 import roamcast.middleware
+from examples.support.relay import free_port
+from tests.compat.driver import TIMEOUT_S
+from tests.support.harness import until
 
 DRIVER = Path(__file__).with_name("driver.py")
 CURRENT_CODE = Path(roamcast.middleware.__file__).parents[1]
@@ -139,7 +138,7 @@ class Deployment:
         return code == 0 and json.loads(output)["group"]["serving"]
 
     def _spawn(self, *arguments: str, **pipes: int) -> subprocess.Popen[bytes]:
-        path = os.pathsep.join(str(folder) for folder in (self._code, DRIVER.parents[1]) if folder)
+        path = os.pathsep.join(str(folder) for folder in (self._code, DRIVER.parents[2]) if folder)
         command = [sys.executable, "-P", str(DRIVER), str(self._offset_ns), *arguments]
         return subprocess.Popen(command, cwd=self.home, env={**os.environ, "PYTHONPATH": path}, **pipes)
 

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import cbor2
-from compat.plain_values import plain
 
 from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.middleware.mobile_host import state
 from roamcast.middleware.mobile_host.state_log import StateLog
 from roamcast.middleware.rows import Kind
+from tests.compat.plain_values import plain
 
 FACTS = (
     state.Checkpoint(11, 9, 2, 8, 40, 7, True, False, 6),

@@ -15,9 +15,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from compat.deployment import Deployment, wait
-from compat.relocation import endpoints, relocate, set_routes
-from demo.relay import Relay
+from examples.support.relay import Relay
+from tests.compat.deployment import Deployment, wait
+from tests.compat.relocation import endpoints, relocate, set_routes
 
 LARGE = bytes(range(250)) * 800
 ABSENT = ("bob", "cyd", "dee")

@@ -8,10 +8,9 @@ import importlib
 from collections.abc import Iterator
 from unittest import mock
 
-from compat.driver import PROGRAMS
-from compat.surface import REQUIRES, Surface
-
 from roamcast.middleware.simulator.campaign import SCENARIOS, draw
+from tests.compat.driver import PROGRAMS
+from tests.compat.surface import REQUIRES, Surface
 
 
 class _ParserFound(BaseException):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from compat.deployment import Deployment, wait
-from compat.surface import Surface, json_traits
+from tests.compat.deployment import Deployment, wait
+from tests.compat.surface import Surface, json_traits
 
 VARIABLE_KEYS = ("counters", "refused_keys", "handshakes_failed", "unsent", "dropped", "oldest_undelivered", "opened")
 """Keys whose content depends on timing."""

@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from compat.surface import REQUIRES, Surface
+from tests.compat.surface import REQUIRES, Surface
 
 MODULES = (
     "mh_agent",
@@ -81,6 +81,12 @@ def _is_public(name: str) -> bool:
     return not name.startswith("_") and name != "mutants"
 
 
+def _names(kind: type) -> list[str]:
+    """Return the name of a class and its aliases in the module that defines it."""
+    aliases = [name for name, value in vars(inspect.getmodule(kind)).items() if value is kind]
+    return sorted({kind.__name__, *aliases}) if kind.__module__.startswith("roamcast.") else [kind.__name__]
+
+
 def _members(kind: type) -> list[str]:
     names = set()
     for owner in kind.__mro__:
@@ -104,7 +110,7 @@ def _assigned_attributes(method: Any) -> Iterator[str]:
 
 def _traits(value: Any) -> Iterator[str]:
     if inspect.isclass(value):
-        yield from (f"subclass of {base.__name__}" for base in value.__mro__[1:-1] if _is_public(base.__name__))
+        yield from (f"subclass of {name}" for base in value.__mro__[1:-1] for name in _names(base) if _is_public(name))
         if value.__name__ not in CREATED_BY_ROAMCAST:
             # The defaults of timers and limits may be tuned.
             yield from _parameters(value.__init__, with_defaults=value.__name__ != "AgentSettings")

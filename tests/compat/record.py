@@ -14,13 +14,12 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / folder) for folder in ("tests", "tests/integration", "examples")]
+from examples.support.relay import Relay
+from tests.compat import interrupted_group, output_surface
+from tests.compat.archives import RECORDED_AT, pack, save
+from tests.compat.deployment import Deployment, endpoint_options, wait
 
-from compat import interrupted_group, output_surface  # noqa: E402  (found by the path set above)
-from compat.archives import RECORDED_AT, pack, save  # noqa: E402
-from compat.deployment import Deployment, endpoint_options, wait  # noqa: E402
-from demo.relay import Relay  # noqa: E402
+ROOT = Path(__file__).resolve().parents[2]
 
 RELEASE = "e38aff0"
 STORE_FORMATS = {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}
@@ -94,16 +93,16 @@ def _fill_one_spool(group: Deployment) -> None:
 
 def record_encodings(home: Path, code: Path) -> None:
     with Deployment(home, code) as release:
-        save("agent-state", release.call("function", "compat.encodings_of_release", "agent_state"))
+        save("agent-state", release.call("function", "tests.compat.encodings_of_release", "agent_state"))
         vectors = code / "roamcast/tests/vectors"
-        save("host-link", release.call("function", "compat.encodings_of_release", "host_link", vectors))
+        save("host-link", release.call("function", "tests.compat.encodings_of_release", "host_link", vectors))
 
 
 def record_surface(home: Path, code: Path) -> None:
     with Deployment(home, code, RECORDED_AT) as release:
-        names = release.call("function", "compat.python_surface", "public_names")
-        save("python", release.call("function", "compat.python_surface", "describe", names))
-        save("options", release.call("function", "compat.option_surface", "describe"))
+        names = release.call("function", "tests.compat.python_surface", "public_names")
+        save("python", release.call("function", "tests.compat.python_surface", "describe", names))
+        save("options", release.call("function", "tests.compat.option_surface", "describe"))
         save("output", output_surface.describe(release))
 
 

@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
-from compat.deployment import free_endpoint
+from tests.compat.deployment import free_endpoint
 
 ENDPOINT = re.compile(rb"tcp://127\.0\.0\.1:\d{5}")
 STATE_MAGIC = b"roamcast agent state 1\n"

@@ -9,11 +9,12 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from compat.archives import RECORDED_AT, unpack
-from compat.deployment import Deployment
-from compat.plain_values import without_additions
-from compat.surface import Surface, breaking_changes, json_traits
 from pyarrow import parquet
+
+from tests.compat.archives import RECORDED_AT, unpack
+from tests.compat.deployment import Deployment
+from tests.compat.plain_values import without_additions
+from tests.compat.surface import Surface, breaking_changes, json_traits
 
 FIRST_DAY = str(RECORDED_AT.date())
 SECOND_DAY = str(RECORDED_AT.date() + timedelta(days=1))

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import cbor2
 import pytest
-from compat.archives import load
-from compat.plain_values import plain, without_additions
 
 from roamcast.mh_agent.state_file import StateFile, encode
-from roamcast.middleware.mobile_host.state_log import StateLog
+from roamcast.mh_agent.state_log import StateLog
 from roamcast.transport import codec
+from tests.compat.archives import load
+from tests.compat.plain_values import plain, without_additions
 
 VECTORS = load("host-link")
 

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from compat.deployment import Deployment
+
+from tests.compat.deployment import Deployment
 
 Versions = dict[str, Deployment]
 DIRECTIONS = (("ada", "bob"), ("bob", "ada"))

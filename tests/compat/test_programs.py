@@ -7,7 +7,8 @@ import subprocess
 import sys
 
 import pytest
-from compat.deployment import Deployment, endpoint_options
+
+from tests.compat.deployment import Deployment, endpoint_options
 
 MAIN_THREAD_READS_ONCE = """
 import sys, threading

@@ -6,13 +6,13 @@ from importlib.metadata import distribution
 from pathlib import Path
 
 import pytest
-from compat import option_surface, output_surface, python_surface
-from compat.archives import RECORDED_AT, load
-from compat.deployment import Deployment
-from compat.driver import PROGRAMS
-from compat.surface import breaking_changes, json_traits
 
 from roamcast.mh_agent import Agent, AsyncAgent
+from tests.compat import option_surface, output_surface, python_surface
+from tests.compat.archives import RECORDED_AT, load
+from tests.compat.deployment import Deployment
+from tests.compat.driver import PROGRAMS
+from tests.compat.surface import breaking_changes, json_traits
 
 
 def test_python_names_and_signatures() -> None:

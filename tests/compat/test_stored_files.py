@@ -6,12 +6,12 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from compat.archives import RECORDED_AT, unpack
-from compat.deployment import Deployment, endpoint_options
-from compat.interrupted_group import EXPECTED, LARGE, resume
-from compat.relocation import relocate
 
-from roamcast.mss_station.peers_seen import PeersSeen
+from roamcast.mss_station.system.datadir import PeersSeen
+from tests.compat.archives import RECORDED_AT, unpack
+from tests.compat.deployment import Deployment, endpoint_options
+from tests.compat.interrupted_group import EXPECTED, LARGE, resume
+from tests.compat.relocation import relocate
 
 NEXT_DAY = RECORDED_AT + timedelta(days=1)
 

@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-EXAMPLES = str(Path(__file__).resolve().parents[2] / "examples")
-HERE = str(Path(__file__).resolve().parent)
-for folder in (EXAMPLES, HERE):
-    if folder not in sys.path:
-        sys.path.insert(0, folder)
-
-from harness import Bench  # noqa: E402  (found by the path set above)
+from tests.support.harness import Bench
 
 
 @pytest.fixture

@@ -11,10 +11,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from harness import Bench, until
-
-from roamcast.middleware.delivery_log import GIVEN, LOST, SENT, place
-from roamcast.transport.segment import Segment, read_segment
+from roamcast.middleware.model.delivery_log import GIVEN, LOST, SENT, place
+from roamcast.transport.segment.reader import Segment, read_segment
+from tests.support.harness import Bench, until
 
 LATE_S = 2.5
 """A second by contract; the rest is for a busy machine."""

@@ -10,7 +10,7 @@ import sys
 import textwrap
 from collections.abc import Callable
 
-from harness import Bench, until
+from tests.support.harness import Bench, until
 
 WORDS = ("identity", "incarnation", "replaced")
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}

@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import until
+
+from tests.support.harness import until
 
 CHAT = Path(__file__).resolve().parents[2] / "examples" / "chat"
 PATIENCE_S = 15.0

@@ -8,8 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from demo.cluster import CommandFailed, station_command
-from harness import Bench, until
+
+from examples.support.cluster import CommandFailed, station_command
+from tests.support.harness import Bench, until
 
 TWO = "north: s1 s2 s3 / south: s2 s3 s4 / standbys: s3"
 GATEWAY, STANDBY = "s2", "s3"

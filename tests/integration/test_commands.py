@@ -5,9 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from harness import Bench
-
-from roamcast.mss_station.lock import DirectoryLock
+from roamcast.mss_station.system.datadir import DirectoryLock
+from tests.support.harness import Bench
 
 
 def test_a_station_starts_although_a_command_is_at_work_there_for_a_moment(make_bench: Callable[..., Bench]) -> None:

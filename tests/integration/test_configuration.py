@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from demo.cluster import must, run_command
-from harness import Bench, until
-
-from roamcast.middleware.lan_update.records import Version
-from roamcast.mss_station.asking import look
+from examples.support.cluster import must, run_command
+from roamcast.middleware.model.config_records import Version
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.store import read_lan
+from tests.support.harness import Bench, until
 
 KEYS = [f"settings/{name}" for name in ("window-entries", "attach-burst", "retain-rows", "spool-grace")]
 PLACES = {"a": "s1", "b": "s2", "c": "s3"}

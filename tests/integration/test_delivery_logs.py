@@ -9,14 +9,13 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from demo.cluster import must, run_command
-from harness import Bench, until
-
+from examples.support.cluster import must, run_command
 from roamcast.analytics import keys
 from roamcast.analytics.engine import Report
 from roamcast.analytics.engine_local import LocalEngine
 from roamcast.analytics.nights import Source, audit_whole
 from roamcast.analytics.verdict import CLEAN
+from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from demo.cluster import Station, must, run_command
-from harness import Bench, until
 
+from examples.support.cluster import Station, must, run_command
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.cli import main as mh_agent
-from roamcast.mss_station import control
-from roamcast.mss_station.asking import look
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.system import control
+from tests.support.harness import Bench, until
 
 
 def knows(station: Station, host: str) -> bool:

@@ -11,7 +11,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from demo.link_profiles import PROFILES
+
+from examples.support.link_profiles import PROFILES
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 

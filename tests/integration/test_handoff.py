@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from harness import Bench, until
+
+from tests.support.harness import Bench, until
 
 WAY_S = 0.1
 """One way between stations in the tests that move within one round trip."""

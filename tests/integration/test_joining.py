@@ -7,9 +7,10 @@ import signal
 from collections.abc import Callable, Iterable
 
 import pytest
-from demo.cluster import must
-from harness import Bench, until
-from newcomers import PATIENCE_S, begin_join, let_in, newcomer_of, serves
+
+from examples.support.cluster import must
+from tests.support.harness import Bench, until
+from tests.support.newcomers import PATIENCE_S, begin_join, let_in, newcomer_of, serves
 
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s2"}
 RESTARTS = 8

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from demo.cluster import must
-from harness import Bench, until
-
-from roamcast.transport.station_files import read_station
+from examples.support.cluster import must
+from roamcast.mss_station.system.files import read_station
+from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from demo.cluster import must
-from harness import Bench, until
+from examples.support.cluster import must
+from tests.support.harness import Bench, until
 
 LARGE = 40_000
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from demo.relay import Gate
-from harness import Bench, until
+
+from examples.support.relay import Gate
+from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 HOLES = {"both ways": (True, True), "up": (True, False), "down": (False, True)}

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from demo.cluster import program, run_command, station_command
-from demo.worker import RoutedAgent
-from harness import Bench, until
 
+from examples.demo.worker import RoutedAgent
+from examples.support.cluster import program, run_command, station_command
 from roamcast.mh_agent import Live, Message
+from tests.support.harness import Bench, until
 
 DEADLINE_S = 0.5
 SLACK_S = 2.0

@@ -5,14 +5,14 @@ import socket
 from dataclasses import replace
 
 import pytest
-from demo.cluster import station_command
-from demo.link_profiles import WORST_CASE, LinkProfile
-from demo.worker import RoutedAgent
-from harness import until
 
+from examples.demo.worker import RoutedAgent
+from examples.support.cluster import station_command
+from examples.support.link_profiles import WORST_CASE, LinkProfile
 from roamcast.mh_agent import Agent, Presence
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.settings import SECOND
+from roamcast.middleware.model.settings import SECOND
+from tests.support.harness import until
 
 
 @pytest.fixture

@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from browser import Browser, find_browser
-from harness import until
+
+from tests.support.browser import Browser, find_browser
+from tests.support.harness import until
 
 POSITIONS = Path(__file__).resolve().parents[2] / "examples" / "positions"
 READY_S = 40.0

@@ -6,16 +6,16 @@ from collections.abc import Callable
 from typing import Any
 
 import zmq
-from demo.cluster import Station, must
-from demo.relay import free_port
-from harness import Bench, until
 
-from roamcast.middleware.publication import EVERYBODY
-from roamcast.transport.credential import read_credential
-from roamcast.transport.curve import CurveKeys, generate
-from roamcast.transport.publish_sockets import connect_subscriber
-from roamcast.transport.sockets import new_context
-from roamcast.transport.station_files import read_station
+from examples.support.cluster import Station, must
+from examples.support.relay import free_port
+from roamcast.middleware.peer_link.publication import EVERYBODY
+from roamcast.mss_station.system.files import read_station
+from roamcast.transport.identity.credential import read_credential
+from roamcast.transport.identity.curve import CurveKeys, generate
+from roamcast.transport.sockets.agent import new_context
+from roamcast.transport.sockets.pubsub import connect_subscriber
+from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3"}
 ELSEWHERE = "127.0.0.2"

@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from demo.cluster import must, run_command
-from harness import Bench, until
+
+from examples.support.cluster import must, run_command
+from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s3", "e": "s3"}
 AWAKE = ["a", "b", "c", "d"]

@@ -6,14 +6,14 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-from demo.cluster import must
-from harness import Bench, until
-from newcomers import let_in, newcomer_of
 from zmq.utils import z85
 
-from roamcast.transport.credential import read_credential
-from roamcast.transport.join_token import parse
-from roamcast.transport.toml_files import read_table
+from examples.support.cluster import must
+from roamcast.transport.identity.credential import read_credential
+from roamcast.transport.identity.toml_files import read_table
+from roamcast.transport.wire.invitation import parse
+from tests.support.harness import Bench, until
+from tests.support.newcomers import let_in, newcomer_of
 
 KEY_FILES = ("curve.key", "signing.key", "hosts.key", "next.key")
 

@@ -15,17 +15,17 @@ from typing import Any
 
 import pytest
 import zmq
-from demo.cluster import must
-from demo.crew import Worker
-from harness import STEP_S, Bench, until
 
-from roamcast.middleware.host_frames import DownFrame, Hello, Refused, Welcome
-from roamcast.transport.credential import Credential, read_credential, read_keys
-from roamcast.transport.curve import generate
-from roamcast.transport.host_codec import decode_down, encode_up
-from roamcast.transport.sockets import connect_host, new_context, set_client
-from roamcast.transport.station_files import read_station
-from roamcast.transport.toml_files import read_table
+from examples.demo.crew import Worker
+from examples.support.cluster import must
+from roamcast.middleware.model.host_frames import DownFrame, Hello, Refused, Welcome
+from roamcast.mss_station.system.files import read_station
+from roamcast.transport.identity.credential import Credential, read_credential, read_keys
+from roamcast.transport.identity.curve import generate
+from roamcast.transport.identity.toml_files import read_table
+from roamcast.transport.sockets.agent import connect_host, new_context, set_client
+from roamcast.transport.wire.host import decode_down, encode_up
+from tests.support.harness import STEP_S, Bench, until
 
 SETTLED_S = 15.0
 HUGE = (2**31, 2**40, 2**63, 2**64 - 1)

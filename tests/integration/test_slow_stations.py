@@ -5,12 +5,11 @@ from __future__ import annotations
 from contextlib import ExitStack
 from pathlib import Path
 
-from demo.cluster import Cluster, station_command
-from demo.relay import Relay
-from harness import until
-from slow_stations import LARGEST, SLOW, links, random_bodies, send
-
+from examples.support.cluster import Cluster, station_command
+from examples.support.relay import Relay
 from roamcast.mh_agent import Agent
+from tests.support.harness import until
+from tests.support.slow_stations import LARGEST, SLOW, links, random_bodies, send
 
 
 def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) -> None:

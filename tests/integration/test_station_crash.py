@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable
 
 import pytest
-from harness import Bench, until
+
+from tests.support.harness import Bench, until
 
 SOON_S = 6.0
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s3"}

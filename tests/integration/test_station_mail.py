@@ -12,12 +12,11 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from demo.cluster import Cluster, program, run_command
-from harness import until
-
-from roamcast.middleware.delivery_log import ARRIVED, POSTED
-from roamcast.mss_station.control import ControlError, ask
-from roamcast.transport.segment import read_segment
+from examples.support.cluster import Cluster, program, run_command
+from roamcast.middleware.model.delivery_log import ARRIVED, POSTED
+from roamcast.mss_station.system.control import ControlError, ask
+from roamcast.transport.segment.reader import read_segment
+from tests.support.harness import until
 
 Name = tuple[int, int]
 """Of a mail: (slot of its sender, number)."""

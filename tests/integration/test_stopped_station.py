@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from harness import Bench, until
+from tests.support.harness import Bench, until
 
 FREEZE_S = 22.0
 """Longer than the time after which a peer counts as down, and after which a link without answers is made anew."""

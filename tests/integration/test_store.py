@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from demo.cluster import run_command
-from harness import Bench, until
+
+from examples.support.cluster import run_command
+from tests.support.harness import Bench, until
 
 DISK_MIB = 40
 

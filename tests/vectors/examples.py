@@ -12,20 +12,19 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
-from roamcast.middleware import host_frames as hf
-from roamcast.middleware import station_frames as sf
-from roamcast.middleware.causal_unicast.frames import MailBatch, MailNone, MailQuery
-from roamcast.middleware.causal_unicast.records import Mail, MailAcks
-from roamcast.middleware.delta_causal.past import Past
-from roamcast.middleware.fifo_broadcast.claims import Beyond
-from roamcast.middleware.fragments import Fragment
-from roamcast.middleware.lan_update.records import BUCKETS, Entry, LanAck, LanPacket, Version
-from roamcast.middleware.live_frames import LiveCast, LiveClock
-from roamcast.middleware.membership.frames import Join, Joined, JoinFrame, JoinRefused
-from roamcast.middleware.membership.view import Closing, Ending, GroupView, View
-from roamcast.middleware.publication import Hearing, Publish
-from roamcast.middleware.rows import PRESENCE, Item, Kind, Row, SpoolItem, Steps
-from roamcast.middleware.writes import HostEntry, LastValue, RecordImage
+from roamcast.middleware.model import host_frames as hf
+from roamcast.middleware.model import station_frames as sf
+from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, Version
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
+from roamcast.middleware.model.live_past import Past
+from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
+from roamcast.middleware.model.mail_records import Mail, MailAcks
+from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem, Steps
+from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
+from roamcast.middleware.model.view import Closing, Ending, GroupView, View
+from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
+from roamcast.middleware.peer_link.publication import Hearing, Publish
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, encode_item
 
 FOLDER = Path(__file__).parent

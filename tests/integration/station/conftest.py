@@ -10,19 +10,19 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-from demo.founding import found_group
-from demo.relay import free_port
 
-from roamcast.middleware.host_frames import Data, DownFrame, Hello, Msg, UpFrame, Welcome
-from roamcast.middleware.rows import Item
+from examples.support.founding import found_group
+from examples.support.relay import free_port
+from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, UpFrame, Welcome
+from roamcast.middleware.model.rows import Item
 from roamcast.mss_station import Station
-from roamcast.mss_station.asking import look
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.control import ask
-from roamcast.transport.credential import read_credential
-from roamcast.transport.host_codec import decode_down, encode_up
-from roamcast.transport.sockets import connect_host, new_context
-from roamcast.transport.station_files import StationCard
+from roamcast.mss_station.system.control import ask
+from roamcast.mss_station.system.files import StationCard
+from roamcast.transport.identity.credential import read_credential
+from roamcast.transport.sockets.agent import connect_host, new_context
+from roamcast.transport.wire.host import decode_down, encode_up
 
 F = TypeVar("F")
 PATIENCE_S = 20.0

@@ -10,16 +10,17 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from demo.relay import Relay, free_port
-from harness import until
-from newcomers import invite
 
-from roamcast.middleware.host_frames import Uack
-from roamcast.mss_station import Station, join_files
-from roamcast.mss_station.asking import look
+from examples.support.relay import Relay, free_port
+from roamcast.middleware.model.host_frames import Uack
+from roamcast.mss_station import Station
+from roamcast.mss_station.admin import join_files
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.system.files import read_station
 from roamcast.transport.errors import CannotBind
-from roamcast.transport.station_files import read_station
+from tests.support.harness import until
+from tests.support.newcomers import invite
 
 pytestmark = pytest.mark.usefixtures("dns")
 MakeGroup = Callable[[int], Any]
@@ -160,7 +161,7 @@ def test_the_sponsor_refuses_a_malformed_address(
     """The join command of release 0.1.0 sends it unchecked."""
     group = make_group(1)
     s1 = group.start("s1")
-    monkeypatch.setattr("roamcast.mss_station.setup_commands.typed_endpoint", lambda what, typed: typed)
+    monkeypatch.setattr("roamcast.mss_station.cli.setup.typed_endpoint", lambda what, typed: typed)
     monkeypatch.setattr(join_files, "check_station", lambda **values: None)
     assert join(group, addresses("tcp://<south-ip>")) == 3
     assert "s1 refuses: hosts 'tcp://<south-ip>" in capsys.readouterr().err

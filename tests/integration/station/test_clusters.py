@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.control import ask
+from roamcast.mss_station.system.control import ask
 
 MakeGroup = Callable[[int], Any]
 NO_STANDBY = "north: s1 s2 / south: s2 s3"

@@ -11,19 +11,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from demo.relay import free_port
 
-from roamcast.middleware.host_frames import Ack, Refused
-from roamcast.middleware.lan_update.records import DropEntry, Entry, PutEntry, PutHistory, Version
-from roamcast.mss_station import schema
-from roamcast.mss_station.asking import look
+from examples.support.relay import free_port
+from roamcast.middleware.model.config_records import DropEntry, Entry, PutEntry, PutHistory, Version
+from roamcast.middleware.model.host_frames import Ack, Refused
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.errors import StationRetired
-from roamcast.mss_station.opening import open_store
-from roamcast.mss_station.signing import Signer
+from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_history, read_lan
-from roamcast.transport.curve import generate
-from roamcast.transport.station_files import read_signing_key, read_station
+from roamcast.mss_station.system.files import read_signing_key, read_station
+from roamcast.transport.identity.curve import generate
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from roamcast.mss_station.control import ask
-from roamcast.transport.sockets import NOT_NOW, UNKNOWN_KEY
+from roamcast.mss_station.system.control import ask
+from roamcast.transport.sockets.agent import NOT_NOW, UNKNOWN_KEY
 
 FILES = 120
 HOSTS = 70

@@ -10,17 +10,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from newcomers import MINUTE_US, Newcomer, invite
 
-from roamcast.middleware.host_frames import Ack, Uack
-from roamcast.middleware.rows import Kind
-from roamcast.mss_station.asking import look
+from roamcast.middleware.model.host_frames import Ack, Uack
+from roamcast.middleware.model.rows import Kind
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.clock import Clock
-from roamcast.mss_station.control import ask
 from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.store import STORE_NAME
-from roamcast.transport.segment import read_segment
+from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.control import ask
+from roamcast.transport.segment.reader import read_segment
+from tests.support.newcomers import MINUTE_US, Newcomer, invite
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.host_frames import Ack, Uack
-from roamcast.mss_station.asking import look
+from roamcast.middleware.model.host_frames import Ack, Uack
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.rotation import NEXT_FILE, read_host_keys
-from roamcast.transport.curve import CurveKeys
-from roamcast.transport.sockets import UNKNOWN_KEY, UP, WRONG_KEY, connect_host, new_context
-from roamcast.transport.station_files import StationConfig, read_station
+from roamcast.mss_station.config.keys import NEXT_FILE, read_host_keys
+from roamcast.mss_station.system.files import StationConfig, read_station
+from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.sockets.agent import UNKNOWN_KEY, UP, WRONG_KEY, connect_host, new_context
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

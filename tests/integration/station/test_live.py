@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.host_frames import Ack, LiveData, LiveMsg, LiveRefused, Welcome
-from roamcast.middleware.rows import Kind
-from roamcast.middleware.settings import MS, SECOND
+from roamcast.middleware.model.host_frames import Ack, LiveData, LiveMsg, LiveRefused, Welcome
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.mss_station.cli import main
 
 HOUR = 3_600 * SECOND

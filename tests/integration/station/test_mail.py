@@ -105,7 +105,7 @@ def test_the_commands_send_print_and_acknowledge(
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:
-    from roamcast.mss_station.control import Conversation
+    from roamcast.mss_station.system.control import Conversation
 
     group = make_group(1)
     running = group.start("s1")
@@ -204,7 +204,7 @@ def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
 
 
 def test_a_newcomer_gets_mail_and_sends_some(make_group: MakeGroup, until: Until) -> None:
-    from newcomers import Newcomer, invite
+    from tests.support.newcomers import Newcomer, invite
 
     group = make_group(1)
     a = group.start("s1").station

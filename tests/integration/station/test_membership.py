@@ -9,17 +9,17 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.lan_update.records import Entry, PutEntry, PutHistory
-from roamcast.middleware.membership.view import View
-from roamcast.middleware.writes import PutReservation, PutView
-from roamcast.mss_station import schema
+from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory
+from roamcast.middleware.model.view import View
+from roamcast.middleware.model.writes import PutReservation, PutView
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.schema import StationRecord
+from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.errors import RetirementDone, StationRetired
-from roamcast.mss_station.opening import open_store
-from roamcast.mss_station.schema import StationRecord
-from roamcast.mss_station.signing import Signer
+from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_lan
-from roamcast.transport.station_files import read_signing_key, read_station
+from roamcast.mss_station.system.files import read_signing_key, read_station
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from newcomers import MINUTE_US, Newcomer, invite
 
 from roamcast.mss_station import Station
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.clock import Clock
 from roamcast.mss_station.errors import StoreError
 from roamcast.mss_station.store import STORE_NAME
+from roamcast.mss_station.system.clock import Clock
+from tests.support.newcomers import MINUTE_US, Newcomer, invite
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

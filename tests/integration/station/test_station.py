@@ -12,30 +12,19 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.host_frames import (
-    Ack,
-    Leave,
-    Left,
-    NoSession,
-    Ping,
-    Pong,
-    Refused,
-    Uack,
-    Wait,
-    Welcome,
-)
-from roamcast.middleware.link_effects import Seen
-from roamcast.middleware.station_frames import Link, Refusal
+from roamcast.middleware.model.host_frames import Ack, Leave, Left, NoSession, Ping, Pong, Refused, Uack, Wait, Welcome
+from roamcast.middleware.model.station_frames import Link, Refusal
+from roamcast.middleware.peer_link.effects import Seen
+from roamcast.mss_station.admin.offline import stopped_station
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.control import ask
 from roamcast.mss_station.errors import StoreWentBack
-from roamcast.mss_station.peers_seen import PeersSeen
 from roamcast.mss_station.station import Station
-from roamcast.mss_station.stopped import stopped_station
-from roamcast.transport.sockets import new_context
-from roamcast.transport.station_codec import decode_peer, encode_peer
-from roamcast.transport.station_files import read_station
-from roamcast.transport.station_sockets import connect_peer
+from roamcast.mss_station.system.control import ask
+from roamcast.mss_station.system.datadir import PeersSeen
+from roamcast.mss_station.system.files import read_station
+from roamcast.transport.sockets.agent import new_context
+from roamcast.transport.sockets.station import connect_peer
+from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

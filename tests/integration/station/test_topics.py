@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.host_frames import Ack, Detach, Msg, TopicData, Unsubscribed, Welcome
-from roamcast.middleware.rows import Item, Kind
-from roamcast.mss_station.asking import look
+from roamcast.middleware.model.host_frames import Ack, Detach, Msg, TopicData, Unsubscribed, Welcome
+from roamcast.middleware.model.rows import Item, Kind
+from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
 
 

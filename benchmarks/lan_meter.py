@@ -1,0 +1,47 @@
+"""What the LAN update layer does at one station process: when a setting came to hold, and what it said to its peers."""
+
+from __future__ import annotations
+
+import time
+
+from benchmarks.child import Json
+from benchmarks.split import ENCODE_PEER, PeerFrames
+from roamcast.middleware.model.effects import Notice
+from roamcast.mss_station.config import replicator
+from roamcast.mss_station.config.replicator import ConfigReplicator
+from roamcast.mss_station.system.metrics import Metrics
+
+
+class LanMeter:
+    """Puts itself between the station and its parts at the first `take`; before that nothing is added."""
+
+    def __init__(self, metrics: Metrics) -> None:
+        self._metrics = metrics
+        self._frames = PeerFrames(ENCODE_PEER, replicator)
+        self._held_at: dict[str, int] | None = None
+        self._news: list[str] = []
+        """Settings of the tick that is not committed yet."""
+
+    def take(self) -> Json:
+        """Settings that came to hold here, "name value" -> monotonic ns of the commit; frames since the last call."""
+        if self._held_at is None:
+            self._held_at = {}
+            self._watch(self._held_at)
+        return {"held_at": dict(self._held_at), "frames": self._frames.take()}
+
+    def _watch(self, held_at: dict[str, int]) -> None:
+        notice, committed = self._metrics.notice, ConfigReplicator.committed
+
+        def noticed(effect: Notice) -> None:
+            if effect.event == "setting_changed":
+                self._news.append(f"{effect.fields['name']} {effect.fields['value']}")
+            notice(effect)
+
+        def sent(port: ConfigReplicator) -> None:
+            now = time.monotonic_ns()
+            while self._news:
+                held_at[self._news.pop()] = now
+            committed(port)
+
+        self._metrics.notice = noticed  # type: ignore[method-assign]
+        ConfigReplicator.committed = sent  # type: ignore[method-assign]

@@ -1,0 +1,60 @@
+"""Roamcast for the link benchmark: one station process and two agents, all with default settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from benchmarks.link_clients import FIXED, MOBILE, Engine
+from examples.support.cluster import Station, must, replaced
+from examples.support.relay import Relay
+from roamcast.mh_agent import Agent, Message
+
+
+class RoamcastClient:
+    def __init__(self, credential: Path) -> None:
+        self._agent = Agent(credential, acknowledge="manual")
+
+    def is_attached(self) -> bool:
+        return bool(self._agent.status["state"] == "open")
+
+    def is_settled(self) -> bool:
+        return not self._agent.status["outbox"]
+
+    def send(self, to: str, body: bytes) -> None:
+        self._agent.send(to, body)
+
+    def receive(self, timeout_s: float) -> bytes | None:
+        event = self._agent.receive(timeout_s)
+        if event is None:
+            return None
+        event.ack()
+        return event.body if isinstance(event, Message) else repr(event).encode()
+
+    def go_offline(self) -> None:
+        self._agent.suspend()
+
+    def go_online(self) -> None:
+        self._agent.resume()
+
+    def close(self) -> None:
+        self._agent.close()
+
+
+@contextmanager
+def serve(home: Path, relay: Relay) -> Iterator[Engine]:
+    """Run a station that advertises the gate as its address, so that a reconnect cannot bypass the shaped link."""
+    with closing(Station(home, 1)) as station:
+        gate = relay.gate(station.hosts)
+        addresses = ("--hosts", gate.endpoint, "--stations", station.stations)
+        must("mss-station", "init", station.directory, "--id", station.id, "--group", "bench", *addresses)
+        with (station.directory / "station.toml").open("a") as settings:
+            settings.write(f'bind-hosts = "{station.hosts}"\n')
+        station.start()
+        station.wait_ready()
+        for name in (MOBILE, FIXED):
+            must("mss-station", "hosts", "enrol", station.directory, name, "--out", home / f"{name}.toml")
+        direct = home / f"{FIXED}.toml"
+        direct.write_text(replaced(direct.read_text(), gate.endpoint, station.hosts))
+        yield Engine(gate, lambda name: RoamcastClient(home / f"{name}.toml"))

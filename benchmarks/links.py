@@ -1,0 +1,72 @@
+"""``dev.py bench --links``: run Roamcast and MQTT through each link profile. See docs/internals/link-benchmark.md."""
+
+from __future__ import annotations
+
+import tempfile
+import threading
+from collections.abc import Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from importlib.metadata import version
+from pathlib import Path
+
+from benchmarks import link_mqtt, link_roamcast, mosquitto
+from benchmarks.child import Json
+from benchmarks.link_trial import Trial
+from benchmarks.plan import Plan
+from examples.support.link_profiles import PROFILES, WORST_CASE
+from examples.support.relay import Relay
+
+LINKS = PROFILES | {"worst": WORST_CASE}
+SYSTEMS = {"Roamcast": link_roamcast.serve, "MQTT": link_mqtt.serve}
+
+PAYLOAD_BYTES_MAX = 200_000
+UPLINK_S_MAX = 20
+"""On slow links the payload is what the uplink carries in this time."""
+
+ROUNDS_ALONE = {"lan": 3, "lte": 1, "3g": 1}
+"""CPU time matters on these links, so their trials run one at a time. The others run once, all at the same time."""
+
+
+def measure(home: Path, plan: Plan, names: Sequence[str], quick: bool) -> Json:
+    """Run the trials of the named links. `quick` means one round with a tenth of the payload."""
+    baseline = f"paho-mqtt {version('paho-mqtt')} with {mosquitto.version()}"
+    cancelled = threading.Event()
+    payloads = {name: _payload_bytes(name) // (10 if quick else 1) for name in LINKS if name in names}
+    trials: dict[tuple[str, str], list[Future[Json]]] = {}
+
+    def run(name: str, system: str) -> Json:
+        directory = Path(tempfile.mkdtemp(prefix=f"{name}-{system}-", dir=home))
+        with Relay() as relay, SYSTEMS[system](directory, relay) as server:
+            result = Trial(server, LINKS[name], payloads[name], cancelled).run()
+        plan.say(f"{name}, {system}: {result['failure'] or 'done'}")
+        return result
+
+    with ThreadPoolExecutor(len(LINKS) * len(SYSTEMS)) as pool:
+        try:
+            for name in payloads:
+                rounds = 1 if quick else ROUNDS_ALONE.get(name, 1)
+                for system in list(SYSTEMS) * rounds:
+                    trial = pool.submit(run, name, system)
+                    trials.setdefault((name, system), []).append(trial)
+                    if name in ROUNDS_ALONE:
+                        trial.result()
+            links = {
+                name: {
+                    "profile": str(LINKS[name]),
+                    "payload_bytes": payload_bytes,
+                    "trials": {system: [trial.result() for trial in trials[name, system]] for system in SYSTEMS},
+                }
+                for name, payload_bytes in payloads.items()
+            }
+        finally:
+            cancelled.set()
+    return {"baseline": baseline, "links": links}
+
+
+def is_good(found: Json) -> bool:
+    """Return whether Roamcast delivered every message once and in order on every link."""
+    return not any(trial["failure"] for link in found["links"].values() for trial in link["trials"]["Roamcast"])
+
+
+def _payload_bytes(name: str) -> int:
+    return min(PAYLOAD_BYTES_MAX, int(LINKS[name].up_bits_per_s / 8 * UPLINK_S_MAX))

@@ -1,0 +1,1 @@
+"""Local station processes and shaped links for the examples, tests and benchmarks."""

@@ -1,0 +1,1 @@
+"""Delivery from a station's log to its hosts."""

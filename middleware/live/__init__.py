@@ -1,0 +1,1 @@
+"""Live messages of hosts, merged into the causal order."""

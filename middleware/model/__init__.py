@@ -1,0 +1,1 @@
+"""Data types that cores and drivers share: frames, log entries, durable writes, effects and settings."""

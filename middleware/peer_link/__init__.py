@@ -1,0 +1,1 @@
+"""Links between stations: handshake, liveness, clock comparison and PUB/SUB."""

@@ -1,1 +1,0 @@
-"""The simulator of the LAN update layer: nodes that halt and recover, with its own judge and study."""

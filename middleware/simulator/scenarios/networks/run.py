@@ -1,0 +1,237 @@
+"""Run one seed of the scenario `networks`.
+
+A phone on a shaped link exchanges messages with a server on a fast one. Besides exactly-once and causal order, the run
+checks time: to attach, to transfer, to notice a dead link and to skip a dead station. It ends with random faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.settings import MS, SECOND, Settings
+from roamcast.middleware.model.writes import DurableState
+from roamcast.middleware.simulator.checkers.delivery import Judge, Violation
+from roamcast.middleware.simulator.engine.disk import Disk, apply_writes, copy_state
+from roamcast.middleware.simulator.engine.links import WiredNet
+from roamcast.middleware.simulator.engine.radio import FRAMING_BYTES, ITEM_BYTES, ShapedRadio
+from roamcast.middleware.simulator.engine.result import Result
+from roamcast.middleware.simulator.engine.world import Trace, World
+from roamcast.middleware.simulator.nodes.application import Habits, apply_facts, copy_image
+from roamcast.middleware.simulator.nodes.slow_link_host import RacingHost
+from roamcast.middleware.simulator.nodes.station import StationNode
+from roamcast.middleware.simulator.nodes.station_faults import StationFaults
+from roamcast.middleware.simulator.scenarios.networks.options import NetworkOptions, draw_networks
+from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.scenarios.stations.run import EVENTS_MAX, play
+
+SLOTS = (1, 2, 3)
+STEP = 50 * MS
+LINE_TIME_FACTOR = 1.3
+ATTACH_BYTES = 1_200
+"""Handshake, HELLO and WELCOME, in both directions together."""
+SKIP_DEAD_STATION = 2_500 * MS
+NOTICE_DEAD_LINK = 31 * SECOND
+FAULTS = 12
+FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_bytes_per_s=1 << 60)
+"""2 s to attach and 10 s for an answer, whatever the delay and whatever arrives meanwhile."""
+
+
+class NetworkSimulation:
+    """Three stations and two hosts, all with default settings."""
+
+    def __init__(self, seed: int, options: NetworkOptions) -> None:
+        self.options = options
+        self.world = World()
+        self.judge = Judge(gaps_allowed=False)
+        self.trace = Trace(self.world, self.judge.observe)
+        self.radio = ShapedRadio(self.world, self.trace, stream(seed, "radio"), "phone", options)
+        self.stations: dict[int, StationNode] = {}
+        self._seed = seed
+        wired = WiredNet(self.world, self.radio.model, stream(seed, "wired"), self.stations)
+        for slot in SLOTS:
+            rng = stream(seed, f"station {slot}")
+            disk = Disk(DurableState(), apply_writes, copy_state, rng)
+            self.stations[slot] = StationNode(
+                self.world,
+                self.trace,
+                self.radio,
+                wired,
+                slot,
+                SLOTS,
+                Settings(),
+                disk,
+                StationFaults(),
+                rng,
+                0,
+                frozenset(),
+            )
+        self.phone = self._host("phone", 1, options.fixed_timeouts)
+        self.server = self._host("server", 2, fixed_timeouts=False)
+        self._round_trip = options.round_trip + 2 * options.jitter
+        self._slower_rate = min(options.up_rate, options.down_rate)
+
+    def run(self) -> None:
+        """Run all phases. Raises Violation."""
+        options = self.options
+        self._start()
+        self._expect_attached()
+        for count, size in ((1, options.large_bytes), (options.backlog, options.small_bytes)):
+            self._send(self.server, self.phone, count, size)
+            self._expect_transfer(count, size, options.down_rate)
+            self._send(self.phone, self.server, count, size)
+            self._expect_transfer(count, size, options.up_rate)
+        self._send(self.server, self.phone, 1, options.large_bytes)
+        self._send(self.phone, self.server, 1, options.large_bytes)
+        self._expect_transfer(1, options.large_bytes, self._slower_rate)
+        self._fetch_backlog()
+        self._lose_link_and_station()
+        self._random_faults()
+
+    def counts(self) -> dict[str, int]:
+        """Return what the run did, for the campaign's table."""
+        return {
+            "messages": len(self.judge.messages),
+            "deliveries": self.judge.deliveries,
+            "wire_bytes": self.radio.wire_bytes,
+            "virtual_s": self.world.now // SECOND,
+        }
+
+    # ---- phases ----
+
+    def _start(self) -> None:
+        for station in self.stations.values():
+            station.start()
+            for host in (self.phone, self.server):
+                if station.slot == host.home:
+                    station.enrol(host.number, host.name, lambda: None)
+                else:
+                    station.learn(host.number, host.name)
+        self._advance(SECOND)
+        for host in (self.phone, self.server):
+            self.trace.tell("member", host.name)
+            host.start()
+
+    def _fetch_backlog(self) -> None:
+        options = self.options
+        self.phone.act(AgentCore.suspend)
+        self._send(self.server, self.phone, options.backlog, options.small_bytes)
+        self._advance(60 * SECOND)
+        self.phone.act(AgentCore.resume)
+        self._expect_attached()
+        self._expect_transfer(options.backlog, options.small_bytes, options.down_rate)
+
+    def _lose_link_and_station(self) -> None:
+        connection = self.phone.connection
+        assert connection is not None
+        self.radio.close(connection)
+        self.radio.mute.add(connection.station.slot)
+        self._send(self.phone, self.server, 1, 20)
+        self._expect("dead link not noticed", NOTICE_DEAD_LINK, lambda: self._status()["state"] != "open")
+        self._expect_attached(SKIP_DEAD_STATION)
+        self._expect_transfer(1, 20, self.options.up_rate)
+        self.radio.mute.clear()
+
+    def _random_faults(self) -> None:
+        """Move, cut and kill in the middle of handshakes and transfers. Everything must still arrive."""
+        rng, phone = stream(self._seed, "faults"), self.phone
+        for _ in range(FAULTS):
+            self._send(self.server, phone, 1, rng.choice((20, 10_000)))
+            self._send(phone, self.server, 1, rng.choice((20, 10_000)))
+            match rng.choice(("move", "move", "network", "cut", "kill", "crash", "mute")):
+                case "move":
+                    phone.act(lambda core: core.move(rng.choice(SLOTS)))
+                case "network":
+                    phone.act(AgentCore.network_changed)
+                case "cut" if phone.connection is not None:
+                    self.radio.break_(phone.connection)
+                case "kill":
+                    phone.kill()
+                    phone.start()
+                case "crash":
+                    self.stations[rng.choice(SLOTS)].fall()
+                case "mute":
+                    self.radio.mute ^= {rng.choice(SLOTS)}
+            self._advance(rng.randint(0, 8 * self._round_trip + 3 * SECOND))
+        self.radio.mute.clear()
+        self._expect("not delivered", 1_200 * SECOND, self._delivered)
+        self.judge.finish([phone.name, self.server.name])
+
+    # ---- expectations ----
+
+    def _expect_attached(self, extra: int = 0) -> None:
+        limit = 6 * self._round_trip + 8 * ATTACH_BYTES * SECOND // self._slower_rate
+        if self.options.stall:  # a stall between HELLO and WELCOME may cost a second attempt
+            limit = 2 * limit + 4 * SECOND
+        self._expect("no attachment", limit + extra, lambda: self._status()["state"] == "open")
+
+    def _expect_transfer(self, count: int, size: int, rate: int) -> None:
+        """Expect delivery within 1.3 times the line time and a round trip per window, all in one session."""
+        settings, epoch = Settings(), self._status()["epoch"]
+        wire_bytes = count * (size + ITEM_BYTES + FRAMING_BYTES)
+        windows = 1 + max(count // settings.window_entries, wire_bytes // settings.window_bytes)
+
+        def same_session() -> bool:
+            if self._status()["epoch"] != epoch:
+                raise Violation("working link dropped", [f"while {count} x {size} bytes travelled at {rate} bit/s"])
+            return True
+
+        limit = int(LINE_TIME_FACTOR * 8 * wire_bytes * SECOND / rate) + windows * self._round_trip
+        limit += (windows - 1) * 8 * 4 * FRAMING_BYTES * SECOND // self.options.up_rate  # four ACKs in each round trip
+        self._expect("slow transfer", limit, lambda: same_session() and self._delivered())
+        self._expect("no receipt", 600 * SECOND, lambda: same_session() and not self._status()["outbox"])
+        self._advance(20 * SECOND)
+        same_session()
+
+    def _expect(self, rule: str, limit: int, condition: Callable[[], bool]) -> None:
+        """Advance until `condition` holds. Time in stalls does not count towards `limit`."""
+        end = self.radio.working_time(self.world.now) + limit + 4 * STEP
+        while not condition():
+            if self.radio.working_time(self.world.now) > end:
+                raise Violation(rule, [f"not within {limit / SECOND:.1f} s", f"the phone's status: {self._status()}"])
+            self._advance(max(STEP, limit // 1_000))
+
+    # ---- the world ----
+
+    def _host(self, name: str, counter: int, fixed_timeouts: bool) -> RacingHost:
+        rng = stream(self._seed, f"host {name}")
+        settings = FIXED_TIMEOUTS if fixed_timeouts else AgentSettings()
+        disk = Disk(AgentImage(), apply_facts, copy_image, rng)
+        return RacingHost(
+            self.world,
+            self.trace,
+            self.radio,
+            self.stations,
+            name,
+            SLOTS[0] << 32 | counter,
+            settings,
+            Habits(),
+            disk,
+            rng,
+            frozenset(),
+            extended=not fixed_timeouts,
+        )
+
+    def _send(self, sender: RacingHost, receiver: RacingHost, count: int, size: int) -> None:
+        for _ in range(count):
+            label = f"m{len(self.judge.messages)}"
+            sender.submit(label, label.encode().ljust(size), receiver.name, True)
+
+    def _status(self) -> dict[str, Any]:
+        assert self.phone.core is not None
+        return self.phone.core.status()
+
+    def _delivered(self) -> bool:
+        return self.judge.missing([self.phone.name, self.server.name]) is None
+
+    def _advance(self, duration: int) -> None:
+        if not self.world.run_until(self.world.now + duration, EVENTS_MAX):
+            raise Violation("storm", [f"more than {EVENTS_MAX} events by {self.world.now} us"])
+
+
+def run_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
+    """Run and check one seed. Raises ValueError for an unknown option."""
+    return play("networks", seed, NetworkSimulation(seed, draw_networks(seed, overrides)))

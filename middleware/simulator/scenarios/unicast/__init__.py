@@ -1,0 +1,1 @@
+"""The unicast of the simulator."""

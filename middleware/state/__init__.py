@@ -1,0 +1,1 @@
+"""The state that all parts of a station core share."""

@@ -1,0 +1,1 @@
+"""Operator actions on a running or stopped station."""

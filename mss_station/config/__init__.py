@@ -1,0 +1,1 @@
+"""The replicated group configuration: schema, validation, registry and replication."""

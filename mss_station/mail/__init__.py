@@ -1,0 +1,1 @@
+"""Station mail: messages between programs on fixed hosts."""

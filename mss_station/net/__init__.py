@@ -1,0 +1,1 @@
+"""The station's sockets to hosts, peers and joining stations."""

@@ -1,0 +1,136 @@
+"""Per-connection state of host link 1.2: the partly received frame, and frames that wait for room in the socket.
+
+A fragmented frame cannot be withdrawn once it is begun, and its fragments may outnumber the socket's queue. What the
+socket does not accept waits here, in order. The delivery window bounds the messages among it.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from typing import Final
+
+import zmq
+
+from roamcast.middleware.model.fragments import Reassembly
+from roamcast.middleware.model.settings import MS, SECOND
+
+SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
+BACKLOG_FRAMES_MAX: Final = 1_024
+"""Bounds the answers to a host that keeps sending and never reads."""
+CHANNELS_PER_HOST: Final = 4
+"""A ROUTER does not report closed connections, so only the newest of each host are remembered."""
+PROGRESS_INTERVAL: Final = 100 * MS
+"""Fragments that arrive faster are not each reported to the core, which would cost a tick and an answer."""
+RETRY_FIRST: Final = MS
+RETRY_MAX: Final = 2 * SECOND
+
+
+@dataclass(slots=True)
+class Backlog:
+    """The frames that wait for one connection. Times are monotonic microseconds."""
+
+    frames: deque[zmq.Frame]
+    retry_at: int = 0
+    retry_delay: int = RETRY_FIRST
+
+
+class HostStreams:
+    """The connections of agents that accept fragments.
+
+    Args:
+        socket: the ROUTER for hosts.
+        on_closed: called with a channel whose connection turns out to be closed.
+    """
+
+    def __init__(self, socket: zmq.Socket[bytes], on_closed: Callable[[bytes], None]) -> None:
+        self.channels: dict[bytes, Reassembly] = {}
+        self.backlogs: dict[bytes, Backlog] = {}
+        self.live_paused: set[bytes] = set()
+        """Channels whose agents asked for no live messages for now."""
+        self._socket = socket
+        self._on_closed = on_closed
+        self._by_host: dict[int, list[bytes]] = {}
+        self._progress_at: dict[bytes, int] = {}
+        self._retries: list[tuple[int, bytes]] = []
+
+    def open(self, channel: bytes, host: int) -> None:
+        """Start fragmenting on a channel."""
+        self.live_paused.discard(channel)
+        if channel in self.channels:
+            return
+        recent = self._by_host[host] = [one for one in self._by_host.get(host, ()) if one in self.channels]
+        recent.append(channel)
+        self.channels[channel] = Reassembly()
+        if len(recent) > CHANNELS_PER_HOST:
+            self._lose(recent[0])
+
+    def close(self, channel: bytes) -> None:
+        """Forget a channel and discard what waits for it."""
+        self.channels.pop(channel, None)
+        self.backlogs.pop(channel, None)
+        self._progress_at.pop(channel, None)
+        self.live_paused.discard(channel)
+
+    def progress_due(self, channel: bytes, now: int) -> bool:
+        """Return whether to report a fragment that has just arrived."""
+        if now < self._progress_at.get(channel, now):
+            return False
+        self._progress_at[channel] = now + PROGRESS_INTERVAL
+        return True
+
+    def send(self, channel: bytes, frames: Iterable[zmq.Frame]) -> bool:
+        """Send or queue all frames. Return False, and accept none, if the channel's backlog is full."""
+        backlog = self.backlogs.get(channel)
+        if backlog is None:
+            self.backlogs[channel] = Backlog(deque(frames))
+        elif len(backlog.frames) >= BACKLOG_FRAMES_MAX:
+            return False
+        else:
+            backlog.frames.extend(frames)
+        self.flush(channel)
+        if backlog is None and channel in self.backlogs:
+            heappush(self._retries, (0, channel))
+        return True
+
+    def flush(self, channel: bytes) -> None:
+        """Move as much of a channel's backlog into the socket as it accepts."""
+        backlog = self.backlogs[channel]
+        frames = backlog.frames
+        try:
+            while frames:
+                self._socket.send(channel, SNDMORE_NOBLOCK)
+                self._socket.send(frames.popleft(), 0, False)
+                backlog.retry_delay = RETRY_FIRST
+        except zmq.Again:
+            return
+        except zmq.ZMQError as error:
+            if error.errno != errno.EHOSTUNREACH:
+                raise
+            self._lose(channel)
+        else:
+            del self.backlogs[channel]
+
+    def retry(self, now: int) -> None:
+        """Flush the backlogs that are due. One that does not move is retried less and less often."""
+        while self._retries and self._retries[0][0] <= now:
+            due, channel = heappop(self._retries)
+            backlog = self.backlogs.get(channel)
+            if backlog is None or backlog.retry_at != due:
+                continue
+            backlog.retry_delay = min(2 * backlog.retry_delay, RETRY_MAX)
+            self.flush(channel)
+            if channel in self.backlogs:
+                backlog.retry_at = now + backlog.retry_delay
+                heappush(self._retries, (backlog.retry_at, channel))
+
+    def next_retry(self) -> int | None:
+        """Return when `retry` is due; None if nothing waits."""
+        return self._retries[0][0] if self._retries else None
+
+    def _lose(self, channel: bytes) -> None:
+        self.close(channel)
+        self._on_closed(channel)

@@ -1,0 +1,1 @@
+"""The tick: read input, run the cores, commit, send."""

@@ -1,0 +1,1 @@
+"""Services that run beside the message path: membership, joining, key rotation, configuration changes."""

@@ -1,0 +1,1 @@
+"""Process facilities: event loop, clocks, control socket, metrics and the data directory."""

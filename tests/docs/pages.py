@@ -1,0 +1,156 @@
+"""Run the code blocks of a Markdown page in order, as a reader who copies them would.
+
+Every `sh` and `python` block runs in one temporary directory and must succeed. Ports 7000 to 7999 are replaced by free
+ones. Background processes of a block live until the end of the page. HTML comments control the run:
+
+    <!-- test: group -->          start stations `north` and `south`; enrol ada, bob and eve (ada.toml and so on)
+    <!-- test: run COMMANDS -->   run shell commands that the reader does not need to see
+
+and, on the lines directly before a block:
+
+    <!-- test: skip REASON -->    do not run the block
+    <!-- test: file NAME -->      save the block as NAME instead of running it
+    <!-- test: exit CODE -->      expect this exit code
+    <!-- test: retry -->          repeat the block until it succeeds, for results that wait for replication
+    <!-- test: output -->         lines that the previous block prints, in order; `...` matches any text
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+import textwrap
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from examples.support.relay import free_port
+
+TIMEOUT_S = 120
+RETRY_S = 30
+
+GROUP = """
+mss-station init north --id north --group demo --hosts tcp://127.0.0.1:7001 --stations tcp://127.0.0.1:7101
+mss-station run north > north.log 2>&1 &
+until test -e north/control && mss-station invite north > token; do sleep 0.1; done
+mss-station join south - --id south --hosts tcp://127.0.0.1:7002 --stations tcp://127.0.0.1:7102 < token
+mss-station run south > south.log 2>&1 &
+for host in ada bob eve; do mss-station hosts enrol north $host --out $host.toml; done
+until mss-station status south --json | grep -q '"serving": true'; do sleep 0.1; done
+until mss-station hosts list south | grep -q eve; do sleep 0.1; done
+"""
+
+_ELEMENT = re.compile(
+    r"<!-- test: (?P<directive>\w+)(?P<argument>.*?)-->"
+    r"|^(?P<indent> *)```(?P<language>\w*)[^\n]*\n(?P<code>.*?)^(?P=indent)```",
+    re.DOTALL | re.MULTILINE,
+)
+_BLOCK_DIRECTIVES = ("skip", "file", "exit", "retry", "output")
+
+
+@dataclass
+class Step:
+    """One block to run or to save."""
+
+    language: str
+    code: str
+    directives: dict[str, str] = field(default_factory=dict)
+    output: list[str] = field(default_factory=list)
+
+
+def steps(markdown: str) -> list[Step]:
+    """Return the steps of a page. Raises ValueError for a directive that is unknown or incomplete."""
+    found: list[Step] = []
+    directives: dict[str, str] = {}
+    for element in _ELEMENT.finditer(markdown):
+        name, argument = element["directive"], textwrap.dedent(element["argument"] or "").strip()
+        if name == "group":
+            found.append(Step("sh", GROUP))
+        elif name == "run":
+            found.append(Step("sh", argument, directives))
+            directives = {}
+        elif name == "skip" and not argument:
+            raise ValueError("`test: skip` needs a reason")
+        elif name in _BLOCK_DIRECTIVES:
+            directives[name] = argument
+        elif name:
+            raise ValueError(f"unknown directive `test: {name}`")
+        else:
+            code = textwrap.dedent(element["code"])
+            if "output" in directives:
+                found[-1].output += [line for line in code.splitlines() if line.strip()]
+            elif "file" in directives or (element["language"] in ("sh", "python") and "skip" not in directives):
+                found.append(Step(element["language"], code, directives))
+            directives = {}
+    return found
+
+
+def missing_lines(expected: list[str], printed: str) -> list[str]:
+    """Return the expected lines from the first one that was not printed. Runs of spaces count as one."""
+    lines: Iterator[str] = (" ".join(line.split()) for line in printed.splitlines())
+    for index, line in enumerate(expected):
+        pattern = ".*".join(re.escape(part) for part in " ".join(line.split()).split("..."))
+        if line.strip() != "..." and not any(re.fullmatch(pattern, candidate) for candidate in lines):
+            return expected[index:]
+    return []
+
+
+class Terminal:
+    """A directory in which steps run. Closing it stops the processes that they left running."""
+
+    def __init__(self, home: Path) -> None:
+        self.home = home
+        self._ports: dict[str, int] = defaultdict(free_port)
+        self._processes: list[subprocess.Popen[bytes]] = []
+
+    def perform(self, step: Step) -> None:
+        """Run or save a step, and assert its exit code and output."""
+        code = self._with_free_ports(step.code)
+        if "file" in step.directives:
+            (self.home / step.directives["file"]).write_text(code)
+            return
+        expected = [self._with_free_ports(line) for line in step.output]
+        expected_code = int(step.directives.get("exit", 0))
+        deadline = time.monotonic() + (RETRY_S if "retry" in step.directives else 0)
+        while True:
+            exit_code, printed = self._run(step.language, code)
+            missing = missing_lines(expected, printed)
+            if exit_code == expected_code and not missing:
+                return
+            assert time.monotonic() < deadline, f"{code}\nexit code {exit_code}; missing {missing[:1]} in:\n{printed}"
+            time.sleep(0.1)
+
+    def close(self) -> None:
+        for process in self._processes:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+    def _with_free_ports(self, text: str) -> str:
+        return re.sub(r"(?<=:)7\d\d\d\b", lambda port: str(self._ports[port[0]]), text)
+
+    def _run(self, language: str, code: str) -> tuple[int | None, str]:
+        """Return the exit code, None after a timeout, and the output."""
+        program = [sys.executable, "-u"] if language == "python" else ["bash", "-e", "-o", "pipefail"]
+        # A file, because a background process would keep a pipe open.
+        log = self.home / f".step-{len(self._processes)}.log"
+        with log.open("w") as output:
+            process = subprocess.Popen(
+                [*program, "-c", code],
+                cwd=self.home,
+                env={**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"},
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
+            )
+        self._processes.append(process)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(TIMEOUT_S)
+        return process.returncode, log.read_text()

@@ -1,0 +1,57 @@
+"""The link benchmark measures both systems through the shaped link, and notices wrong deliveries."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+
+from benchmarks import link_roamcast, link_tables, links, mosquitto
+from benchmarks.link_clients import Engine
+from benchmarks.link_trial import TRANSFERS, Trial
+from examples.support.cluster import CommandFailed
+from examples.support.relay import PROFILES, Relay
+
+
+def test_both_systems_are_measured_through_the_link(tmp_path: Path) -> None:
+    if mosquitto.find() is None and os.environ.get("ROAMCAST_MOSQUITTO") != "required":
+        pytest.skip(mosquitto.MISSING)
+    figures = tmp_path / "bench.json"
+    command = [sys.executable, "-m", "benchmarks", "--links", "lte", "--quick", "--json", figures]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=240)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "Both systems delivered every message once and in order." in done.stdout
+    link = json.loads(figures.read_text())["links"]["lte"]
+    for system in links.SYSTEMS:
+        steps = link["trials"][system][0]["steps"]
+        assert steps["attach"]["seconds"] >= 3 * PROFILES["lte"].round_trip_s
+        for transfer in TRANSFERS:
+            assert steps[transfer.name]["wire_bytes"] > link["payload_bytes"]
+            assert steps[transfer.name]["seconds"] > steps[transfer.name]["line_seconds"]
+
+
+class DuplicatingClient(link_roamcast.RoamcastClient):
+    def send(self, to: str, body: bytes) -> None:
+        super().send(to, body)
+        super().send(to, body)
+
+
+def test_a_duplicate_fails_the_benchmark(tmp_path: Path) -> None:
+    with Relay() as relay, link_roamcast.serve(tmp_path, relay) as server:
+        faulty = Engine(server.gate, lambda name: DuplicatingClient(tmp_path / f"{name}.toml"))
+        trial = Trial(faulty, PROFILES["lan"], 1_000, threading.Event()).run()
+    link = {"profile": "", "payload_bytes": 1_000, "trials": {system: [trial] for system in links.SYSTEMS}}
+    found = {"baseline": "", "links": {"lan": link}}
+    assert not links.is_good(found)
+    assert "FAILED lan, Roamcast, backlog up: received something else" in link_tables.report(found)
+
+
+def test_a_missing_broker_is_explained(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("shutil.which", lambda *_, **__: None)
+    with pytest.raises(CommandFailed, match="apt install mosquitto"):
+        mosquitto.version()

@@ -1,0 +1,3 @@
+"""The modules of this folder are found by each other."""
+
+from __future__ import annotations

@@ -1,0 +1,308 @@
+"""A sponsor's snapshot on the wire: parts come back, the largest fit, all else is refused, at a cost that is linear."""
+
+from __future__ import annotations
+
+import time
+import tracemalloc
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from cbor2 import dumps
+from hypothesis import given
+from hypothesis import strategies as st
+
+from roamcast.middleware.custody.retention import RANGES_MAX, with_numbers
+from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.membership.snapshot import PART_BYTES, PART_HOSTS, PART_ROWS
+from roamcast.middleware.model import station_frames as sf
+from roamcast.middleware.model.rows import Kind, Row, SpoolItem
+from roamcast.middleware.model.view import Ending, View
+from roamcast.middleware.model.writes import HostEntry, LastValue
+from roamcast.middleware.state.retained import order_of
+from roamcast.middleware.state.station import REPLACED_KEPT
+from roamcast.transport import limits
+from roamcast.transport.codec import decode_peer, encode_peer
+from roamcast.transport.errors import DecodeError
+from tests.vectors import examples as golden
+
+SNAPSHOT: sf.Snapshot = golden.PEER_EXAMPLES["snapshot"]
+
+naturals = st.integers(0, limits.INT64_MAX)
+uint64s = st.integers(0, limits.UINT64_MAX)
+counters = st.integers(0, limits.COUNTER_MAX)
+slots = st.integers(0, limits.SLOT_MAX)
+slot_sets = st.frozensets(st.integers(1, limits.SLOT_MAX), max_size=9).map(lambda chosen: tuple(sorted(chosen)))
+vectors = st.lists(counters, max_size=6).map(tuple)
+flags = st.booleans()
+rows = st.builds(
+    lambda slot, n, stamp, kind, item: Row(
+        slot, n, tuple(sorted(stamp.items())), 5, kind, 7, 1 << 63, 9, (3, -1), 1, item, len(item)
+    ),
+    slots, st.integers(1, limits.COUNTER_MAX), st.dictionaries(slots, counters, max_size=4), st.sampled_from(Kind),
+    st.binary(max_size=40),
+)  # fmt: skip
+logs = st.dictionaries(naturals, rows, max_size=4).map(lambda log: tuple(sorted(log.items())))
+ranges = st.lists(st.integers(1, 1 << 40), max_size=3 * RANGES_MAX).map(lambda numbers: with_numbers((), numbers))
+entries = st.builds(
+    HostEntry, naturals, uint64s, st.tuples(naturals, slots, counters), flags,
+    st.lists(uint64s, max_size=REPLACED_KEPT).map(tuple), ranges,
+)  # fmt: skip
+hosts = st.dictionaries(naturals, entries, max_size=4).map(
+    lambda known: tuple(replace(known[number], number=number) for number in sorted(known))
+)
+values = st.dictionaries(
+    st.integers(0, limits.INT64_MAX),
+    st.tuples(st.tuples(naturals, naturals, naturals), slots, counters, naturals, flags, st.binary(max_size=40)),
+    max_size=4,
+).map(
+    lambda found: tuple(
+        (LastValue(topic, order, slot, n, position, cleared), SpoolItem(slot, n, item, len(item)))
+        for topic, (order, slot, n, position, cleared, item) in sorted(found.items())
+    )
+)
+streams = st.dictionaries(slots, st.tuples(counters, counters), max_size=4).map(
+    lambda counts: tuple((slot, *counts[slot]) for slot in sorted(counts))
+)
+
+
+def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
+    return tuple(slot for slot in whole if data.draw(flags))
+
+
+@given(st.data(), logs, hosts, values, streams, slot_sets, naturals)
+def test_any_part_comes_back(
+    data: st.DataObject,
+    log: tuple[tuple[int, Row], ...],
+    known: tuple[HostEntry, ...],
+    last: tuple[tuple[LastValue, SpoolItem], ...],
+    counts: tuple[tuple[int, int, int], ...],
+    group: tuple[int, ...],
+    number: int,
+) -> None:
+    closed = part_of(data, group)
+    final = part_of(data, closed)
+    view = View(
+        group,
+        {slot: (data.draw(slots), data.draw(vectors)) for slot in closed},
+        {slot: Ending(data.draw(slots), data.draw(counters), data.draw(vectors)) for slot in final},
+        frozenset(part_of(data, closed)),
+        frozenset(part_of(data, final)),
+        data.draw(flags),
+        data.draw(slots),
+        data.draw(slots),
+        data.draw(flags),
+    )
+    frame = sf.Snapshot(number, number, number, log, known, last, data.draw(flags), counts, number, number, view)
+    assert decode_peer(encode_peer(frame)) == frame
+
+
+# ---- what is refused ----
+
+PLACED = [7, 3, [5, 0, 1, 1, 1, 1, 1, 0, 0, [0, 1, 2, 1], b""]]
+HOST = [1, 2, [3, 4, 5], False, [6], [[7, 8], [10, 10]]]
+VALUE = [[7, [9, 3, 0], 3, 5, 7, False], [3, 5, b"item"]]
+VIEW = [b"\x0e", [[2, [0, [1]]], [3, [1, []]]], [[2, [0, 5, [1]]]], b"\x04", b"", True, 0, 0, False]
+
+
+def snapshot_with(at: int, content: Any) -> bytes:
+    plain: list[Any] = [78, 0, 0, 0, [PLACED], [HOST], [VALUE], True, [[1, 5, 3]], 9, 9, VIEW]
+    plain[at] = content
+    return dumps(plain)
+
+
+def test_the_part_that_is_damaged_below_is_good_before() -> None:
+    frame = decode_peer(snapshot_with(0, 78))
+    assert isinstance(frame, sf.Snapshot)
+    assert frame.view.closed == {2: (0, (1,)), 3: (1, ())} and frame.view.final == {2: Ending(0, 5, (1,))}
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        [PLACED, PLACED], [[8, *PLACED[1:]], PLACED], [PLACED[:2]], [[*PLACED, 1]], [[]], None,
+        *([[position, *PLACED[1:]]] for position in (-1, 1 << 63, None)),
+        *([[7, slot, PLACED[2]]] for slot in (-1, 1024, None)),
+        *([[7, 3, row]] for row in (PLACED[2][:-1], [*PLACED[2], 1], [0, *PLACED[2][1:]], [], b"", None)),
+    ],
+)  # fmt: skip
+def test_a_bad_row_is_refused(log: Any) -> None:
+    with pytest.raises(DecodeError):
+        decode_peer(snapshot_with(4, log))
+
+
+@pytest.mark.parametrize(
+    "known",
+    [
+        [HOST, HOST], [[2, *HOST[1:]], HOST], [HOST[:-1]], [[*HOST, 1]], [[]], None,
+        *([[number, *HOST[1:]]] for number in (-1, 1 << 63)),
+        *([[1, incarnation, *HOST[2:]]] for incarnation in (-1, 1 << 64)),
+        *([[1, 2, stamp, *HOST[3:]]] for stamp in ([3, 4], [3, 4, 5, 6], [-1, 4, 5], [3, 1024, 5], [3, 4, 1 << 40])),
+        *([[1, 2, [3, 4, 5], gone, [6], []]] for gone in (0, None)),
+        *([[1, 2, [3, 4, 5], False, replaced, []]] for replaced in ([6] * 17, [-1], [1 << 64], [""], None)),
+        *([[*HOST[:-1], [[first, last]]]] for first, last in ((0, 1), (2, 1), (-1, 1), (1, 1 << 63))),
+        *([[*HOST[:-1], [[1, 5], after]]] for after in ([1, 5], [5, 7], [6, 7], [3, 2])),
+        *([[*HOST[:-1], taken]] for taken in ([[1]], [[1, 2, 3]], [1], [[2 * i, 2 * i] for i in range(1, 18)], None)),
+    ],
+)  # fmt: skip
+def test_a_bad_host_is_refused(known: Any) -> None:
+    with pytest.raises(DecodeError):
+        decode_peer(snapshot_with(5, known))
+
+
+@pytest.mark.parametrize(
+    "last",
+    [
+        [VALUE, VALUE], [[[8, *VALUE[0][1:]], VALUE[1]], VALUE], [VALUE[:1]], [[*VALUE, 1]], [[]], [VALUE[0]], None,
+        *([[[topic, *VALUE[0][1:]], VALUE[1]]] for topic in (-1, 1 << 63, "t")),
+        *([[[7, order, *VALUE[0][2:]], VALUE[1]]] for order in ([9, 3], [9, 3, 0, 0], [-1, 3, 0], [9, 3, None], 9)),
+        *([[[7, [9, 3, 0], *place, False], VALUE[1]]] for place in ((1024, 5, 7), (3, 1 << 40, 7), (3, 5, -1))),
+        *([[[*VALUE[0][:5], cleared], VALUE[1]]] for cleared in (0, None)),
+        *([[VALUE[0], kept]] for kept in ([3, 5], [3, 5, ""], [1024, 5, b""], [3, 5, b"", 1], b"item", None)),
+    ],
+)  # fmt: skip
+def test_a_bad_last_value_is_refused(last: Any) -> None:
+    with pytest.raises(DecodeError):
+        decode_peer(snapshot_with(6, last))
+
+
+@pytest.mark.parametrize(
+    "counts",
+    [
+        [[1, 5]], [[1, 5, 3, 3]], [[1, 5, 3], [1, 5, 3]], [[2, 5, 3], [1, 5, 3]], [[1024, 5, 3]], [[1, -1, 0]],
+        [[1, 5, 1 << 40]], [1], None,
+    ],
+)  # fmt: skip
+def test_bad_counters_are_refused(counts: Any) -> None:
+    with pytest.raises(DecodeError):
+        decode_peer(snapshot_with(8, counts))
+
+
+BAD_SLOTS = [b"\x0e\x00", b"\x00", b"\x01", b"\x0f", b"\x02" * 129, "x", 14, None, [1, 2, 3]]
+BAD_VECTORS = [[-1], [1 << 40], [None], [0] * 1025, b"", None, 0]
+
+
+@pytest.mark.parametrize(
+    ("at", "wrong"),
+    [
+        *((at, wrong) for at in (0, 3, 4) for wrong in BAD_SLOTS),
+        *((1, [[2, [0, vector]]]) for vector in BAD_VECTORS),
+        *((2, [[2, [0, 5, vector]]]) for vector in BAD_VECTORS),
+        (1, [VIEW[1][1], VIEW[1][0]]), (1, [VIEW[1][0], VIEW[1][0]]), (1, [[0, [0, [1]]]]), (1, [[2, [0]]]),
+        (1, [[2, 0, [1]]]), (1, [[2, [1024, [1]]]]), (1, None), (1, {}),
+        (2, [VIEW[2][0], VIEW[2][0]]), (2, [[2, [0, 5]]]), (2, [[2, [0, 1 << 40, [1]]]]), (2, [[2, [-1, 5, [1]]]]),
+        (5, 0), (6, 1024), (6, -1), (7, 1024), (8, 1),
+    ],
+)  # fmt: skip
+def test_a_bad_view_is_refused(at: int, wrong: Any) -> None:
+    with pytest.raises(DecodeError):
+        decode_peer(snapshot_with(11, [*VIEW[:at], wrong, *VIEW[at + 1 :]]))
+
+
+@pytest.mark.parametrize(
+    ("at", "wrong"),
+    [
+        pytest.param(0, b"\x06", id="closed without being a member"),
+        pytest.param(2, [[1, [0, 5, [1]]]], id="final without being closed"),
+        pytest.param(3, b"\x02", id="released without being closed"),
+        pytest.param(4, b"\x08", id="guard given up without being final"),
+    ],
+)
+def test_a_view_that_contradicts_itself_is_refused(at: int, wrong: Any) -> None:
+    with pytest.raises(DecodeError, match="contradicts itself"):
+        decode_peer(snapshot_with(11, [*VIEW[:at], wrong, *VIEW[at + 1 :]]))
+
+
+def test_a_row_without_its_bytes_is_never_sent() -> None:
+    row = replace(SNAPSHOT.rows[0][1], item=None)
+    with pytest.raises(InvariantError, match="without its item"):
+        encode_peer(replace(SNAPSHOT, rows=((1, row),)))
+    value, kept = SNAPSHOT.values[0]
+    with pytest.raises(InvariantError, match="without its item"):
+        encode_peer(replace(SNAPSHOT, values=((value, replace(kept, item=None)),)))
+
+
+# ---- sizes and cost ----
+
+
+def largest_parts(stations: int) -> tuple[sf.Snapshot, ...]:
+    """As many rows, hosts, and last values, as go into one part, with the longest numbers, after as many have ended."""
+    top, n, item = limits.INT64_MAX, limits.COUNTER_MAX, bytes(PART_BYTES // PART_ROWS)
+    stamp = tuple((limits.SLOT_MAX - stations + k, n) for k in range(1, stations))
+    row = Row(1, n, stamp, top, Kind.MAIL, top, top, top, (top, top), top, item, len(item))
+    last = replace(row, item=bytes(limits.ITEM_BYTES_MAX), size=limits.ITEM_BYTES_MAX)
+    log = [(top - PART_ROWS + i, row) for i in range(PART_ROWS - 1)]
+    taken = tuple((top - 3 * i, top - 3 * i) for i in reversed(range(RANGES_MAX)))
+    host = HostEntry(top, limits.UINT64_MAX, (top, limits.SLOT_MAX, n), True, (top,) * REPLACED_KEPT, taken)
+    known = tuple(replace(host, number=top - PART_HOSTS + i) for i in range(PART_HOSTS))
+    slots, vector = range(1, 2 * stations + 1), (n,) * (2 * stations)
+    closed = {slot: (slot, vector) for slot in slots if slot > stations}
+    view = View(tuple(slots), closed, {slot: Ending(slot, n, vector) for slot in closed})
+    counts = tuple((slot, n, n) for slot in slots)
+    rest = (True, counts, top, top, view)
+    kept = SpoolItem(1023, n, item, len(item))
+    value = LastValue(top, (top, top, top), 1023, n, top, True)
+    values = [(replace(value, topic=top - PART_HOSTS + i), kept) for i in range(PART_HOSTS - 1)]
+    values.append((value, SpoolItem(1023, n, bytes(limits.ITEM_BYTES_MAX), limits.ITEM_BYTES_MAX)))
+    return (
+        sf.Snapshot(top, top, top, (*log, (top, last)), (), (), *rest),
+        sf.Snapshot(top, top, top, (), known, (), *rest),
+        sf.Snapshot(top, top, top, (), (), tuple(values), *rest),
+    )
+
+
+def test_the_largest_part_fits_a_frame() -> None:
+    for frame in largest_parts(40):
+        assert decode_peer(encode_peer(frame)) == frame
+    assert limits.ROWS_MAX >= PART_ROWS and limits.SNAPSHOT_HOSTS_MAX >= PART_HOSTS
+    assert limits.VALUES_MAX >= PART_HOSTS
+    assert limits.REPLACED_MAX == REPLACED_KEPT and limits.TAKEN_MAX == RANGES_MAX
+
+
+def heavy_rows(size: int) -> bytes:
+    return snapshot_with(4, [[i, *PLACED[1:]] for i in range(1 << 16, (1 << 16) + size // 25)])
+
+
+def heavy_hosts(size: int) -> bytes:
+    return snapshot_with(5, [[i, *HOST[1:]] for i in range(1 << 16, (1 << 16) + size // 22)])
+
+
+def heavy_spool(size: int) -> bytes:
+    return dumps([73, [1, 1, 1], 0, 1, [[i, [3, 5, b""]] for i in range(1 << 16, (1 << 16) + size // 10)]])
+
+
+def heavy_values(size: int) -> bytes:
+    return snapshot_with(6, [[[i, *VALUE[0][1:]], VALUE[1]] for i in range(1 << 16, (1 << 16) + size // 25)])
+
+
+def heavy_spool_on_topics(size: int) -> bytes:
+    return dumps([73, [1, 1, 1], 0, 1, [[i, [3, 5, b"", 1, 3, 4]] for i in range(1 << 16, (1 << 16) + size // 13)]])
+
+
+@pytest.mark.parametrize("make", [heavy_rows, heavy_hosts, heavy_values, heavy_spool, heavy_spool_on_topics])
+def test_the_heaviest_frames_cost_what_their_size_says(make: Any) -> None:
+    """Measured: 0.2 to 0.3 us and 15 to 20 bytes of memory a byte."""
+    per_byte = []
+    for size in (1 << 13, 1 << 16):
+        data = make(size)
+        tracemalloc.start()
+        frame = decode_peer(data)
+        assert tracemalloc.get_traced_memory()[1] < 60 * len(data) + (1 << 16)
+        tracemalloc.stop()
+        assert encode_peer(frame) == data
+        best = float("inf")
+        for _ in range(3):
+            before = time.thread_time()
+            decode_peer(data)
+            best = min(best, time.thread_time() - before)
+        per_byte.append(best / len(data))
+    assert max(per_byte) < 10e-6
+    assert per_byte[1] < 4 * per_byte[0], "eight times the size must not cost more than eight times"
+
+
+@pytest.mark.parametrize("kind", [Kind.RETAINED, Kind.CLEAR, Kind.ONLINE, Kind.OFFLINE])
+def test_a_newcomer_can_be_told_every_kind_of_last_value(kind: Kind) -> None:
+    row = Row(1, 9, (), 5, kind, 7, 1 << 63, 9, (3, 0), 1, b"", 0)
+    told = LastValue(7, order_of(row), 1, 9, 70_007, kind is Kind.CLEAR)
+    part = replace(SNAPSHOT, values=((told, SpoolItem(1, 9, b"", 0)),))
+    assert decode_peer(encode_peer(part)) == part

@@ -1,0 +1,101 @@
+"""The credential of a host: its name, its keys, its stations. `hosts enrol` writes it, the agent reads it."""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from roamcast.transport.errors import KeyFileError
+from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.identity.toml_files import Table, parse_table, read_table
+from roamcast.transport.limits import SLOT_MAX
+
+CredentialSource = str | bytes | bytearray | memoryview | os.PathLike[str]
+"""The path of a credential file, or its content."""
+
+_SHORTER_THAN_A_KEY = 32
+
+
+@dataclass(frozen=True, slots=True)
+class StationAddress:
+    """Where hosts find a station."""
+
+    id: str
+    slot: int
+    endpoint: str
+    key: str
+    """CURVE public key, Z85."""
+
+
+@dataclass(frozen=True, slots=True)
+class Credential:
+    """What a host needs to attach. Its text form shows no secret."""
+
+    group: str
+    name: str
+    keys: CurveKeys
+    last: int
+    """Slot of the station that enrolled the host."""
+    stations: tuple[StationAddress, ...]
+
+
+def read_keys(table: Table) -> CurveKeys:
+    """The pair `public`, `secret` of a private file. Raises KeyFileError."""
+    public, secret = table.key("public"), table.key("secret")
+    try:
+        return CurveKeys(public, secret)
+    except ValueError as error:
+        raise KeyFileError(f"{table.path}: {error}") from None
+
+
+def read_credential(path: Path) -> Credential:
+    """The credential in a file that its owner alone may read. Raises KeyFileError."""
+    if not os.path.lexists(path) and not _is_safe_to_show(path):
+        raise KeyFileError(
+            "there is no such credential file (the name is not shown, because it may contain a secret); "
+            "pass the path of the file that `mss-station hosts enrol` wrote, or its unchanged content"
+        )
+    return _credential_of(read_table(path, private=True))
+
+
+def load_credential(source: CredentialSource) -> tuple[Credential, Path | None]:
+    """Return the credential and its path; the path is None if `source` is the content itself.
+
+    Bytes, and text of several lines that names no file, are content. Raises KeyFileError, TypeError.
+    """
+    if isinstance(source, str) and "\n" in source.strip() and not os.path.lexists(source):
+        source = source.encode(errors="replace")
+    if isinstance(source, (bytes, bytearray, memoryview)):
+        return _credential_of(parse_table(bytes(source), "the credential")), None
+    if not isinstance(source, (str, os.PathLike)):
+        raise TypeError(f"the credential must be a path, or its content as str or bytes, not {type(source).__name__}")
+    return read_credential(Path(source)), Path(source)
+
+
+def _is_safe_to_show(missing: Path) -> bool:
+    """Return whether a missing file's name looks like a path, rather than a key or an encoded credential."""
+    text = str(missing)
+    if not text.isprintable() or '"' in text:
+        return False
+    if len(text) < _SHORTER_THAN_A_KEY:
+        return True
+    if missing.suffix == ".toml":
+        return not re.search(r"secret\W*[=:]", text)
+    folder = next((parent for parent in missing.parents if os.path.isdir(parent)), None)
+    return folder is not None and len(str(missing.relative_to(folder))) < _SHORTER_THAN_A_KEY
+
+
+def _credential_of(table: Table) -> Credential:
+    stations = tuple(
+        StationAddress(
+            station.name("id"), station.integer("slot", 0, SLOT_MAX), station.endpoint("endpoint"), station.key("key")
+        )
+        for station in table.tables("stations")
+    )
+    if len({station.slot for station in stations}) != len(stations) or not stations:
+        raise table.wrong("stations", "at least one, each with a slot of its own")
+    return Credential(
+        table.name("group"), table.name("name"), read_keys(table), table.integer("last", 0, SLOT_MAX), stations
+    )

@@ -1,0 +1,1 @@
+"""ZeroMQ sockets with CURVE, authentication and name resolution."""

@@ -1,0 +1,1 @@
+"""CBOR codecs of all frames (format: `transport/wire.cddl`)."""
