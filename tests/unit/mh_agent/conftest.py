@@ -16,7 +16,7 @@ import zmq
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.state_file import MAGIC
 from roamcast.mh_agent.state_log import StateLog
-from roamcast.middleware.mobile_host.effect_buffer import Journal
+from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Msg, Welcome
@@ -146,6 +146,6 @@ def parked_bodies(saved_state):
 
     def read():
         image = saved_state()
-        return [event.body for event in iter(Parking(image, Journal(image, frozenset())).take, None)]
+        return [event.body for event in iter(Parking(image, EffectBuffer(image, frozenset())).take, None)]
 
     return read
