@@ -14,7 +14,6 @@ from typing import Any
 
 import pyarrow.parquet as pq
 import pytest
-import test_mails
 
 from roamcast.analytics import lives
 from roamcast.analytics.carried import load_before, save
@@ -26,7 +25,7 @@ from roamcast.analytics.ingest import ingest
 from roamcast.analytics.judgement import Options
 from roamcast.analytics.nights import Source, audit_night, run_night, span
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
-from tests.unit.analytics import simulated, simulated_journals, simulated_mails
+from tests.unit.analytics import simulated, simulated_journals, simulated_mails, test_mails
 from tests.unit.analytics.audit_world import A, B, story
 from tests.unit.analytics.stored import store
 from tests.unit.analytics.test_files import DAY, write

@@ -12,8 +12,8 @@ import zmq
 from roamcast.transport import limits
 from roamcast.transport.errors import CannotBind, LibraryTooOld
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets.agent import LinkMonitor, Monitor, agent, connect_host, new_context, zap
-from roamcast.transport.sockets.agent import station as station_sockets
+from roamcast.transport.sockets import LinkMonitor, Monitor, agent, connect_host, new_context, zap
+from roamcast.transport.sockets import station as station_sockets
 from roamcast.transport.sockets.station import HandshakeMonitor, bind_hosts, bind_stations, connect_peer, raise_limits
 from roamcast.transport.sockets.zap import ZapResponder
 

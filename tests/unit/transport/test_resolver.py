@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from roamcast.transport.sockets import address_cycle
 from roamcast.transport.sockets.address_cycle import AddressCycle
-from roamcast.transport.sockets.agent import address_cycle
 from roamcast.transport.sockets.resolver import Lookup
 
 

@@ -20,6 +20,8 @@ from hypothesis import strategies as st
 from roamcast.middleware.model.delivery_log import ACK, EVENTS, HOST, INT, INTS, SESSION, TEXT, WORD
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError
+from roamcast.transport.segment import format as blocks
+from roamcast.transport.segment import reader as segment_module
 from roamcast.transport.segment.format import (
     DATA,
     HEADER,
@@ -34,9 +36,7 @@ from roamcast.transport.segment.format import (
     encode_trailer,
     key_order,
 )
-from roamcast.transport.segment.reader import format as blocks
 from roamcast.transport.segment.reader import read_header, read_segment
-from roamcast.transport.segment.reader import reader as segment_module
 from roamcast.transport.segment.writer import SegmentEncoder
 
 HEAD = encode_header(

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.model.delivery_log import GAP, GIVEN, SENT
+from roamcast.transport.segment import files as segment_folder
 from roamcast.transport.segment.files import DAY_US, Event, FolderInUse, SegmentFolder
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.reader import Segment, read_segment
-from roamcast.transport.segment.reader import files as segment_folder
 
 NOW = 20_000 * DAY_US + 5
 

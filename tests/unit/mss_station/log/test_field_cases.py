@@ -15,9 +15,9 @@ from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.log.upload import upload
 from roamcast.mss_station.log.verify import Verdict, verify_log
 from roamcast.mss_station.log.writer import SEGMENT_AGE
+from roamcast.transport.segment import read_segment, writer
 from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.format import scan
-from roamcast.transport.segment.reader import read_segment, writer
 from roamcast.transport.segment.rows import decode_tail
 from tests.unit.mss_station.log.log_life import CARD, SECRET, Life, verify
 
