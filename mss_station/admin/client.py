@@ -6,13 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from roamcast.middleware.errors import Error
-from roamcast.middleware.model.config_records import LanImage
 from roamcast.mss_station.admin.offline import StoppedStation, stopped_station
-from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.stored import look  # noqa: F401
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
-from roamcast.mss_station.system.files import StationConfig, read_station
 
 
 class OutcomeUnknown(Error):
@@ -42,9 +39,3 @@ def change(path: Path, request: Json, stopped: Callable[[StoppedStation], Json],
     if not answer["ok"]:
         raise (UsageError if answer.get("wrong_use") else Error)(answer["error"])
     return answer
-
-
-def look(path: Path) -> tuple[StationConfig, LanImage, ConfigRegistry]:
-    """The configuration as the station in `path` holds it durably, whether it runs or not."""
-    config, image = read_station(path), read_lan(path)
-    return config, image, ConfigRegistry(config.card, image.entries)
