@@ -17,11 +17,11 @@ from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.writes import PutRecord
 from roamcast.middleware.state.record import Subs
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.config.replicator import make_node
 from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.settings import Plain
 from roamcast.mss_station.config.signing import Signer
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.topic_schema import TopicCard, topic_key, topic_value
 from roamcast.mss_station.runtime.bootstrap import make_core, open_store
 from roamcast.mss_station.system.clock import Clock
@@ -156,7 +156,7 @@ class StationGroup:
 
     def wait_setting(self, name: str, value: Plain) -> None:
         """Wait until this setting holds at every station. Raises CommandFailed when it does not in time."""
-        self._wait_all(lambda station: look(station.directory)[2].value(name) == value)
+        self._wait_all(lambda station: read_configuration(station.directory)[2].value(name) == value)
 
     def _wait_all(self, is_done: Callable[[Station], bool]) -> None:
         end = time.monotonic() + READY_S_MAX

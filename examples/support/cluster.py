@@ -25,8 +25,8 @@ from typing import Any
 from examples.support.founding import found_group
 from examples.support.interrupts import shielded
 from examples.support.relay import Gate, Relay, free_port
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main as mss_station_main
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ControlError, ask
 
 GROUP = "demo"
@@ -291,7 +291,7 @@ class Cluster:
         end = time.monotonic() + READY_S_MAX
         wanted = set(names)
         for station in self.stations:
-            while wanted - set(look(station.directory)[2].book.names()):
+            while wanted - set(read_configuration(station.directory)[2].book.names()):
                 if time.monotonic() > end:
                     raise CommandFailed(f"{station.id} does not learn of the topics")
                 time.sleep(0.02)
@@ -325,7 +325,7 @@ class Cluster:
 
 def host_names(station: Station) -> set[str]:
     """Names of all hosts that the station knows, the revoked ones too."""
-    directory = look(station.directory)[2]
+    directory = read_configuration(station.directory)[2]
     return {card.name for card in (*directory.hosts(), *directory.revoked())}
 
 

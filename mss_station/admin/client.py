@@ -7,7 +7,7 @@ from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.offline import StoppedStation, stopped_station
-from roamcast.mss_station.config.stored import look  # noqa: F401
+from roamcast.mss_station.config.stored import read_configuration  # noqa: F401
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
 

@@ -21,11 +21,11 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, prepare, prepare_again
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import SchemaError, StoreError
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import STATION_FILE, StationCard, StationConfig
@@ -133,7 +133,7 @@ def _done(directory: Path, who: Names | Rejoin, token: Token) -> StationConfig |
     if has_begun(directory) or not (directory / STATION_FILE).exists():
         return None
     try:
-        config, _, known = look(directory)
+        config, _, known = read_configuration(directory)
     except (KeyFileError, StoreError):  # told by what follows
         return None
     card = config.card

@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry, LanImage, PutHistory, Version
-from roamcast.mss_station.admin.client import change, look
+from roamcast.mss_station.admin.client import change
 from roamcast.mss_station.cli.output import columns
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.settings import SETTINGS
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import look_up, lost_to, remark_unseen
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_found, read_history
@@ -81,7 +82,7 @@ def add_parsers(commands: Any) -> None:
 
 def get(options: argparse.Namespace) -> str:
     """One entry, or the default of a setting."""
-    _, image, _ = look(options.dir)
+    _, image, _ = read_configuration(options.dir)
     key, entry = options.key, _live(image).get(options.key)
     if entry is not None:
         if options.json:
@@ -98,7 +99,7 @@ def get(options: argparse.Namespace) -> str:
 
 def listing(options: argparse.Namespace) -> str:
     """Many entries."""
-    _, image, directory = look(options.dir)
+    _, image, directory = read_configuration(options.dir)
     if options.settings:
         return _settings(options, {name: directory.value(name) for name in SETTINGS})
     if options.found:
@@ -149,7 +150,7 @@ def _settings(options: argparse.Namespace, values: dict[str, Any]) -> str:
 
 def history(options: argparse.Namespace) -> str:
     """All writes of one key that this station knows of, newest first."""
-    _, image, _ = look(options.dir)
+    _, image, _ = read_configuration(options.dir)
     lines = read_history(options.dir, options.key)[::-1]
     if not lines:
         raise SchemaError(f"this station knows of no write of {options.key!r}")

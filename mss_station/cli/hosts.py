@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.client import OutcomeUnknown, change, look
+from roamcast.mss_station.admin.client import OutcomeUnknown, change
 from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, HostRecord
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import check_host
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.control import Json
@@ -60,7 +61,7 @@ def enrol(options: argparse.Namespace) -> str:
     Where no answer comes it stays: the same command takes its key again, whether the host is enrolled by then or not.
     """
     path, name, out = options.dir, options.name, options.out
-    config, _, directory = look(path)
+    config, _, directory = read_configuration(path)
     again, card = out.exists(), directory.named(name)
     key = _key_of(options, config.card) if again else _write(options, config.card, directory)
     if again and card is not None and card.key != key:
@@ -88,7 +89,7 @@ def _ask(options: argparse.Namespace, key: str, again: bool) -> HostRecord:
         if not again:
             out.unlink(missing_ok=True)
             raise
-        card = look(path)[2].named(name)
+        card = read_configuration(path)[2].named(name)
         if card is None or card.key != key:
             raise
         return card  # what was asked for before has been done now
@@ -132,7 +133,7 @@ def _key_of(options: argparse.Namespace, own: StationCard) -> str:
 
 def show(options: argparse.Namespace) -> str:
     """List the hosts."""
-    _, _, directory = look(options.dir)
+    _, _, directory = read_configuration(options.dir)
     cards = [(card, False) for card in directory.hosts()] + [(card, True) for card in directory.revoked()]
     hosts = [
         {"name": card.name, "number": card.number, "slot": card.slot, "revoked": revoked}

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli.output import columns
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.public_keys import known_keys
 from roamcast.mss_station.log.upload import upload
@@ -79,7 +79,7 @@ def _say(text: str) -> None:
 
 def verify(options: argparse.Namespace) -> Told:
     """Check the log."""
-    config, image, directory = look(options.dir)
+    config, image, directory = read_configuration(options.dir)
     record = directory.own_record()
     publics = [bytes.fromhex(each) for each in (record.signing if record is not None else (config.card.signing_key,))]
     head = read_heads(image.entries).get(config.card.slot)
@@ -100,7 +100,7 @@ def _reach(path: Path) -> tuple[int, int]:
 
 def send(options: argparse.Namespace) -> str:
     """Copy what is closed."""
-    config, _, directory = look(options.dir)
+    config, _, directory = read_configuration(options.dir)
     keys = known_keys(config.card, directory, Clock().wall())
     done = list(upload(options.dir, config.card, options.dest, keys, _say))
     if options.json:
@@ -114,7 +114,7 @@ def send(options: argparse.Namespace) -> str:
 
 def show_keys(options: argparse.Namespace) -> str:
     """Print or write the keys."""
-    config, _, directory = look(options.dir)
+    config, _, directory = read_configuration(options.dir)
     text = known_keys(config.card, directory, Clock().wall())
     if options.out is None:
         return text.rstrip()

@@ -11,12 +11,13 @@ from typing import Any, Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.client import change, look
+from roamcast.mss_station.admin.client import change
 from roamcast.mss_station.admin.init import fill, found
 from roamcast.mss_station.admin.join import Names, Rejoin, join
 from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID, VALID_MAX
 from roamcast.mss_station.system.clock import Clock
@@ -180,7 +181,7 @@ def rotate(options: argparse.Namespace) -> str:
         if options.hosts:
             rotation.rotate_hosts(path)
         else:
-            config, _, known = look(path)
+            config, _, known = read_configuration(path)
             rotation.begin(path, wanted_record(path, config.card, known.own_record()))
         return {"waits_for": []}
 

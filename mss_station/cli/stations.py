@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli.output import columns
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 
@@ -71,7 +71,7 @@ def add_parsers(commands: Any) -> None:
 
 def list_stations(options: argparse.Namespace) -> str:
     """All stations, with their links and ends as this one sees them if it runs."""
-    config, _, directory = look(options.dir)
+    config, _, directory = read_configuration(options.dir)
     try:
         status = ask(options.dir, {"command": "status"})["status"]
     except NotRunning:

@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Version
-from roamcast.mss_station.admin.client import change, look
+from roamcast.mss_station.admin.client import change
 from roamcast.mss_station.cli.config import ARRIVES
 from roamcast.mss_station.cli.output import columns
 from roamcast.mss_station.config import topic_schema
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.text import shown
 from roamcast.mss_station.config.topic_schema import RECEIVE, RIGHTS, SEND, names_in, shown_who
 from roamcast.mss_station.config.topics import TopicRegistry
@@ -103,7 +104,7 @@ def _add_groups(add: Add) -> None:
 
 def list_topics(options: argparse.Namespace) -> str:
     """All topics."""
-    _, _, directory = look(options.dir)
+    _, _, directory = read_configuration(options.dir)
     book, live = directory.book, _live(options.dir)
     topics = []
     for name in book.names():
@@ -137,7 +138,7 @@ def _live(path: Path) -> Json | None:
 
 def list_groups(options: argparse.Namespace) -> str:
     """All groups."""
-    groups = look(options.dir)[2].book.groups()
+    groups = read_configuration(options.dir)[2].book.groups()
     if options.json:
         return json.dumps({name: list(hosts) for name, hosts in groups.items()}, indent=1)
     rows = [[name, shown_who(hosts)] for name, hosts in groups.items()]
@@ -192,7 +193,7 @@ def _change(options: argparse.Namespace, request: Json, done: str) -> str:
     unknown = f"it is not known whether it was taken; look with mss-station {group} list {options.dir}"
     answer = change(options.dir, request, lambda station: station.updates.topics.perform(request), unknown)
     written = {key: look_up(options.dir, key, Version(*version)) for key, version in answer["versions"].items()}
-    book = look(options.dir)[2].book
+    book = read_configuration(options.dir)[2].book
     if options.json:
         return json.dumps(_described(request["name"], book, written), indent=1)
     if not written:

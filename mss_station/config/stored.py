@@ -10,7 +10,7 @@ from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import StationConfig, read_station
 
 
-def look(path: Path) -> tuple[StationConfig, LanImage, ConfigRegistry]:
+def read_configuration(path: Path) -> tuple[StationConfig, LanImage, ConfigRegistry]:
     """Read the committed configuration of the station in the directory `path`, whether or not the station runs.
 
     Returns:

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.client import look
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.files import segments
 from roamcast.mss_station.log.public_keys import known_keys
 from roamcast.mss_station.log.upload import NOT_CLOSED, upload
@@ -132,7 +132,7 @@ class Uploader:
             self._heard = None
 
     def _upload(self) -> None:
-        config, _, directory = look(self._path)
+        config, _, directory = read_configuration(self._path)
         keys = known_keys(config.card, directory, self._clock.wall())
         for one in upload(self._path, config.card, self._wanted.destination, keys, self._say):
             if one.state != NOT_CLOSED:

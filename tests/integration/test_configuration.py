@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from examples.support.cluster import must, run_command
 from roamcast.middleware.model.config_records import Version
-from roamcast.mss_station.admin.client import look
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.store import read_lan
 from tests.support.harness import Bench, until
 
@@ -51,7 +51,7 @@ def test_a_partition_with_writes_in_both_halves_ends_in_one_configuration(make_b
         gate.heal()
     wait_equal(bench)
     for station in PLACES.values():
-        assert {"x", "y"} <= {card.name for card in look(bench.station(station).directory)[2].hosts()}
+        assert {"x", "y"} <= {card.name for card in read_configuration(bench.station(station).directory)[2].hosts()}
     bench.settle()
 
 

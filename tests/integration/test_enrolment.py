@@ -10,14 +10,14 @@ import pytest
 from examples.support.cluster import Station, must, run_command
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.cli import main as mh_agent
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system import control
 from tests.support.harness import Bench, until
 
 
 def knows(station: Station, host: str) -> bool:
-    return look(station.directory)[2].named(host) is not None
+    return read_configuration(station.directory)[2].named(host) is not None
 
 
 def can_send(credential: Path) -> bool:

@@ -18,7 +18,7 @@ from pathlib import Path
 from examples.support.cluster import Cluster, Station, station_command
 from examples.support.relay import LinkProfile, Relay
 from roamcast.mh_agent import Agent, Message
-from roamcast.mss_station.admin.client import look
+from roamcast.mss_station.config.stored import read_configuration
 from tests.support.harness import until
 
 BYTES_PER_S = 32_000
@@ -199,7 +199,7 @@ def station_mail(group: Group) -> Transfer:
 
 
 def key_rotation(group: Group) -> Transfer:
-    old = look(group.s1.directory)[0].card.key
+    old = read_configuration(group.s1.directory)[0].card.key
     ada, bob = group.agent("ada"), group.agent("bob")
     group.slow_down()
     with group.measure(group.s2, 0) as transfer:
@@ -208,7 +208,7 @@ def key_rotation(group: Group) -> Transfer:
         for sender, name, receiver in ((ada, "bob", bob), (bob, "ada", ada)):
             send(sender, name, [b"after"])
             expect(receiver, [b"after"])
-    assert look(group.s1.directory)[0].card.key != old
+    assert read_configuration(group.s1.directory)[0].card.key != old
     return transfer
 
 

@@ -16,8 +16,8 @@ from examples.support.relay import free_port
 from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, UpFrame, Welcome
 from roamcast.middleware.model.rows import Item
 from roamcast.mss_station import Station
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import StationCard
 from roamcast.transport.identity.credential import read_credential
@@ -106,7 +106,7 @@ class Group:
 
     def knows(self, name: str, host: str) -> bool:
         """Whether the station `name` knows a host."""
-        return look(self.path(name))[2].named(host) is not None
+        return read_configuration(self.path(name))[2].named(host) is not None
 
     def start(self, name: str, **options: Any) -> Running:
         self.running[name] = Running(self.path(name), **options)

@@ -15,8 +15,8 @@ from examples.support.relay import Relay, free_port
 from roamcast.middleware.model.host_frames import Uack
 from roamcast.mss_station import Station
 from roamcast.mss_station.admin import join_files
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.errors import CannotBind
 from tests.support.harness import until
@@ -182,7 +182,7 @@ def test_a_stored_malformed_address_costs_only_its_link(
     malformed = {"hosts": f"tcp://{host}:1", "stations": f"tcp://{host}:2"}
     edit(group, "s2", {**malformed, "bind-hosts": card.hosts, "bind-stations": card.stations})
     s1, s2 = group.start("s1", alone=True), group.start("s2")
-    until(lambda: look(s1.path)[2].record("s2").hosts == malformed["hosts"], "s1 learns the addresses")
+    until(lambda: read_configuration(s1.path)[2].record("s2").hosts == malformed["hosts"], "s1 learns the addresses")
     until(lambda: re.match("name lookup failed|cannot connect", link(s1)["reason"]), "s1 says why it has no link")
     s1.stop()
     assert s1.error is None

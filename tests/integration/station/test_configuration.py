@@ -15,10 +15,10 @@ import pytest
 from examples.support.relay import free_port
 from roamcast.middleware.model.config_records import DropEntry, Entry, PutEntry, PutHistory, Version
 from roamcast.middleware.model.host_frames import Ack, Refused
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.signing import Signer
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_history, read_lan
@@ -60,7 +60,7 @@ def move(group: Any, name: str) -> tuple[str, str]:
 
 
 def endpoints(group: Any, seen_by: str, of: str) -> tuple[str, str]:
-    (record,) = [each for each in look(group.path(seen_by))[2].members() if each.id == of]
+    (record,) = [each for each in read_configuration(group.path(seen_by))[2].members() if each.id == of]
     return record.hosts, record.stations
 
 
@@ -177,8 +177,8 @@ def test_what_was_written_while_a_station_was_down_reaches_it(
     told(capsys, group, "s2", "config set", "settings/attach-burst", "11")
     group.start("s2")
     until(lambda: equal(group))
-    assert look(group.path("s1"))[2].settings().attach_burst == 11
-    assert look(group.path("s2"))[2].settings().window_entries == 512
+    assert read_configuration(group.path("s1"))[2].settings().attach_burst == 11
+    assert read_configuration(group.path("s2"))[2].settings().window_entries == 512
 
 
 def test_two_writes_at_once_have_one_winner_and_the_loser_is_shown(
@@ -311,4 +311,4 @@ def test_a_full_store_takes_no_change_and_says_so(
     running.execute("PRAGMA max_page_count = 1000000")
     until(lambda: running.status()["store"]["state"] == "open")
     assert main(["config", "set", str(group.path("s1")), "settings/attach-burst", "5"]) == 0
-    assert look(group.path("s1"))[2].settings().attach_burst == 5
+    assert read_configuration(group.path("s1"))[2].settings().attach_burst == 5

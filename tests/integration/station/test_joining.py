@@ -13,8 +13,8 @@ import pytest
 
 from roamcast.middleware.model.host_frames import Ack, Uack
 from roamcast.middleware.model.rows import Kind
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
@@ -32,7 +32,7 @@ def serving(running: Any) -> bool:
 
 
 def members(group: Any, at: str) -> dict[str, int]:
-    return {record.id: record.slot for record in look(group.path(at))[2].members()}
+    return {record.id: record.slot for record in read_configuration(group.path(at))[2].members()}
 
 
 # ---- counted in ----
@@ -160,7 +160,7 @@ def test_wherever_the_command_is_killed_it_goes_on_when_it_is_given_again(
     assert config.card.slot == 3 and members(group, "s1") == {"s1": 1, "s2": 2, "s3": 3}
     third = group.start("s3")
     until(lambda: serving(third))
-    assert look(newcomer.path)[2].faults == []
+    assert read_configuration(newcomer.path)[2].faults == []
 
 
 def test_the_sponsor_may_be_down_in_between(make_group: MakeGroup, until: Until) -> None:
@@ -299,7 +299,7 @@ def test_a_station_whose_store_went_back_comes_back_as_another_one(
     assert (card.id, card.slot) == ("s2.2", 3)
     second = group.start("s2")
     until(lambda: serving(second))
-    states = {record.id: record.state for record in look(group.path("s1"))[2].members()}
+    states = {record.id: record.state for record in read_configuration(group.path("s1"))[2].members()}
     assert states == {"s1": "active", "s2": "lost", "s2.2": "active"}
 
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from roamcast.middleware.model.host_frames import Ack, Uack
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.keys import NEXT_FILE, read_host_keys
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.files import StationConfig, read_station
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import UNKNOWN_KEY, UP, WRONG_KEY, connect_host, new_context
@@ -25,7 +25,7 @@ def linked(group: Any) -> bool:
 
 
 def known_keys(group: Any, seen_by: str, of: str) -> tuple[str, ...]:
-    return look(group.path(seen_by))[2].keys(of)
+    return read_configuration(group.path(seen_by))[2].keys(of)
 
 
 def what_becomes(endpoint: str, keys: CurveKeys, server_key: str, until: Until) -> str:
@@ -67,7 +67,7 @@ def test_new_keys_take_over_and_the_old_ones_open_no_door(make_group: MakeGroup,
     host.broadcast(1, b"hosts see nothing of it")
     assert host.hear(Uack).lastseq == 1
     assert main(["config", "set", str(group.path("s1")), "settings/window-entries", "7"]) == 0
-    until(lambda: look(group.path("s3"))[2].settings().window_entries == 7)
+    until(lambda: read_configuration(group.path("s3"))[2].settings().window_entries == 7)
     group.running["s1"].stop()
     group.start("s1")
     until(lambda: linked(group))
@@ -131,6 +131,10 @@ def test_the_key_for_hosts_is_another_one_at_once_and_the_links_stay(
     refused = group.host(ann, 1)
     assert until(lambda: next(iter(refused.monitor.changes()), "")) == WRONG_KEY
     assert read_station(group.path("s1")).keys == old.keys and linked(group)
-    until(lambda: [one.key_for_hosts for one in look(group.path("s2"))[2].members() if one.id == "s1"] == [key])
+    until(
+        lambda: (
+            [one.key_for_hosts for one in read_configuration(group.path("s2"))[2].members() if one.id == "s1"] == [key]
+        )
+    )
     bob = group.enrol("bob")
     assert group.host(bob, 1).attach().e == 1

@@ -11,9 +11,9 @@ import pytest
 
 from roamcast.middleware.model.config_records import Entry, LanImage, PutEntry, PutFound, PutHistory, Version
 from roamcast.middleware.model.settings import DAY
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import read_station
@@ -182,7 +182,7 @@ def test_a_host_is_enrolled_given_a_new_key_and_revoked(operator: Operator, tmp_
     card = operator.json("config get", "hosts/ann")["value"]
     key = generate().public
     operator.told("config set", "hosts/ann", json.dumps({**card, "key": key}))
-    directory = look(operator.path)[2]
+    directory = read_configuration(operator.path)[2]
     assert directory.host(key) is not None and directory.host(card["key"]) is None
     bobs = operator.json("config get", "hosts/bob")["value"]["key"]
     code, _, err = operator.run("config set", "hosts/ann", json.dumps({**card, "key": bobs}))

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from roamcast.mss_station.admin import client
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import hosts, main
 from roamcast.mss_station.config.schema import HostRecord
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system import control
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.identity.curve import generate
@@ -54,7 +54,7 @@ def silence(station: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def card_of(station: Path, name: str) -> HostRecord | None:
-    return look(station)[2].named(name)
+    return read_configuration(station)[2].named(name)
 
 
 def test_no_answer_keeps_the_key_and_the_same_command_enrols_with_it(
@@ -97,10 +97,10 @@ def test_a_request_that_was_done_after_all_is_found_done(
     out = tmp_path / "ann.toml"
     with silence(station, monkeypatch):
         enrol("ann", out)
-    before = look(station)
+    before = read_configuration(station)
     assert enrol("ann", out)[0] == 0
-    looks = iter([before, look(station)])
-    monkeypatch.setattr(hosts, "look", lambda path: next(looks))
+    looks = iter([before, read_configuration(station)])
+    monkeypatch.setattr(hosts, "read_configuration", lambda path: next(looks))
     assert enrol("ann", out)[0] == 0
 
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory, Version
-from roamcast.mss_station.admin.client import look
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config import topic_schema, topic_updates
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.topic_schema import TopicCard
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.runtime.bootstrap import open_store
@@ -62,7 +62,7 @@ class Operator:
         return {key: entry.value for key, entry in entries if key.startswith(prefixes) and entry.value is not None}
 
     def who(self, topic: str, right: str) -> Sequence[str] | None:
-        return look(self.path)[2].book.who(topic, right)
+        return read_configuration(self.path)[2].book.who(topic, right)
 
     def number(self, topic: str) -> int:
         return topic_schema.read_topic(f"topics/{topic}", self.held()[f"topics/{topic}"]).number
