@@ -1,1 +1,1 @@
-"""Audits of delivery logs: what was lost, doubled or out of order, from the logs alone."""
+"""Audit of delivery logs: find lost, duplicated and reordered messages from the logs alone."""

@@ -1,7 +1,7 @@
 """The command `roamcast-audit`, and the same as a main for spark-submit.
 
 Exit codes: 0 clean, 1 a promise was broken, 2 wrong use, 3 could not run, 4 undecided: evidence is missing or not to be
-trusted. Source: audit.md R1.
+trusted.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from types import FrameType
 from typing import NoReturn
 
-from roamcast.analytics.days import WHOLE, today
+from roamcast.analytics.model.days import WHOLE, today
 from roamcast.analytics.progress import Progress
 from roamcast.transport.url_secrets import shown
 

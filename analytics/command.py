@@ -1,4 +1,4 @@
-"""One call of `roamcast-audit`: engine, keys, the days that are opened again, the day that is meant, their reports."""
+"""One run of `roamcast-audit`: start the engine, re-audit provisional days, audit the requested day, publish."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from contextlib import ExitStack
 from importlib.metadata import version
 from pathlib import Path
 
-from roamcast.analytics import keys, nights
-from roamcast.analytics.carried import path_of, provisional_days
-from roamcast.analytics.days import WHOLE
-from roamcast.analytics.engine import Engine, EngineError
-from roamcast.analytics.engine_local import LocalEngine
+from roamcast.analytics.engines.base import Engine, EngineError
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.ingest import keys
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.verdict import EXIT_CODES
+from roamcast.analytics.nightly import nights
+from roamcast.analytics.nightly.carried import path_of, provisional_days
 from roamcast.analytics.progress import Progress
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.publish import HTML, JSON, PublishError, locked, publish
 from roamcast.analytics.report.summary import About
-from roamcast.analytics.verdict import EXIT_CODES
 
 FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 """Why an audit cannot run; the text says what to do."""
@@ -48,7 +49,7 @@ class Audit:
         deliveries = str(self._out / "deliveries") if options.deliveries else None
         if options.engine == "local":
             return LocalEngine(deliveries=deliveries), "local"
-        from roamcast.analytics.engine_spark import SparkEngine
+        from roamcast.analytics.engines.spark.engine import SparkEngine
 
         self._progress("starting Spark")
         staging = options.staging or str(self._out / ".staging")

@@ -21,13 +21,13 @@ from benchmarks import audit_sql
 from benchmarks.child import Json
 from benchmarks.cpu import Cost, measured, peak_mib
 from benchmarks.plan import Plan
-from roamcast.analytics.engine import Engine, Report, silent
-from roamcast.analytics.engine_local import LocalEngine
-from roamcast.analytics.engine_spark import SparkEngine
-from roamcast.analytics.ingest import ingest
-from roamcast.analytics.judgement import Case, Options
-from roamcast.analytics.nights import everything
-from roamcast.analytics.verdict import CLEAN
+from roamcast.analytics.checks.case import Case, Options
+from roamcast.analytics.engines.base import Engine, Report, silent
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.ingest.merge import ingest
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.nightly.nights import everything
 from tests.unit.analytics import made_logs
 
 STATIONS, HOSTS, MOVES = 50, 200, 6

@@ -1,1 +1,1 @@
-"""The checks of the audit: each is a pure function from columns to findings; none reads a file or knows an engine."""
+"""The audit's checks: pure functions from columns to findings, independent of files and engines."""

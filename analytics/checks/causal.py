@@ -1,9 +1,9 @@
-"""Causal order by happened-before from program order alone; and by stamps, on the same pairs.
+"""Causal order check, by happened-before derived from program order and by vector timestamps.
 
-Source: audit.md 3.2. A violation needs an inversion against the verified clock T: x before y in happened-before, and a
-receiver that was given y first. Only rows with T below the running maximum are looked at. Whether x is *direct* for y
-(the sender of y had been given x before it sent y) is one question about one client: `streams.Places`. Between direct
-pairs there can be mail, or messages on topics, that this receiver never gets; they are followed back down to T of x.
+A violation needs an inversion against the verified clock T: x before y in happened-before, and a receiver that was
+given y first. Only rows with T below the running maximum are looked at. Whether x is *direct* for y (the sender of y
+had been given x before it sent y) is one question about one client: `Places`. Between direct pairs there can be mail,
+or messages on topics, that this receiver never gets; they are followed back down to T of x.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Any
 
 import numpy as np
 
+from roamcast.analytics.checks.derived.receivers import Receiver
 from roamcast.analytics.checks.stamps import Stamps
-from roamcast.analytics.columns import laid_out, place_text, starts_of
-from roamcast.analytics.history import MAIL, History
-from roamcast.analytics.receivers import Receiver
-from roamcast.analytics.tables import INFO, VIOLATION, Flags, Ints
+from roamcast.analytics.model.columns import laid_out, place_text, starts_of
+from roamcast.analytics.model.history import MAIL, History
+from roamcast.analytics.model.tables import INFO, VIOLATION, Flags, Ints
 
 LAG_MAX = 64
 """Rows before a late one that are tried one by one; beyond, only the last message of each sender is."""

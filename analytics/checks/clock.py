@@ -1,8 +1,8 @@
-"""The clock T of messages is a linear extension of happened-before: verified at each sender, and repaired if it is not.
+"""Verification and repair of the message clock T, which must be a linear extension of happened-before.
 
-Source: audit.md 3.2 step 1. If every send exceeds all that its sender had been given or had sent before, T orders all
-causes before their effects, and only rows against T need be looked at. A wrong T is repaired to the least one that
-does, T' = max(T, 1 + max T' of the direct predecessors), to a fixpoint: there is none if logs contradict each other.
+If every send exceeds all that its sender had been given or had sent before, T orders all causes before their effects,
+and only rows against T need be looked at. A wrong T is repaired to the least one that does, T' = max(T, 1 + max T' of
+the direct predecessors), to a fixpoint: there is none if logs contradict each other.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.columns import place_text
-from roamcast.analytics.history import History
-from roamcast.analytics.receivers import Receiver
-from roamcast.analytics.tables import Ints
+from roamcast.analytics.checks.derived.receivers import Receiver
+from roamcast.analytics.model.columns import place_text
+from roamcast.analytics.model.history import History
+from roamcast.analytics.model.tables import Ints
 
 NOT_EXTENDED = "clock_not_extension"
 

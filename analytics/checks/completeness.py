@@ -1,7 +1,7 @@
-"""Is the evidence whole? Segments, chains, heads that peers vouch for, stations that must have a log, known messages.
+"""Completeness check of the evidence: segments, hash chains, log heads seen by peers, and missing station logs.
 
-Source: audit.md 2.4, R4; field reports BL-69 to BL-73. Nothing here is a broken promise of delivery: what is missing or
-not to be trusted makes the audit undecided, names the station, and says what is missing.
+Nothing here is a broken promise of delivery: what is missing or not to be trusted makes the audit undecided, names the
+station, and says what is missing.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from typing import Any
 import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 
-from roamcast.analytics import tables
-from roamcast.analytics.history import History
-from roamcast.analytics.streams import Sessions
-from roamcast.analytics.tables import INFO, UNDECIDED, Tables
+from roamcast.analytics.checks.derived.streams import Sessions
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.history import History
+from roamcast.analytics.model.tables import INFO, UNDECIDED, Tables
 
 CLOSED_STATUS = "closed"
 UNSIGNED_STATUS = "unsigned"

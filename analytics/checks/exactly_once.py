@@ -1,9 +1,9 @@
-"""Each host gets each message of its audience exactly once: duplicates, skipped messages, and what sessions claim.
+"""Exactly-once check: duplicates, skipped messages, and sessions that count undelivered messages as delivered.
 
-Source: audit.md 3.3, R6; docs/reference/delivery-log.md. A message is *missing* if the host is past it (some station's
-stream of it is, or the base of a session) and it was never acknowledged, and no Discontinuity was told for it. What the
-host has not come to yet is *pending*. What a base claims that no session explains, because the session that the host
-names is in no log, cannot be told.
+See docs/reference/delivery-log.md. A message is *missing* if the host is past it (some station's stream of it is, or
+the base of a session) and it was never acknowledged, and no Discontinuity was told for it. What the host has not come
+to yet is *pending*. What a base claims that no session explains, because the session that the host names is in no log,
+cannot be told.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.columns import place_text, topic_text
-from roamcast.analytics.history import BROADCAST, TO_ALL, TO_ITSELF, TO_SUBSCRIBERS, History
-from roamcast.analytics.membership import Life, Membership
-from roamcast.analytics.owed import Owed
-from roamcast.analytics.streams import Deliveries, Sessions
-from roamcast.analytics.tables import INFO, UNDECIDED, Ints
+from roamcast.analytics.checks.derived.membership import Life, Membership
+from roamcast.analytics.checks.derived.owed import Owed
+from roamcast.analytics.checks.derived.streams import Deliveries, Sessions
+from roamcast.analytics.model.columns import place_text, topic_text
+from roamcast.analytics.model.history import BROADCAST, TO_ALL, TO_ITSELF, TO_SUBSCRIBERS, History
+from roamcast.analytics.model.tables import INFO, UNDECIDED, Ints
 
 JOINED_AT = -(1 << 32)
-"""Where the positions of a new incarnation begin; as in middleware/host_frames.py, a test compares them."""
+"""Where the positions of a new incarnation begin; as in middleware/model/host_frames.py, a test compares them."""
 
 PER_HOST_MAX = 100
 """Findings of one kind at one host that are told one by one; the rest is counted in the last one."""

@@ -1,7 +1,7 @@
-"""FIFO order per sender and per origin station, at hosts and stations; and holes in a station's order.
+"""FIFO order check per sender and per origin station, and detection of gaps in a station's order.
 
-Source: audit.md 3.3. Every stream is numbered. First occurrences are laid out by (sender, number) or by (origin, n):
-neighbours must come in that order. No row is sorted.
+Every stream is numbered. First occurrences are laid out by (sender, number) or by (origin, n): neighbours must come in
+that order. No row is sorted.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Any
 import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 
-from roamcast.analytics import tables
-from roamcast.analytics.columns import place_text, starts_of
-from roamcast.analytics.history import History
-from roamcast.analytics.receivers import Receiver
-from roamcast.analytics.tables import UNDECIDED, Flags, Ints
+from roamcast.analytics.checks.derived.receivers import Receiver
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.columns import place_text, starts_of
+from roamcast.analytics.model.history import History
+from roamcast.analytics.model.tables import UNDECIDED, Flags, Ints
 
 PER_RECEIVER_MAX = 100
 """Findings of one kind at one receiver that are told one by one; the rest is counted in the last one."""

@@ -1,6 +1,6 @@
-"""Journals of agents against what the stations claim.
+"""Comparison of agent journals with the deliveries that stations logged.
 
-Source: docs/reference/delivery-log.md. The application's own record is the better witness: where a host has a journal,
+See docs/reference/delivery-log.md. The application's own record is the better witness: where a host has a journal,
 exactly-once and order are judged by it, and this check tells where the stations' claims differ. Of what an agent had
 not written yet when it was killed the stations' word is taken, and that is told.
 """
@@ -11,11 +11,11 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.columns import found, place_of, place_text
-from roamcast.analytics.history import NEVER, History
-from roamcast.analytics.receivers import LEFT_BEHIND, Journals
-from roamcast.analytics.streams import Deliveries
-from roamcast.analytics.tables import INFO, UNDECIDED, Flags, Ints, Tables
+from roamcast.analytics.checks.derived.receivers import LEFT_BEHIND, Journals
+from roamcast.analytics.checks.derived.streams import Deliveries
+from roamcast.analytics.model.columns import found, place_of, place_text
+from roamcast.analytics.model.history import NEVER, History
+from roamcast.analytics.model.tables import INFO, UNDECIDED, Flags, Ints, Tables
 
 PER_CLIENT_MAX = 100
 

@@ -1,8 +1,8 @@
-"""Latencies as histograms that add up, and what a handoff cost a host.
+"""Mergeable latency histograms, and the delivery gaps that handoffs cause.
 
-Source: audit.md 3.3. 64 buckets per decade: a percentile is exact to 3.7 %. Latency of a delivery: from the order event
-at the message's origin to the acknowledgement at the host's station, so two stations' clocks; what is negative is
-counted apart (bucket NEGATIVE) and is a matter of clocks, not of order.
+64 buckets per decade: a percentile is exact to 3.7 %. Latency of a delivery: from the order event at the message's
+origin to the acknowledgement at the host's station, so two stations' clocks; what is negative is counted apart (bucket
+NEGATIVE) and is a matter of clocks, not of order.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 
-from roamcast.analytics import tables
-from roamcast.analytics.history import History, StationOrder
-from roamcast.analytics.streams import Deliveries
-from roamcast.analytics.tables import Ints
+from roamcast.analytics.checks.derived.streams import Deliveries
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.history import History, StationOrder
+from roamcast.analytics.model.tables import Ints
 
 PER_DECADE = 64
 HOUR = 3_600_000_000

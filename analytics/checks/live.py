@@ -1,8 +1,8 @@
-"""Live messages: in one causal order with all else at every station, once, in time; and the same at hosts by journals.
+"""Checks of live messages: causal order, no duplicates and deadlines, at stations and in agent journals.
 
-Source: docs/internals/delta-causal.md, 'In the one order'; its specification, B.c: J2, J3, J7. Every finding rests on
-rows that are there: a log may lack what it tells of live messages, and nothing follows from that. All of a part is
-looked up in sorted columns; the loops are over stations and over hosts with journals.
+See docs/internals/delta-causal.md. Every finding rests on rows that are there: a log may lack what it tells of live
+messages, and nothing follows from that. All of a part is looked up in sorted columns; the loops are over stations and
+over hosts with journals.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics import tables
-from roamcast.analytics.columns import place_text
-from roamcast.analytics.history import NEVER, History
-from roamcast.analytics.lives import Lives, live_name
-from roamcast.analytics.receivers import Journals
-from roamcast.analytics.tables import INFO, UNDECIDED, VIOLATION, Flags, Ints, Tables
+from roamcast.analytics.checks.derived.lives import Lives, live_name
+from roamcast.analytics.checks.derived.receivers import Journals
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.columns import place_text
+from roamcast.analytics.model.history import NEVER, History
+from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION, Flags, Ints, Tables
 
 TOLD_MAX = 100
 """Findings of one kind, station or host that are told one by one; the rest is counted in the last one."""

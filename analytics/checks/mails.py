@@ -1,9 +1,9 @@
-"""Station mail: posted before it arrives, once, nothing skipped, in causal order; its numbers and headers.
+"""Checks of station mail: no invention, duplicate or loss, causal order, and consistent numbers and headers.
 
-Source: docs/internals/causal-unicast.md, Promise. A header's V is not believed: it must be what its sender had been
-delivered by then. If that holds everywhere, V is the past of a mail, and what V counts to a station must have been
-delivered there before. Per pair of stations these are sorted numbers and searches; nothing is looked at mail by mail.
-Memory: 8 bytes per mail and station.
+See docs/internals/causal-unicast.md. A header's V is not believed: it must be what its sender had been delivered by
+then. If that holds everywhere, V is the past of a mail, and what V counts to a station must have been delivered there
+before. Per pair of stations these are sorted numbers and searches; nothing is looked at mail by mail. Memory: 8 bytes
+per mail and station.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics import tables
-from roamcast.analytics.columns import found, message_key, starts_of
-from roamcast.analytics.tables import INFO, UNDECIDED, VIOLATION, Flags, Ints, Tables
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.columns import found, message_key, starts_of
+from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION, Flags, Ints, Tables
 
 TOLD_MAX = 100
 """Findings of one kind that are told one by one; the rest is counted in the last one."""

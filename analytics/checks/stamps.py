@@ -1,7 +1,7 @@
-"""Stamps: what they cover, and whether they are honest.
+"""Lookup and verification of vector timestamps (stamps).
 
-Source: audit.md 3.2 step 6; middleware/rows.py, `Row.stamp`. A stamp says per station how much of its stream came
-before. Rows carry what changed against the row before of the same station: a value is looked up, no vector is made.
+See middleware/model/rows.py, `Row.stamp`. A stamp says per station how much of its stream came before. Rows carry what
+changed against the row before of the same station: a value is looked up, no vector is made.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Any
 import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 
-from roamcast.analytics import tables
-from roamcast.analytics.columns import N_BITS, place_text
-from roamcast.analytics.history import NEVER, History
-from roamcast.analytics.membership import Membership
-from roamcast.analytics.receivers import Receiver
-from roamcast.analytics.tables import Flags, Ints
+from roamcast.analytics.checks.derived.membership import Membership
+from roamcast.analytics.checks.derived.receivers import Receiver
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.columns import N_BITS, place_text
+from roamcast.analytics.model.history import NEVER, History
+from roamcast.analytics.model.tables import Flags, Ints
 
 UNKNOWN = -1
 """The stamp of this message is not known: the origin's log, or its beginning, is not there."""

@@ -1,1 +1,1 @@
-"""The report of a night: numbers as JSON, a page for people, a few lines for a terminal, tables as Parquet."""
+"""The report of one day: JSON, an HTML page, a text summary and Parquet tables."""

@@ -1,4 +1,4 @@
-"""The numbers of a day: of all, by hour, by station, by host. Only what belongs to the day counts.
+"""Statistics of one day: totals and breakdowns by hour, station and host.
 
 Latencies come as histograms (checks/latency.py), exact to 3.7 %. Times in us. What there is nothing to tell of is None,
 never NaN.
@@ -16,13 +16,13 @@ import numpy.typing as npt
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.compute as pc  # type: ignore[import-untyped]
 
-from roamcast.analytics import tables
+from roamcast.analytics.checks.derived.streams import Sessions
 from roamcast.analytics.checks.latency import HOUR, NEGATIVE, PER_DECADE
-from roamcast.analytics.engine import Report
-from roamcast.analytics.history import NEVER
-from roamcast.analytics.streams import Sessions
-from roamcast.analytics.tables import Ints, is_given
-from roamcast.analytics.verdict import CLEAN, VIOLATED
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.history import NEVER
+from roamcast.analytics.model.tables import Ints, is_given
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
 
 Floats = npt.NDArray[np.float64]

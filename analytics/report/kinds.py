@@ -1,4 +1,4 @@
-"""What each kind of finding means, in a line, and what to do about it."""
+"""Title, explanation and suggested action for each kind of finding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What became of live messages in a day, station by station: taken, handed down, and missed by cause."""
+"""Per-station counts of accepted, delivered and missed live messages."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics import tables
-from roamcast.analytics.engine import Report
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.tables import Ints
 from roamcast.analytics.report.figures import names_of_stations
-from roamcast.analytics.tables import Ints
 from roamcast.middleware.model.delivery_log import CAUSES
 
 OVER = ("late", "behind", "expired")

@@ -1,4 +1,4 @@
-"""The summary as one HTML page: no script, nothing from outside, light or dark, for a wide screen or a phone.
+"""Rendering of the summary as one self-contained, responsive HTML page without scripts.
 
 Whatever a host is called and however much was found, it stays whole and below BYTES_MAX: less is shown of each kind.
 """
@@ -10,12 +10,12 @@ from html import escape
 from importlib.resources import files
 from typing import Any
 
-from roamcast.analytics.days import WHOLE
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots
 from roamcast.analytics.report.kinds import EVIDENCE
 from roamcast.analytics.report.proof import Proofs, name
 from roamcast.analytics.report.words import count, counted, duration, instant, listed, share, shown
-from roamcast.analytics.tables import INFO, UNDECIDED, VIOLATION
 
 BYTES_MAX = 300_000
 STEPS = ((20, 60), (8, 40), (3, 25), (1, 15), (0, 10))

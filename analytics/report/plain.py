@@ -1,13 +1,13 @@
-"""The summary as plain text, for a terminal or a mail: verdict, violations, what is missing, stations, worst hosts."""
+"""Rendering of the summary as plain text: verdict, violations, missing evidence, stations and worst hosts."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report.kinds import kind_of
 from roamcast.analytics.report.words import counted, duration, share, shown
-from roamcast.analytics.tables import VIOLATION
 
 HOSTS = 10
 NAME_MAX = 24

@@ -1,6 +1,6 @@
-"""Where in the logs a finding can be seen: station, segment, row and file of what its witness speaks of.
+"""Location of each finding in the logs: station, segment, row and file.
 
-Source: audit.md section 7. Only for the findings that are shown. A row is an event's place (`seq`) in its segment.
+Only for the findings that are shown. A row is an event's place (`seq`) in its segment.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.compute as pc  # type: ignore[import-untyped]
 
-from roamcast.analytics.columns import place_text
-from roamcast.analytics.engine import Report
-from roamcast.analytics.history import NEVER
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.model.columns import place_text
+from roamcast.analytics.model.history import NEVER
+from roamcast.analytics.model.tables import NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, Ints
 from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, ORDER, SENT, SESSION, kind_of
 from roamcast.analytics.report.words import shown
-from roamcast.analytics.tables import NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, Ints
 
 JOURNAL = "journal"
 

@@ -1,4 +1,4 @@
-"""Findings as HTML: by kind, what each one means and what to do, its witnesses, and where in the logs they stand."""
+"""Rendering of findings as HTML, with explanations, examples and log positions."""
 
 from __future__ import annotations
 

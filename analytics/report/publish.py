@@ -1,8 +1,8 @@
-"""Puts a day's report in its place: as a whole, or not at all.
+"""Atomic publication of a day's report directory.
 
 OUT/DAY has report.json, report.html, state.json and tables/*.parquet. All is written to a hidden folder and synced,
-then takes its place by renaming; an older report of the day is moved aside just before, and back if that fails.
-Whoever runs an audit holds OUT/.lock from before it reads the states until it has published. BL-74.
+then takes its place by renaming; an older report of the day is moved aside just before, and back if that fails. Whoever
+runs an audit holds OUT/.lock from before it reads the states until it has published.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from typing import Any
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.parquet as pq  # type: ignore[import-untyped]
 
-from roamcast.analytics import carried
-from roamcast.analytics.nights import Night
+from roamcast.analytics.nightly import carried
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import by_host, moves
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import About, summary

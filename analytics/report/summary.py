@@ -1,7 +1,7 @@
-"""A night as one JSON object: the verdict in a sentence, counts, findings with their places in the logs, numbers.
+"""The contents of report.json: verdict, counts, findings with log positions, and statistics.
 
-Source: audit.md section 7. Two runs of the same night give the same object but for `run`. Times in us; what there is
-nothing to tell of is null. Findings are always counted in full; of each kind EXAMPLES are told.
+Two runs of the same night give the same object but for `run`. Times in us; what there is nothing to tell of is null.
+Findings are always counted in full; of each kind EXAMPLES are told.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from roamcast.analytics.days import WHOLE
-from roamcast.analytics.nights import Night
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.tables import INFO, NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, UNDECIDED, VIOLATION
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import figures, live
 from roamcast.analytics.report.kinds import EVIDENCE, kind_of
 from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.words import counted, listed, shown
-from roamcast.analytics.tables import INFO, NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, UNDECIDED, VIOLATION
-from roamcast.analytics.verdict import CLEAN, VIOLATED
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
 

@@ -1,4 +1,4 @@
-"""Numbers, times and foreign text as people read them. Times are UTC, whatever the machine's time zone is."""
+"""Formatting of numbers, UTC times and untrusted text for display."""
 
 from __future__ import annotations
 

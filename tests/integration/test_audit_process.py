@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.analytics import cli
-from roamcast.analytics.spark.java import java_home
+from roamcast.analytics.engines.spark.java import java_home
 
 DAY = "2026-01-01"
 

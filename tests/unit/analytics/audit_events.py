@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 Row = tuple[int, str, Sequence[Any]]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.engine import Report
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import EVENTS
 from tests.unit.analytics import audit_events
 

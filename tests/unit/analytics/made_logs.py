@@ -11,8 +11,8 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.evidence import Columns, Segment
-from roamcast.analytics.tables import Ints
+from roamcast.analytics.model.evidence import Columns, Segment
+from roamcast.analytics.model.tables import Ints
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.writer import SegmentEncoder

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.carried import Carried
-from roamcast.analytics.nights import Night, run_night
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, run_night
 from roamcast.analytics.report.summary import About, summary
 from tests.unit.analytics.audit_world import NOON, A, World, story
 

@@ -6,8 +6,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.reading import decode
+from roamcast.analytics.ingest.reading import decode
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.writer import SegmentEncoder

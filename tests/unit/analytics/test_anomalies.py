@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from roamcast.analytics import history, membership, tables
-from roamcast.analytics.engine import Report
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.judgement import Options
-from roamcast.analytics.verdict import CLEAN, VIOLATED
+from roamcast.analytics.checks.case import Options
+from roamcast.analytics.checks.derived import membership
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model import history, tables
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.middleware.model import delivery_log
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story

@@ -7,10 +7,10 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-from roamcast.analytics.carried import path_of, provisional_days, save
-from roamcast.analytics.engine_local import LocalEngine, audit, audit_directory
-from roamcast.analytics.nights import Source, audit_night
-from roamcast.analytics.reading import decode
+from roamcast.analytics.engines.local import LocalEngine, audit, audit_directory
+from roamcast.analytics.ingest.reading import decode
+from roamcast.analytics.nightly.carried import path_of, provisional_days, save
+from roamcast.analytics.nightly.nights import Source, audit_night
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.writer import SegmentEncoder
 from tests.unit.analytics.audit_world import NAMES, A, World, story

@@ -8,11 +8,11 @@ from typing import Any
 import numpy as np
 import pytest
 
-from roamcast.analytics import bounds
-from roamcast.analytics.carried import Carried
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.nights import run_night
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.ingest import bounds
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import run_night
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.transport.limits import SLOT_MAX

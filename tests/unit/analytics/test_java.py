@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.analytics.engine import EngineError
-from roamcast.analytics.spark.java import java_home
-from roamcast.analytics.spark.session import is_told, reason
+from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.spark.java import java_home
+from roamcast.analytics.engines.spark.session import is_told, reason
 
 FAKE = """#!/bin/sh
 case "$1" in --add-modules=*) [ {vector} = yes ] || exit 1; shift;; esac

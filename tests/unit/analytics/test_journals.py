@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.tables import UNDECIDED
-from roamcast.analytics.verdict import CLEAN, VIOLATED
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.unit.analytics.audit_world import A, B, C, of_severity, story
 
 

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from roamcast.analytics import keys
-from roamcast.analytics.carried import Carried
-from roamcast.analytics.engine_local import LocalEngine
-from roamcast.analytics.nights import Night, Source, audit_whole, run_night
-from roamcast.analytics.reading import decode, no_keys
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.ingest import keys
+from roamcast.analytics.ingest.reading import decode, no_keys
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, Source, audit_whole, run_night
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 from tests.unit.analytics.audit_world import story

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.carried import Carried
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.nights import Night, run_night
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, run_night
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, story
 

@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.carried import Carried
+from roamcast.analytics.checks.case import Options
 from roamcast.analytics.checks.completeness import Before
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.judgement import Options
-from roamcast.analytics.nights import Night, run_night
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, run_night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.positions import Positions
-from roamcast.analytics.verdict import CLEAN, VIOLATED
 from tests.unit.analytics import audit_events, simulated, simulated_mails
 from tests.unit.analytics.audit_world import NOON, of_severity, story
 from tests.unit.analytics.simulated_mails import Rows

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.analytics.carried import Carried, load_before, path_of, provisional_days, save
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.judgement import Options
-from roamcast.analytics.nights import Night, key_of, run_night, span
+from roamcast.analytics.checks.case import Options
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.nightly.carried import Carried, load_before, path_of, provisional_days, save
+from roamcast.analytics.nightly.nights import Night, key_of, run_night, span
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, A, B, C, story
 

@@ -13,11 +13,11 @@ from itertools import combinations
 
 import pytest
 
-from roamcast.analytics import engine_local
 from roamcast.analytics.checks import causal
-from roamcast.analytics.engine import Report
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.engines import local
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events
 
@@ -190,4 +190,4 @@ def test_far_late_rows_need_only_the_last_of_each_sender(seed: int, monkeypatch:
     rng = random.Random(seed)
     for _ in range(150):
         wild = Wild(rng)
-        compare(wild, engine_local.audit(wild.segments()))
+        compare(wild, local.audit(wild.segments()))

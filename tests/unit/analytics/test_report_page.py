@@ -9,10 +9,10 @@ from xml.etree import ElementTree
 
 import pytest
 
-from roamcast.analytics.carried import Carried
-from roamcast.analytics.days import WHOLE
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.nights import Night, run_night
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, run_night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.page import BYTES_MAX, page
 from roamcast.analytics.report.plain import text

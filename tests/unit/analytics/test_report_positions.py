@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.days import WHOLE
-from roamcast.analytics.engine_local import LocalEngine
-from roamcast.analytics.nights import Source, audit_whole
-from roamcast.analytics.reading import read
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.ingest.reading import read
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.nightly.nights import Source, audit_whole
 from roamcast.analytics.report.summary import summary
 from roamcast.transport.segment.format import SegmentHeader
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, C, story

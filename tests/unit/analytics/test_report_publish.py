@@ -12,8 +12,9 @@ from typing import Any
 import pyarrow.parquet as pq  # type: ignore[import-untyped]
 import pytest
 
-from roamcast.analytics import carried, tables
-from roamcast.analytics.nights import Night
+from roamcast.analytics.model import tables
+from roamcast.analytics.nightly import carried
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import publish as publishing
 from roamcast.analytics.report.publish import PublishError, locked, publish
 from tests.unit.analytics.audit_world import story

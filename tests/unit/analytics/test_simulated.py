@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.verdict import CLEAN, VIOLATED
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.unit.analytics import simulated
 
 

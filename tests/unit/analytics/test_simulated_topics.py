@@ -8,10 +8,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from roamcast.analytics.engine import Report
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.history import TO_SUBSCRIBERS
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.history import TO_SUBSCRIBERS
 from tests.unit.analytics import simulated, simulated_journals
 from tests.unit.analytics.test_nights import DAYS, nights
 

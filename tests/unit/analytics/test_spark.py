@@ -15,15 +15,15 @@ from typing import Any
 import pyarrow.parquet as pq
 import pytest
 
-from roamcast.analytics import lives
-from roamcast.analytics.carried import load_before, save
-from roamcast.analytics.engine import EngineError, Report
-from roamcast.analytics.engine_local import LocalEngine
-from roamcast.analytics.engine_spark import SparkEngine
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.ingest import ingest
-from roamcast.analytics.judgement import Options
-from roamcast.analytics.nights import Source, audit_night, run_night, span
+from roamcast.analytics.checks.case import Options
+from roamcast.analytics.checks.derived import lives
+from roamcast.analytics.engines.base import EngineError, Report
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.ingest.merge import ingest
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.nightly.carried import load_before, save
+from roamcast.analytics.nightly.nights import Source, audit_night, run_night, span
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
 from tests.unit.analytics import simulated, simulated_journals, simulated_mails, test_mails
 from tests.unit.analytics.audit_world import A, B, story

@@ -11,14 +11,14 @@ import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
-from roamcast.analytics.days import WHOLE
-from roamcast.analytics.engine import EngineError
-from roamcast.analytics.engine_local import LocalEngine
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.ingest import ingest
-from roamcast.analytics.judgement import Case, Options
-from roamcast.analytics.spark.events import DAYS_MAX, UNKNOWN_DAY, PartWriter, read_parts
-from roamcast.analytics.staging import Folder, Staging, local_path
+from roamcast.analytics.checks.case import Case, Options
+from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.spark.events import DAYS_MAX, UNKNOWN_DAY, PartWriter, read_parts
+from roamcast.analytics.engines.staging import Folder, Staging, local_path
+from roamcast.analytics.ingest.merge import ingest
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.evidence import Segment
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import NOON, story
 

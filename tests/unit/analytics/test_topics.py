@@ -9,13 +9,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from roamcast.analytics import subscription_ends, tables
-from roamcast.analytics.carried import Carried, load_before, save
 from roamcast.analytics.checks import exactly_once
-from roamcast.analytics.engine import Report
-from roamcast.analytics.engine_local import audit
-from roamcast.analytics.nights import Night, run_night
-from roamcast.analytics.verdict import CLEAN, VIOLATED
+from roamcast.analytics.checks.derived import subscriptions
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.local import audit
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
+from roamcast.analytics.nightly.carried import Carried, load_before, save
+from roamcast.analytics.nightly.nights import Night, run_night
 from roamcast.middleware.model import delivery_log, host_frames
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import (
@@ -245,7 +246,7 @@ def test_kinds_are_those_of_the_rows() -> None:
         (tables.is_on_topic, TOPIC_KINDS | PRESENCE_KINDS),
     ):
         assert set(kinds[told_by(kinds)].tolist()) == meant
-    assert subscription_ends.BEFORE == delivery_log.BEFORE
+    assert subscriptions.BEFORE == delivery_log.BEFORE
     assert exactly_once.JOINED_AT == host_frames.JOINED_AT
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.rows import PRESENCE, Kind
 from tests.unit.analytics import audit_events
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World

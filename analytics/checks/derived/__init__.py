@@ -1,0 +1,1 @@
+"""Structures that the checks derive from the tables: sessions, deliveries, subscriptions and membership."""

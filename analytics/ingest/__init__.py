@@ -1,0 +1,1 @@
+"""Reading and verification of log segments, and their conversion into tables."""

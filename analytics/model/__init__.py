@@ -1,0 +1,1 @@
+"""Data shared by all stages of the audit: table schemas, segments, message history and verdicts."""

@@ -1,0 +1,1 @@
+"""The incremental day-by-day audit and the state that it carries between runs."""
