@@ -10,11 +10,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from examples.support.cluster import must, run_command
-from roamcast.analytics import keys
-from roamcast.analytics.engine import Report
-from roamcast.analytics.engine_local import LocalEngine
-from roamcast.analytics.nights import Source, audit_whole
-from roamcast.analytics.verdict import CLEAN
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.ingest import keys
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.nightly.nights import Source, audit_whole
 from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.simulator.scenarios.stations.options import draw
 from roamcast.middleware.simulator.scenarios.stations.run import Simulation, play
 from tests.unit.analytics import audit_events

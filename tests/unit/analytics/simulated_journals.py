@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.model.evidence import Segment
 from roamcast.mh_agent import journal
 from roamcast.middleware.simulator.nodes import host as host_node
 from roamcast.middleware.simulator.nodes.station import WALL_ZERO

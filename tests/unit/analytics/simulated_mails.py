@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.evidence import Segment
+from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.mail_records import MailImage, MailWrite
 from roamcast.middleware.simulator.nodes.unicast import MailNode
 from roamcast.middleware.simulator.scenarios.unicast.options import draw_unicast

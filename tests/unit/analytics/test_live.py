@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.engine import Report
-from roamcast.analytics.engine_local import LocalEngine, audit
-from roamcast.analytics.evidence import Segment
-from roamcast.analytics.lives import LiveTables
-from roamcast.analytics.nights import run_whole
+from roamcast.analytics.checks.derived.lives import LiveTables
+from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.local import LocalEngine, audit
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
+from roamcast.analytics.nightly.nights import run_whole
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.live import by_station
 from roamcast.analytics.report.positions import Positions
-from roamcast.analytics.verdict import CLEAN, VIOLATED
 from roamcast.middleware.model.delivery_log import CAUSES
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
 from tests.unit.analytics import simulated, simulated_journals

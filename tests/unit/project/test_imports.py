@@ -58,7 +58,9 @@ def test_only_the_spark_engine_knows_spark(package_sources):
 
 
 def test_spark_is_loaded_when_an_engine_is_made_and_not_before():
-    probe = "import sys, roamcast.analytics.engine_spark; print({'pyspark', 'py4j', 'pandas'} & set(sys.modules))"
+    probe = (
+        "import sys, roamcast.analytics.engines.spark.engine; print({'pyspark', 'py4j', 'pandas'} & set(sys.modules))"
+    )
     done = subprocess.run([sys.executable, "-c", probe], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "set()"
 
