@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from examples.support.relay import Gate
+from examples.support.relay import Proxy
 
 MOBILE = "mobile"
 """The client behind the shaped link."""
@@ -38,5 +38,5 @@ class Client(Protocol):
 class Engine:
     """A running server, the gate in front of it, and a function that creates the client `MOBILE` or `FIXED`."""
 
-    gate: Gate
+    proxy: Proxy
     client: Callable[[str], Client]

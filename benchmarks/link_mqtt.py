@@ -81,6 +81,6 @@ class MqttClient:
 @contextmanager
 def serve(home: Path, relay: Relay) -> Iterator[Engine]:
     with mosquitto.running(home) as port:
-        gate = relay.gate(f"tcp://{mosquitto.HOST}:{port}")
-        ports = {MOBILE: int(gate.endpoint.rpartition(":")[2]), FIXED: port}
-        yield Engine(gate, lambda name: MqttClient(home, name, ports[name]))
+        proxy = relay.proxy(f"tcp://{mosquitto.HOST}:{port}")
+        ports = {MOBILE: int(proxy.endpoint.rpartition(":")[2]), FIXED: port}
+        yield Engine(proxy, lambda name: MqttClient(home, name, ports[name]))

@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from benchmarks.link_clients import FIXED, MOBILE, Engine
-from examples.support.cluster import Station, must, replaced
+from examples.support.cluster import Station, check_command, replace_endpoint
 from examples.support.relay import Relay
 from roamcast.mh_agent import Agent, Message
 
@@ -46,15 +46,15 @@ class RoamcastClient:
 def serve(home: Path, relay: Relay) -> Iterator[Engine]:
     """Run a station that advertises the gate as its address, so that a reconnect cannot bypass the shaped link."""
     with closing(Station(home, 1)) as station:
-        gate = relay.gate(station.hosts)
-        addresses = ("--hosts", gate.endpoint, "--stations", station.stations)
-        must("mss-station", "init", station.directory, "--id", station.id, "--group", "bench", *addresses)
+        proxy = relay.proxy(station.hosts)
+        addresses = ("--hosts", proxy.endpoint, "--stations", station.stations)
+        check_command("mss-station", "init", station.directory, "--id", station.id, "--group", "bench", *addresses)
         with (station.directory / "station.toml").open("a") as settings:
             settings.write(f'bind-hosts = "{station.hosts}"\n')
         station.start()
         station.wait_ready()
         for name in (MOBILE, FIXED):
-            must("mss-station", "hosts", "enrol", station.directory, name, "--out", home / f"{name}.toml")
+            check_command("mss-station", "hosts", "enrol", station.directory, name, "--out", home / f"{name}.toml")
         direct = home / f"{FIXED}.toml"
-        direct.write_text(replaced(direct.read_text(), gate.endpoint, station.hosts))
-        yield Engine(gate, lambda name: RoamcastClient(home / f"{name}.toml"))
+        direct.write_text(replace_endpoint(direct.read_text(), proxy.endpoint, station.hosts))
+        yield Engine(proxy, lambda name: RoamcastClient(home / f"{name}.toml"))

@@ -42,7 +42,7 @@ class Trial:
 
     def __init__(self, server: Engine, profile: LinkProfile, payload_bytes: int, cancelled: threading.Event) -> None:
         self._server = server
-        self._gate = server.gate
+        self._gate = server.proxy
         self._profile = profile
         self._payload_bytes = payload_bytes
         self._cancelled = cancelled

@@ -19,7 +19,7 @@ from examples.demo.sites import Sites
 from examples.support import interrupts
 from examples.support.cluster import Cluster, Station
 from examples.support.link_profiles import PROFILES, LinkProfile
-from examples.support.relay import Gate, Relay
+from examples.support.relay import Proxy, Relay
 from roamcast.mh_agent import Presence
 
 WORKERS = 3
@@ -202,8 +202,8 @@ class Run:
         self.cluster.enrol(self.names)
         if options.network:
             self.say(f"network {options.network}: {self._network}")
-            for gate in self.cluster.host_gates.values():
-                gate.shape(self._network, seed=self.rng.getrandbits(32))
+            for proxy in self.cluster.host_proxies.values():
+                proxy.shape(self._network, seed=self.rng.getrandbits(32))
         for worker in self.workers:
             worker.start()
         for i, name in enumerate(self.names):
@@ -280,8 +280,8 @@ class Run:
 
     def _heal(self) -> None:
         self.later.clear()
-        for gate in self.relay.gates:
-            gate.heal()
+        for proxy in self.relay.proxies:
+            proxy.heal()
         self.cluster.start()
         self.operator.end_load()
         for worker in self.workers:
@@ -367,22 +367,22 @@ class Run:
             self.later.add(when, fault)
 
     def _hurt_a_link(self, end: float) -> None:
-        gates = [gate for gate in self.relay.gates if gate.connections]
-        if not gates:
+        proxies = [proxy for proxy in self.relay.proxies if proxy.connections]
+        if not proxies:
             return
-        gate: Gate = self.rng.choice(gates)
+        proxy: Proxy = self.rng.choice(proxies)
         kind = self.rng.choices(["cut", "black hole", "slow"], [6, 1, 1])[0]
         if kind == "cut":
-            self.faults.cuts += gate.cut()
+            self.faults.cuts += proxy.cut()
             return
         if kind == "black hole":
             self.faults.black_holes += 1
             up, down = self.rng.choice([(True, True), (True, False), (False, True)])
-            gate.swallow(up=up, down=down)
+            proxy.blackhole(up=up, down=down)
         else:
             self.faults.slowed += 1
-            gate.slow(delay_s=self.rng.uniform(0.05, 0.5))
-        self.later.add(min(end, time.monotonic() + self.rng.uniform(1, 4)), gate.heal)
+            proxy.slow(delay_s=self.rng.uniform(0.05, 0.5))
+        self.later.add(min(end, time.monotonic() + self.rng.uniform(1, 4)), proxy.heal)
 
     def _kill_station(self) -> None:
         sites = self.sites

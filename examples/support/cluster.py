@@ -2,7 +2,7 @@
 
 A `Cluster` lives in one directory: ``s1/ s2/ ...`` are the stations' own directories, ``s1.log ...`` what they print,
 ``hosts/NAME.toml`` the credentials. With a relay every link has a gate of its own: `host_gates[host, station]` and
-`station_gates[from, to]`; the credentials name the gates, and so do the routes in each station.toml and, for what a
+`station_proxies[from, to]`; the credentials name the gates, and so do the routes in each station.toml and, for what a
 station tells its hosts later, in ``hosts/NAME.routes`` (worker.py). Stations that join later have their gates already.
 """
 
@@ -24,7 +24,7 @@ from typing import Any
 
 from examples.support.founding import found_group
 from examples.support.interrupts import shielded
-from examples.support.relay import Gate, Relay, free_port
+from examples.support.relay import Proxy, Relay, free_port
 from roamcast.mss_station.cli import main as mss_station_main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ControlError, ask
@@ -51,7 +51,7 @@ def run_command(name: str, *arguments: object) -> subprocess.CompletedProcess[st
     return subprocess.run([program(name), *map(str, arguments)], capture_output=True, text=True, timeout=60)
 
 
-def must(name: str, *arguments: object) -> str:
+def check_command(name: str, *arguments: object) -> str:
     """Run a console script that has to succeed; returns what it printed. Raises CommandFailed."""
     done = run_command(name, *arguments)
     if done.returncode:
@@ -226,16 +226,16 @@ class Cluster:
         """Make the directories of `count` stations that know each other; `later` more may `join`. Nothing runs yet."""
         self.home = home
         self.relay = relay
-        self.host_gates: dict[tuple[str, str], Gate] = {}
-        self.station_gates: dict[tuple[str, str], Gate] = {}
+        self.host_proxies: dict[tuple[str, str], Proxy] = {}
+        self.station_proxies: dict[tuple[str, str], Proxy] = {}
         self.credentials: dict[str, Path] = {}
         (home / "hosts").mkdir(parents=True, exist_ok=True)
         everyone = [Station(home, slot) for slot in range(1, count + later + 1)]
         self.stations, self.newcomers = everyone[:count], everyone[count:]
         if relay is not None:
             for source, target in itertools.permutations(everyone, 2):
-                gate = self.station_gates[source.id, target.id] = relay.gate(target.stations)
-                source.routes[target.id] = gate.endpoint
+                proxy = self.station_proxies[source.id, target.id] = relay.proxy(target.stations)
+                source.routes[target.id] = proxy.endpoint
         for station in self.stations:
             station.init()
         if count > 1:
@@ -266,10 +266,10 @@ class Cluster:
             return
         text, routes = file.read_text(), {}
         for each in (*self.stations, *self.newcomers):
-            gate = self.host_gates[name, each.id] = self.relay.gate(each.hosts)
+            proxy = self.host_proxies[name, each.id] = self.relay.proxy(each.hosts)
             if each in self.stations:
-                text = replaced(text, each.hosts, gate.endpoint)
-            routes[each.hosts] = gate.endpoint
+                text = replace_endpoint(text, each.hosts, proxy.endpoint)
+            routes[each.hosts] = proxy.endpoint
         file.write_text(text)
         file.with_suffix(".routes").write_text(json.dumps(routes))
 
@@ -329,8 +329,8 @@ def host_names(station: Station) -> set[str]:
     return {card.name for card in (*directory.hosts(), *directory.revoked())}
 
 
-def replaced(text: str, endpoint: str, gate: str) -> str:
+def replace_endpoint(text: str, endpoint: str, proxy: str) -> str:
     """`text` with one endpoint put in another's place. Raises CommandFailed if it does not name it."""
     if f'"{endpoint}"' not in text:
         raise CommandFailed(f"expected {endpoint} in:\n{text}")
-    return text.replace(f'"{endpoint}"', f'"{gate}"')
+    return text.replace(f'"{endpoint}"', f'"{proxy}"')

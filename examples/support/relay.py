@@ -1,6 +1,6 @@
 """A TCP relay that shapes links like real networks and injects faults into them.
 
-`Relay` is a thread with an event loop; each `Gate` is one listening port in front of one target. Give every pair of
+`Relay` is a thread with an event loop; each `Proxy` is one listening port in front of one target. Give every pair of
 processes its own gate to control each link separately:
 
     relay = Relay()
@@ -33,7 +33,7 @@ from examples.demo.forwarding import CHUNK_BYTES, Conditions, Connection
 from examples.support.link_profiles import PROFILES, LinkProfile
 from examples.support.shaper import Shaper
 
-__all__ = ["PROFILES", "Gate", "LinkProfile", "Relay", "free_port"]
+__all__ = ["PROFILES", "Proxy", "LinkProfile", "Relay", "free_port"]
 
 PORTS = range(20_000, 32_000)
 """Below those from which systems choose the ports of outgoing connections: one that is free now stays free."""
@@ -64,15 +64,15 @@ class Relay:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="relay", daemon=True)
         self._thread.start()
-        self.gates: list[Gate] = []
+        self.proxies: list[Proxy] = []
 
-    def gate(self, target: str, host: str = "127.0.0.1") -> Gate:
+    def proxy(self, target: str, host: str = "127.0.0.1") -> Proxy:
         """Open a gate on a free port of `host` in front of `target`, ``tcp://host:port`` or ``tcp://[ipv6]:port``."""
         target_host, _, port = target.removeprefix("tcp://").rpartition(":")
-        gate = Gate(self, target_host.strip("[]"), int(port), listen_host=host.strip("[]"))
-        self.call(gate.listen())
-        self.gates.append(gate)
-        return gate
+        proxy = Proxy(self, target_host.strip("[]"), int(port), listen_host=host.strip("[]"))
+        self.call(proxy.listen())
+        self.proxies.append(proxy)
+        return proxy
 
     def call(self, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` in the relay's thread and wait for it."""
@@ -88,8 +88,8 @@ class Relay:
         self._loop.close()
 
     async def _shut(self) -> None:
-        for gate in self.gates:
-            await gate.shut()
+        for proxy in self.proxies:
+            await proxy.shut()
         rest = [task for task in asyncio.all_tasks() if task is not asyncio.current_task()]
         if rest:
             await asyncio.wait(rest, timeout=5)
@@ -101,7 +101,7 @@ class Relay:
         self.close()
 
 
-class Gate:
+class Proxy:
     """One port in front of one target. `accepted` and `cuts` count connections taken and connections reset by `cut`."""
 
     def __init__(self, relay: Relay, host: str, port: int, listen_host: str = "127.0.0.1") -> None:
@@ -158,7 +158,7 @@ class Gate:
         self._relay.call(self._soon(self._reset))
         return self.cuts - before
 
-    def swallow(self, up: bool = True, down: bool = True) -> None:
+    def blackhole(self, up: bool = True, down: bool = True) -> None:
         """Forward nothing more in these directions, on present and new connections, and tell nobody."""
         self._relay.call(self._soon(lambda: self._let(not up, not down)))
 

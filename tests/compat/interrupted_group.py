@@ -53,7 +53,7 @@ def interrupt(group: Deployment, relay: Relay) -> None:
     group.create_group(*OPTIONS, "eve")
     group.admin("config set north settings/spool-grace 100ms")
     group.stop("north")
-    to_south = relay.gate(endpoints(group.home, "stations")["south"])
+    to_south = relay.proxy(endpoints(group.home, "stations")["south"])
     set_routes(group.home / "north", {"south": to_south.endpoint})
     group.start("north")
     _fill_spools(group)
@@ -61,7 +61,7 @@ def interrupt(group: Deployment, relay: Relay) -> None:
     group.admin("message north south 'in the inbox'")
     wait(lambda: group.query("status south")["mail"]["inbox"]["mails"], "south has the station mail")
 
-    to_south.swallow()
+    to_south.blackhole()
     _begin_handoff(group, "cyd")
     wait(lambda: host_record(group, "north", "cyd")["moved_to"], "north has handed cyd over")
     group.stop("north")

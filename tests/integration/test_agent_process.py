@@ -86,10 +86,10 @@ def test_descriptors_stay_flat(make_bench: Callable[..., Bench]) -> None:
 
     first = asleep(5)
     assert asleep(30) <= first
-    bench.host_gate("a", "s1").refuse()
+    bench.host_proxy("a", "s1").refuse()
     assert asleep(30) <= first
     bench.ask("a", "resume")
-    bench.host_gate("a", "s1").heal()
+    bench.host_proxy("a", "s1").heal()
     bench.send("a", 3)
     bench.settle()
 

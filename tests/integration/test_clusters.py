@@ -54,15 +54,15 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
         "s1": "station", "s2": "gateway", "s3": "standby", "s4": "station",
     }  # fmt: skip
     assert [one for one, told in roles.items() if told and told["forwards"]] == [GATEWAY]
-    apart = [bench.station_gate("s1", "s4"), bench.station_gate("s4", "s1")]
-    for gate in apart:
-        gate.swallow()
+    apart = [bench.station_proxy("s1", "s4"), bench.station_proxy("s4", "s1")]
+    for proxy in apart:
+        proxy.blackhole()
     bench.send("a", 5)
     bench.send("d", 5)
     bench.send("b", 3, to="d")
     bench.wait_delivered()
-    for gate in apart:
-        gate.heal()
+    for proxy in apart:
+        proxy.heal()
     bench.move("a", "s4")
     bench.wait_attached("a", "s4")
     bench.load(["a", "b", "d"], rate=10, roam_s=2, among=["s1", "s4"])
@@ -115,10 +115,10 @@ def test_a_site_that_was_down_at_first_and_a_link_that_is_reset_again_and_again(
     bench.run_for(2.0)
     bench.cluster.start()
     bench.wait_delivered()
-    gates = [bench.station_gate("s2", "s4"), bench.station_gate("s4", "s2")]
+    proxies = [bench.station_proxy("s2", "s4"), bench.station_proxy("s4", "s2")]
     for _ in range(10):
-        for gate in gates:
-            gate.cut()
+        for proxy in proxies:
+            proxy.cut()
         bench.send("a")
         bench.send("d")
         bench.send("a", to="d")

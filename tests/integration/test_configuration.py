@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from examples.support.cluster import must, run_command
+from examples.support.cluster import check_command, run_command
 from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.store import read_lan
@@ -32,23 +32,23 @@ def write(bench: Bench, station: str) -> None:
     else:
         value = f"{bench.rng.randint(1, 9)}s" if "grace" in key else str(bench.rng.randint(1_000, 60_000) // 10 * 10)
         value = "7" if "burst" in key else value
-        must("mss-station", "config", "set", directory, key, value)
+        check_command("mss-station", "config", "set", directory, key, value)
 
 
 def test_a_partition_with_writes_in_both_halves_ends_in_one_configuration(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=10)
-    gates = [gate for pair, gate in bench.cluster.station_gates.items() if "s1" in pair]
-    for gate in gates:
-        gate.swallow()
+    proxies = [proxy for pair, proxy in bench.cluster.station_proxies.items() if "s1" in pair]
+    for proxy in proxies:
+        proxy.blackhole()
     for _ in range(3):
         for station in ("s1", "s2", "s3"):
             write(bench, station)
-    must("mss-station", "hosts", "enrol", bench.station("s1").directory, "x", "--out", bench.home / "x.toml")
-    must("mss-station", "hosts", "enrol", bench.station("s3").directory, "y", "--out", bench.home / "y.toml")
-    for gate in gates:
-        gate.heal()
+    check_command("mss-station", "hosts", "enrol", bench.station("s1").directory, "x", "--out", bench.home / "x.toml")
+    check_command("mss-station", "hosts", "enrol", bench.station("s3").directory, "y", "--out", bench.home / "y.toml")
+    for proxy in proxies:
+        proxy.heal()
     wait_equal(bench)
     for station in PLACES.values():
         assert {"x", "y"} <= {card.name for card in read_configuration(bench.station(station).directory)[2].hosts()}

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from examples.support.cluster import must, run_command
+from examples.support.cluster import check_command, run_command
 from roamcast.analytics.engines.base import Report
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.ingest import keys
@@ -27,7 +27,7 @@ def uploaded(bench: Bench, to: Path) -> Path:
             station.stop()
         told = run_command("mss-station", "logs", "verify", station.directory, "--json")
         assert told.returncode == 0, told.stdout
-        must("mss-station", "logs", "upload", station.directory, to)
+        check_command("mss-station", "logs", "upload", station.directory, to)
     return to
 
 
@@ -76,7 +76,7 @@ def test_restarts_that_overlap_and_uploads(make_bench: Callable[..., Bench]) -> 
     bench.send("a", 3)
     told = until(lambda: (log := station.status()["log"])["upload"]["last"] and log, "an upload")
     assert (told["segment"], told["problem"], told["upload"]["problem"]) == (1, None, None)
-    assert "last upload 20" in must("mss-station", "status", station.directory)
+    assert "last upload 20" in check_command("mss-station", "status", station.directory)
     assert [path.name for path in to.glob("*/s1-*/*")] == ["keys.json"]
     for _ in range(2):  # BL-70: a new process comes while the old one still runs
         old = station.process

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from examples.support.cluster import Station, must, run_command
+from examples.support.cluster import Station, check_command, run_command
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.cli import main as mh_agent
 from roamcast.mss_station.cli import main
@@ -61,7 +61,7 @@ def test_a_station_that_dies_at_the_commit_leaves_the_host_its_key(
     if enrolled:
         station.start()
         station.wait_ready()
-    must(*command)
+    check_command(*command)
     if not enrolled:  # by the command itself, at a stopped station
         station.start()
         station.wait_ready()
@@ -77,7 +77,7 @@ def test_a_host_that_was_revoked_is_told_why_it_may_be_that_it_does_not_get_in(
     station = bench.station("s1")
     station.wait_ready()
     out = bench.home / "ann.toml"
-    must("mss-station", "hosts", "enrol", station.directory, "ann", "--out", out)
-    must("mss-station", "hosts", "revoke", station.directory, "ann")
+    check_command("mss-station", "hosts", "enrol", station.directory, "ann", "--out", out)
+    check_command("mss-station", "hosts", "revoke", station.directory, "ann")
     assert mh_agent(["send", str(out), "hello", "--timeout", "2"]) == 4
     assert "the key of this side was withdrawn, or is not known at that station yet" in capsys.readouterr().err

@@ -16,8 +16,8 @@ WAY_S = 0.1
 def test_moves_within_one_round_trip(make_bench: Callable[..., Bench], way: tuple[str, ...]) -> None:
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
-    for gate in bench.cluster.station_gates.values():
-        gate.slow(delay_s=WAY_S)
+    for proxy in bench.cluster.station_proxies.values():
+        proxy.slow(delay_s=WAY_S)
     bench.load(["a", "b", "c"], rate=25)
     for _ in range(4):
         bench.run_for(0.3)
@@ -31,8 +31,8 @@ def test_moves_within_one_round_trip(make_bench: Callable[..., Bench], way: tupl
 def test_moves_with_pauses_below_a_round_trip(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
-    for gate in bench.cluster.station_gates.values():
-        gate.slow(delay_s=WAY_S)
+    for proxy in bench.cluster.station_proxies.values():
+        proxy.slow(delay_s=WAY_S)
     bench.load(["a", "b"], rate=25)
     for i in range(30):
         bench.move("a", f"s{i % 3 + 1}")
@@ -66,8 +66,8 @@ def test_killed_in_the_middle_of_the_handoff(make_bench: Callable[..., Bench], v
     """One broken handoff locks nobody out (BL-03)."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s3"})
-    for gate in bench.cluster.station_gates.values():
-        gate.slow(delay_s=WAY_S)
+    for proxy in bench.cluster.station_proxies.values():
+        proxy.slow(delay_s=WAY_S)
     bench.load(["a", "b"], rate=20)
     for _ in range(3):
         bench.move("a", "s1")
@@ -94,7 +94,7 @@ def test_all_hosts_of_a_station_attach_again_at_once(make_bench: Callable[..., B
     bench.hosts({**crowd, "b": "s2"}, workers=4)
     bench.load(["b", "h00"], rate=10)
     for name in crowd:
-        bench.host_gate(name, "s1").cut()
+        bench.host_proxy(name, "s1").cut()
     for name in crowd:
         bench.wait_attached(name)
     bench.station("s1").kill()

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from examples.support.cluster import must
+from examples.support.cluster import check_command
 from tests.support.harness import Bench, until
 from tests.support.newcomers import PATIENCE_S, begin_join, let_in, newcomer_of, serves
 
@@ -57,7 +57,7 @@ def test_a_sponsor_that_dies_in_mid_join_goes_on_with_it(
     bench = make_bench(stations=2)
     bench.cluster.start()
     sponsor = bench.station("s1")
-    token = must("mss-station", "invite", sponsor.directory)
+    token = check_command("mss-station", "invite", sponsor.directory)
     third = newcomer_of(bench, 3)
     sponsor.stop()
     sponsor.start(kill_point=f"{point}:{commit}")
@@ -109,7 +109,7 @@ def test_a_wiped_station_joins_anew_at_its_endpoints(make_bench: Callable[..., B
     wiped = bench.station("s3")
     wiped.kill()
     shutil.rmtree(wiped.directory)
-    must("mss-station", "stations", "retire", bench.station("s1").directory, "s3", "--lost")
+    check_command("mss-station", "stations", "retire", bench.station("s1").directory, "s3", "--lost")
     bench.cluster.stations.remove(wiped)
     anew = newcomer_of(bench, 4)
     anew.hosts, anew.stations = wiped.hosts, wiped.stations

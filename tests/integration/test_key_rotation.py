@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from examples.support.cluster import must
+from examples.support.cluster import check_command
 from roamcast.mss_station.system.files import read_station
 from tests.support.harness import Bench, until
 
@@ -17,7 +17,7 @@ def test_all_stations_change_their_keys_under_load_and_one_is_killed(make_bench:
     bench.load(list(PLACES), rate=15, roam_s=2)
     before = {station.id: read_station(station.directory).keys for station in bench.cluster.stations}
     for station in bench.cluster.stations:
-        must("mss-station", "keys", "rotate", station.directory)
+        check_command("mss-station", "keys", "rotate", station.directory)
     bench.run_for(bench.rng.uniform(0.5, 4))
     victim = bench.rng.choice(bench.cluster.stations)
     victim.kill()

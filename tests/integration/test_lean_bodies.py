@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from examples.support.cluster import must
+from examples.support.cluster import check_command
 from tests.support.harness import Bench, until
 
 LARGE = 40_000
@@ -13,10 +13,10 @@ LARGE = 40_000
 
 def lean(bench: Bench) -> None:
     """Mail from 1,000 bytes on, at every running station."""
-    must("mss-station", "config", "set", bench.station("s1").directory, "settings/lean-bodies", "1000")
+    check_command("mss-station", "config", "set", bench.station("s1").directory, "settings/lean-bodies", "1000")
 
     def known() -> bool:
-        listed = [must("mss-station", "config", "list", s.directory, "--json") for s in bench.cluster.stations]
+        listed = [check_command("mss-station", "config", "list", s.directory, "--json") for s in bench.cluster.stations]
         return all("settings/lean-bodies" in text for text in listed)
 
     until(known, "every station knows")
@@ -24,7 +24,9 @@ def lean(bench: Bench) -> None:
 
 def counted(bench: Bench, what: str) -> dict[str, int]:
     """A number of the status of every station."""
-    status = {s.id: json.loads(must("mss-station", "status", s.directory, "--json")) for s in bench.cluster.stations}
+    status = {
+        s.id: json.loads(check_command("mss-station", "status", s.directory, "--json")) for s in bench.cluster.stations
+    }
     return {name: one[what] for name, one in status.items()}
 
 
@@ -50,19 +52,19 @@ def test_headers_wait_for_their_bodies_over_kills_and_cut_links(make_bench: Call
     lean(bench)
     bench.send("b", 2)
     bench.wait_delivered()
-    gates = [bench.station_gate("s3", other) for other in ("s1", "s2")]
-    gates[0].swallow()  # the first must not hear that b has moved: it would send the bodies too
+    proxies = [bench.station_proxy("s3", other) for other in ("s1", "s2")]
+    proxies[0].blackhole()  # the first must not hear that b has moved: it would send the bodies too
     bench.move("b", "s3")
     bench.wait_attached("b", "s3")
-    gates[1].swallow()
+    proxies[1].blackhole()
     bench.send("a", 6, to="b", size=LARGE)
     until(lambda: counted(bench, "lean_rows")["s3"], "the third has headers")
     bench.station("s3").kill()
     bench.station("s3").start()
     until(lambda: counted(bench, "lean_rows")["s3"], "it has them after a start")
     bench.station("s1").kill()
-    for gate in gates:
-        gate.heal()
+    for proxy in proxies:
+        proxy.heal()
     bench.station("s1").start()
     bench.load(["a", "b", "c"], rate=20, mail=0.8, roam_s=0.5)
     bench.run_for(2)

@@ -32,7 +32,7 @@ def open_agent(bench):
             file = bench.cluster.credentials[name]
             if endpoint is None:
                 return stack.enter_context(RoutedAgent(str(file), **options))
-            file.write_text(file.read_text().replace(bench.host_gate(name, "s1").endpoint, endpoint))
+            file.write_text(file.read_text().replace(bench.host_proxy(name, "s1").endpoint, endpoint))
             return stack.enter_context(Agent(file, **options))
 
         yield open_agent
@@ -49,9 +49,9 @@ def port_of(endpoint):
 
 def test_slow_and_delayed_links_carry_everything_in_one_session(bench, open_agent):
     """Three links at once, to save time. Each large transfer outlasts a ping interval plus its timeout."""
-    bench.host_gate("bob", "s1").shape(LinkProfile(up_bits_per_s=64_000, down_bits_per_s=64_000))
-    bench.host_gate("cleo", "s1").shape(LinkProfile(down_bits_per_s=20_000, stall_every_s=12, stall_s=4))
-    bench.host_gate("dan", "s1").shape(replace(WORST_CASE, jitter_s=0.1))
+    bench.host_proxy("bob", "s1").shape(LinkProfile(up_bits_per_s=64_000, down_bits_per_s=64_000))
+    bench.host_proxy("cleo", "s1").shape(LinkProfile(down_bits_per_s=20_000, stall_every_s=12, stall_s=4))
+    bench.host_proxy("dan", "s1").shape(replace(WORST_CASE, jitter_s=0.1))
     ada = open_agent("ada")
     large, backlog = bench.rng.randbytes(160_000), [bench.rng.randbytes(750) for _ in range(60)]
     mail = {"bob": [large, b"behind it"], "cleo": backlog, "dan": [large[:5_000]]}
@@ -70,7 +70,7 @@ def test_slow_and_delayed_links_carry_everything_in_one_session(bench, open_agen
 
 
 def test_an_agent_learns_to_keep_a_nat_open(bench, open_agent):
-    bench.host_gate("bob", "s1").drop_idle(3.5)
+    bench.host_proxy("bob", "s1").drop_idle(3.5)
     statuses = []
     settings = AgentSettings(
         ping_idle=4 * SECOND, ping_active=SECOND // 2, answer_timeout=2 * SECOND, stall_notice=SECOND // 2
@@ -86,7 +86,7 @@ def test_an_agent_learns_to_keep_a_nat_open(bench, open_agent):
 
 def test_every_address_of_a_name_is_tried(bench, open_agent, dns):
     hosts = bench.station("s1").hosts
-    over_ipv6 = bench.relay.gate(hosts, host="::1")
+    over_ipv6 = bench.relay.proxy(hosts, host="::1")
     dns.records = {"six-first.test": ["::1", "127.0.0.1"], "four-first.test": ["127.0.0.1", "::1"]}
     attached(open_agent("ada", over_ipv6.endpoint))
     attached(open_agent("bob", f"tcp://four-first.test:{port_of(over_ipv6.endpoint)}"))

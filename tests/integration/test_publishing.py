@@ -7,7 +7,7 @@ from typing import Any
 
 import zmq
 
-from examples.support.cluster import Station, must
+from examples.support.cluster import Station, check_command
 from examples.support.relay import free_port
 from roamcast.middleware.peer_link.publication import EVERYBODY
 from roamcast.mss_station.system.files import read_station
@@ -50,19 +50,19 @@ def test_rows_and_claims_are_published(make_bench: Callable[..., Bench]) -> None
     one, two, three = bench.cluster.stations
     configure(two, f'bind-stations = "{two.stations.replace("127.0.0.1", ELSEWHERE)}"')
     for other in (one, three):
-        gate = bench.station_gate(other.id, two.id)
-        gate._target = ELSEWHERE, gate._target[1]
+        proxy = bench.station_proxy(other.id, two.id)
+        proxy._target = ELSEWHERE, proxy._target[1]
     fixed = free_port()
     configure(three, f"publish-port = {fixed}")
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=15)
     assert ways(one) == {"s2": (False, False), "s3": (False, False)}
-    must("mss-station", "config", "set", one.directory, "settings/publish-peers", "1")
+    check_command("mss-station", "config", "set", one.directory, "settings/publish-peers", "1")
     expected = {"s2": (True, False), "s3": (True, True)}
     until(lambda: ways(one) == expected, "s1 publishes and hears s3")
     until(lambda: ways(three) == {"s1": (True, True), "s2": (True, False)}, "s3 too")
     until(lambda: ways(two) == {"s1": (False, True), "s3": (False, True)}, "s2 hears them")
-    assert f"publishes at port {fixed}" in must("mss-station", "status", three.directory)
+    assert f"publishes at port {fixed}" in check_command("mss-station", "status", three.directory)
     before = counter(two, "heard_published")
     until(lambda: counter(two, "heard_published") > before + 10, "s2 gets its frames that way")
     assert counter(one, "published") and not counter(two, "published")
@@ -71,7 +71,7 @@ def test_rows_and_claims_are_published(make_bench: Callable[..., Bench]) -> None
     three.start()
     until(lambda: linked(three), "s3 is back")
     old = read_station(one.directory).keys
-    must("mss-station", "keys", "rotate", one.directory)
+    check_command("mss-station", "keys", "rotate", one.directory)
     until(lambda: read_station(one.directory).keys != old, "s1 has other keys", 30)
     until(lambda: ways(one) == expected and ways(three)["s1"] == (True, True), "all is as it was, under the new key")
     ask_as_outsiders(bench, one)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from examples.support.cluster import must, run_command
+from examples.support.cluster import check_command, run_command
 from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s3", "e": "s3"}
@@ -24,7 +24,7 @@ def begin(make_bench: Callable[..., Bench], **load: Any) -> Bench:
     """Three stations under load; one of the hosts of s3 sleeps."""
     bench = make_bench()
     bench.hosts(PLACES, workers=3)
-    must("mss-station", "config", "set", bench.station("s1").directory, "settings/spool-grace", "1s")
+    check_command("mss-station", "config", "set", bench.station("s1").directory, "settings/spool-grace", "1s")
     bench.load(AWAKE, among=["s1", "s2"], **load)
     bench.run_for(0.5)
     bench.ask(SLEEPER, "suspend")
@@ -34,14 +34,14 @@ def begin(make_bench: Callable[..., Bench], **load: Any) -> Bench:
 
 def retire(bench: Bench, id: str, *options: str, at: str = "s1") -> dict[str, Any]:
     """Say it at a station; returns what it has written."""
-    told = must("mss-station", "stations", "retire", bench.station(at).directory, id, *options, "--json")
+    told = check_command("mss-station", "stations", "retire", bench.station(at).directory, id, *options, "--json")
     done: dict[str, Any] = json.loads(told)
     return done
 
 
 def seen(bench: Bench, at: str, id: str) -> dict[str, Any]:
     """What `stations list` at a station says of another one."""
-    listed = json.loads(must("mss-station", "stations", "list", bench.station(at).directory, "--json"))
+    listed = json.loads(check_command("mss-station", "stations", "list", bench.station(at).directory, "--json"))
     return next(station for station in listed if station["id"] == id)
 
 
@@ -130,13 +130,15 @@ def test_an_old_copy_of_a_retired_station_is_told_and_ends(make_bench: Callable[
     retire(bench, "s3")
     assert third.wait_end(RETIRE_S) == 0
     wait_final(bench, "s3", "s1", "s2")
-    must("mss-station", "config", "set", copy, "settings/attach-burst", "99")
+    check_command("mss-station", "config", "set", copy, "settings/attach-burst", "99")
     shutil.rmtree(third.directory)
     copy.rename(third.directory)
     third.start()
     assert third.wait_end() == 3
     assert "the group has ended the membership of s3" in third.text()
-    burst = json.loads(must("mss-station", "config", "list", bench.station("s1").directory, "settings/", "--json"))
+    burst = json.loads(
+        check_command("mss-station", "config", "list", bench.station("s1").directory, "settings/", "--json")
+    )
     assert [line["key"] for line in burst] == ["settings/spool-grace"]
     for station in ("s1", "s2"):
         bench.station(station).stop()
@@ -151,7 +153,7 @@ def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench])
     bench = begin(make_bench)
     third = bench.station("s3")
     for other in ("s1", "s2"):
-        bench.station_gate("s3", other).swallow()
+        bench.station_proxy("s3", other).blackhole()
     bench.run_for(0.5)
     third.kill()
     shutil.rmtree(third.directory)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from zmq.utils import z85
 
-from examples.support.cluster import must
+from examples.support.cluster import check_command
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.wire.invitation import parse
@@ -45,12 +45,12 @@ def test_private_keys_and_tokens_stand_in_no_other_file(make_bench: Callable[...
     bench.cluster.start()
     fourth = newcomer_of(bench, 4)
     secrets = token_secrets(let_in(fourth, bench.station("s1")))
-    secrets += token_secrets(must("mss-station", "invite", bench.station("s2").directory))
-    must("mss-station", "keys", "rotate", bench.station("s1").directory)
+    secrets += token_secrets(check_command("mss-station", "invite", bench.station("s2").directory))
+    check_command("mss-station", "keys", "rotate", bench.station("s1").directory)
     for station in bench.cluster.stations:
         secrets += station_secrets(station.directory)
     statuses = [json.dumps(station.status()) for station in bench.cluster.stations]
-    statuses += [must("mss-station", "status", station.directory) for station in bench.cluster.stations[:3]]
+    statuses += [check_command("mss-station", "status", station.directory) for station in bench.cluster.stations[:3]]
     fourth.start()
     until(lambda: bench.station("s1").status()["rotation_waits_for"] is None, "the new keys are in use", 30)
     bench.settle()

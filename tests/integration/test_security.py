@@ -17,7 +17,7 @@ import pytest
 import zmq
 
 from examples.demo.crew import Worker
-from examples.support.cluster import must
+from examples.support.cluster import check_command
 from roamcast.middleware.model.host_frames import DownFrame, Hello, Refused, Welcome
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.credential import Credential, read_credential, read_keys
@@ -81,12 +81,12 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
         assert status["state"] != "open"
         worker.ask("close", "a")
     for name, hurt, words in (("silent", "swallow", "no handshake"), ("down", "refuse", "unreachable")):
-        gate = bench.host_gate("a", "s1")
-        getattr(gate, hurt)()
+        proxy = bench.host_proxy("a", "s1")
+        getattr(proxy, hurt)()
         worker.open("a", altered(bench, "a", name, {}))
         shown(worker, "a", words)
         worker.ask("close", "a")
-        gate.heal()
+        proxy.heal()
     del worker.hosts["a"]
     counted = json.dumps(bench.station("s1").status())
     assert "reject.name" in counted
@@ -100,7 +100,7 @@ def test_revoked_host_is_out_at_once(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
     bench.load(["b", "c"], rate=10, mail=0.0)
-    must("mss-station", "hosts", "revoke", bench.station("s3").directory, "a")
+    check_command("mss-station", "hosts", "revoke", bench.station("s3").directory, "a")
     bench.exempt.add("a")
     until(lambda: bench.status("a")["state"] != "open", "a is shut out")
     before = len(bench.history().events["a"])
@@ -119,7 +119,7 @@ def test_refused_keys_are_counted_and_shown(make_bench: Callable[..., Bench]) ->
         connect_host(context, bench.station("s1").hosts, generate(), credential.stations[0].key)
 
     def refused() -> int:
-        return int(must("mss-station", "status", bench.station("s1").directory, "--json").count("refused"))
+        return int(check_command("mss-station", "status", bench.station("s1").directory, "--json").count("refused"))
 
     until(refused, "refusals in the status")
     context.destroy(0)

@@ -16,11 +16,11 @@ def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) ->
     with Relay() as relay, ExitStack() as stack:
         cluster = Cluster(tmp_path, 1, relay, later=1)
         stack.callback(cluster.close)
-        for gate in cluster.station_gates.values():
-            gate.shape(SLOW)
+        for proxy in cluster.station_proxies.values():
+            proxy.shape(SLOW)
         s1 = cluster.station("s1")
         file = s1.directory / "station.toml"
-        public = cluster.station_gates["s2", "s1"].endpoint
+        public = cluster.station_proxies["s2", "s1"].endpoint
         file.write_text(file.read_text().replace("\nstations = ", f'\nstations = "{public}"\nbind-stations = '))
         cluster.enrol(["ada", "bob"])
         cluster.start()
@@ -36,5 +36,5 @@ def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) ->
         station_command("message", s1.directory, "s2", "behind any retransmissions")
         until(lambda: s2.status()["mail"]["inbox"]["mails"] == 2, "all mail has arrived", 60)
         payload_bytes = LARGEST + LARGEST // 4
-        assert payload_bytes < cluster.station_gates["s1", "s2"].bytes_up < 1.15 * payload_bytes
+        assert payload_bytes < cluster.station_proxies["s1", "s2"].bytes_up < 1.15 * payload_bytes
         assert links(s1) == links(s2) == 1

@@ -14,7 +14,7 @@ from examples.demo.history import History, load
 from examples.demo.progress import Progress
 from examples.demo.verdict import Verdict
 from examples.support.cluster import Cluster, Station
-from examples.support.relay import Gate, Relay
+from examples.support.relay import Proxy, Relay
 
 STEP_S = 0.02
 SETTLE_S = 45.0
@@ -50,13 +50,13 @@ class Bench:
         """A station by its id."""
         return self.cluster.station(name)
 
-    def host_gate(self, host: str, station: str) -> Gate:
+    def host_proxy(self, host: str, station: str) -> Proxy:
         """The link from a host to a station."""
-        return self.cluster.host_gates[host, station]
+        return self.cluster.host_proxies[host, station]
 
-    def station_gate(self, source: str, target: str) -> Gate:
+    def station_proxy(self, source: str, target: str) -> Proxy:
         """The link on which `source` sends to `target`."""
-        return self.cluster.station_gates[source, target]
+        return self.cluster.station_proxies[source, target]
 
     # ---- hosts ----
 
@@ -169,8 +169,8 @@ class Bench:
     def settle(self, timeout_s: float = SETTLE_S) -> Verdict:
         """Heal everything, wait for all deliveries, close the agents, judge; the verdict must be good."""
         self.quiet()
-        for gate in self.relay.gates:
-            gate.heal()
+        for proxy in self.relay.proxies:
+            proxy.heal()
         for station in self.cluster.stations:
             station.thaw()
         self.cluster.start()

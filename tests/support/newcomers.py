@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from examples.support.cluster import Station, must, program
+from examples.support.cluster import Station, check_command, program
 from examples.support.relay import free_port
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.init import fill
@@ -31,7 +31,7 @@ def invite(group: Any, at: str = "s1", valid_us: int = 60 * MINUTE_US) -> str:
     return str(answer["token"])
 
 
-class Newcomer:
+class JoiningStation:
     """A directory that is to become the station `name`."""
 
     def __init__(self, group: Any, name: str, folder: str = "") -> None:
@@ -47,7 +47,7 @@ class Newcomer:
         """Of the command, behind directory and token."""
         return ["--id", self.name, "--hosts", self.hosts, "--stations", self.stations]
 
-    def join(self, token: str, rejoin: bool = False) -> Newcomer:
+    def join(self, token: str, rejoin: bool = False) -> JoiningStation:
         """Join at once; an error is in `error`."""
         who = Rejoin() if rejoin else Names(self.name, self.hosts, self.stations)
         wall = time.time_ns() // 1_000
@@ -65,7 +65,7 @@ class Newcomer:
             self.error = error
         return self
 
-    def begin(self, token: str) -> Newcomer:
+    def begin(self, token: str) -> JoiningStation:
         """Join in a thread."""
         self._thread = threading.Thread(target=self.join, args=(token,))
         self._thread.start()
@@ -115,7 +115,7 @@ def begin_join(station: Station, token: str) -> subprocess.Popen[str]:
 
 def let_in(station: Station, sponsor: Station) -> str:
     """Count a newcomer in; returns the token, which is used."""
-    token = must("mss-station", "invite", sponsor.directory)
+    token = check_command("mss-station", "invite", sponsor.directory)
     assert begin_join(station, token).wait(PATIENCE_S) == 0, station.text()
     return token
 

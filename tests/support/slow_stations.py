@@ -52,9 +52,9 @@ class Group:
         """Shape all links between stations, and let the stations link again over them."""
         running = [station for station in self.cluster.stations if station.running]
         until(lambda: all(links(station) == len(running) - 1 for station in running), "linked")
-        for gate in self.cluster.station_gates.values():
-            gate.shape(SLOW)
-            gate.cut()
+        for proxy in self.cluster.station_proxies.values():
+            proxy.shape(SLOW)
+            proxy.cut()
         until(lambda: not any(map(links, running)), "unlinked")
         until(lambda: all(links(station) == len(running) - 1 for station in running), "linked again", 60)
 
@@ -73,16 +73,16 @@ class Group:
 
     @contextmanager
     def measure(self, receiver: Station, payload_bytes: int) -> Iterator[Transfer]:
-        gates = [gate for (_, to), gate in self.cluster.station_gates.items() if to == receiver.id]
+        proxies = [proxy for (_, to), proxy in self.cluster.station_proxies.items() if to == receiver.id]
         transfer = Transfer(payload_bytes)
-        wire_bytes = sum(gate.bytes_up for gate in gates)
-        connections = sum(gate.accepted for gate in gates)
+        wire_bytes = sum(proxy.bytes_up for proxy in proxies)
+        connections = sum(proxy.accepted for proxy in proxies)
         began = time.monotonic()
         yield transfer
         transfer.seconds = time.monotonic() - began
         time.sleep(4)  # retransmissions would be queued behind the payload
-        transfer.wire_bytes = sum(gate.bytes_up for gate in gates) - wire_bytes
-        transfer.connections = sum(gate.accepted for gate in gates) - connections
+        transfer.wire_bytes = sum(proxy.bytes_up for proxy in proxies) - wire_bytes
+        transfer.connections = sum(proxy.accepted for proxy in proxies) - connections
 
 
 def links(station: Station) -> int:
@@ -127,9 +127,9 @@ def catch_up(group: Group, count: int, size: int) -> Transfer:
     group.s2.stop()
     bodies = random_bodies(count, size)
     send(ada, "bob", bodies)
-    for (source, target), gate in group.cluster.station_gates.items():
+    for (source, target), proxy in group.cluster.station_proxies.items():
         if "s2" in (source, target):
-            gate.shape(SLOW)
+            proxy.shape(SLOW)
     group.s2.start()
     until(lambda: links(group.s2), "linked", 60)
     with group.measure(group.s2, count * size) as transfer:

@@ -126,7 +126,7 @@ def test_a_station_behind_a_forwarded_port_lets_others_join(make_group: MakeGrou
     group = make_group(0)
     inside = f"tcp://127.0.0.1:{free_port()}"
     with Relay() as relay:
-        outside = relay.gate(inside).endpoint
+        outside = relay.proxy(inside).endpoint
         assert (
             init(group, [*addresses("127.0.0.1"), "--stations", f"{outside.upper()}/", "--bind-stations", inside]) == 0
         )

@@ -20,7 +20,7 @@ from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
 from roamcast.transport.segment.reader import read_segment
-from tests.support.newcomers import MINUTE_US, Newcomer, invite
+from tests.support.newcomers import MINUTE_US, JoiningStation, invite
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]
@@ -52,7 +52,7 @@ def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGrou
     host.say(Ack(1, host.attach().at))
     host.broadcast(1, b"before")
     assert host.hear(Uack).lastseq == 1
-    newcomer = Newcomer(group, "s2").join(invite(group))
+    newcomer = JoiningStation(group, "s2").join(invite(group))
     assert newcomer.done().card.slot == 2
     assert newcomer.told == ["s1 is reached, and asked"]
     second = group.start("s2")
@@ -75,7 +75,7 @@ def test_a_newcomer_takes_hosts_only_when_all_count_it(make_group: MakeGroup, un
     group = make_group(2)
     for name in group.names:
         group.start(name)
-    newcomer = Newcomer(group, "s3").join(invite(group))
+    newcomer = JoiningStation(group, "s3").join(invite(group))
     assert newcomer.done().card.slot == 3
     out = group.path("ann.toml")
     assert main(["hosts", "enrol", str(newcomer.path), "ann", "--out", str(out)]) == 3, "it has not started yet"
@@ -89,7 +89,7 @@ def test_a_newcomer_takes_hosts_only_when_all_count_it(make_group: MakeGroup, un
     until(lambda: serving(third))
     assert main(["hosts", "enrol", str(newcomer.path), "ann", "--out", str(out)]) == 0
     assert members(group, "s2") == {"s1": 1, "s2": 2, "s3": 3}
-    Newcomer(group, "s4").join(invite(group, "s3")).done()
+    JoiningStation(group, "s4").join(invite(group, "s3")).done()
 
 
 def test_a_join_waits_for_a_member_that_is_down_names_it_and_ends_when_it_is_back(
@@ -98,7 +98,7 @@ def test_a_join_waits_for_a_member_that_is_down_names_it_and_ends_when_it_is_bac
     group = make_group(3)
     group.start("s1")
     group.start("s2")
-    newcomer = Newcomer(group, "s4").begin(invite(group))
+    newcomer = JoiningStation(group, "s4").begin(invite(group))
     until(lambda: any("s3 (not linked)" in text for text in newcomer.told))
     assert "stations retire DIR ID --lost" in newcomer.told[-1]
     until(lambda: group.running["s1"].status()["newcomers"] == [{"id": "s4", "waits_for": ["s3"]}])
@@ -115,7 +115,7 @@ def test_two_that_join_at_once_at_two_stations_get_two_slots(make_group: MakeGro
         group.start(name)
     until(lambda: all(link["linked"] for running in group.running.values() for link in running.status()["links"]))
     tokens = {name: invite(group, at) for name, at in (("s3", "s1"), ("s4", "s2"))}
-    newcomers = [Newcomer(group, name).begin(token) for name, token in tokens.items()]
+    newcomers = [JoiningStation(group, name).begin(token) for name, token in tokens.items()]
     for _ in newcomers:  # who is counted in first must confirm the slot of the other one
         ready = until(lambda: [one for one in newcomers if one.config and one.name not in group.running])
         group.start(ready[0].name)
@@ -130,16 +130,16 @@ def test_one_that_never_starts_is_named_and_given_up(make_group: MakeGroup, unti
     group = make_group(2)
     for name in group.names:
         group.start(name)
-    gone = Newcomer(group, "s3").join(invite(group))
+    gone = JoiningStation(group, "s3").join(invite(group))
     gone.done()
     shutil.rmtree(gone.path)
-    newcomer = Newcomer(group, "s4").begin(invite(group))
+    newcomer = JoiningStation(group, "s4").begin(invite(group))
     until(lambda: any("s3 (not linked)" in text for text in newcomer.told))
     assert main(["stations", "retire", str(group.path("s1")), "s3", "--lost"]) == 0
     assert newcomer.done().card.slot == 4
     third = group.start("s4")
     until(lambda: serving(third))
-    anew = Newcomer(group, "s3", "anew").join(invite(group))
+    anew = JoiningStation(group, "s3", "anew").join(invite(group))
     assert anew.error is not None and "s3 is lost in this group, and no id is used twice" in str(anew.error)
 
 
@@ -154,7 +154,7 @@ def test_wherever_the_command_is_killed_it_goes_on_when_it_is_given_again(
     for name in group.names:
         group.start(name)
     token = invite(group)
-    newcomer = Newcomer(group, "s3")
+    newcomer = JoiningStation(group, "s3")
     newcomer.die(token, stage)
     config = newcomer.join(token).done()
     assert config.card.slot == 3 and members(group, "s1") == {"s1": 1, "s2": 2, "s3": 3}
@@ -167,7 +167,7 @@ def test_the_sponsor_may_be_down_in_between(make_group: MakeGroup, until: Until)
     group = make_group(3)
     group.start("s1")
     group.start("s2")
-    newcomer = Newcomer(group, "s4").begin(invite(group))
+    newcomer = JoiningStation(group, "s4").begin(invite(group))
     until(lambda: any("s3" in text for text in newcomer.told))
     group.running["s1"].stop()
     until(lambda: "s1 at" in newcomer.told[-1])
@@ -183,7 +183,7 @@ def test_a_sponsor_that_cannot_write_its_store_lets_in_as_soon_as_it_can(make_gr
     token = invite(group)
     other = sqlite3.connect(group.path("s1") / STORE_NAME, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
-    newcomer = Newcomer(group, "s2").begin(token)
+    newcomer = JoiningStation(group, "s2").begin(token)
     until(lambda: any("s1 cannot write its store" in text for text in newcomer.told))
     assert [one["used"] for one in running.status()["invitations"]] == [False]
     other.execute("ROLLBACK")
@@ -219,7 +219,7 @@ def test_the_commands_say_what_they_do(
     assert len(running.status()["invitations"]) == 2
     table = said(capsys, ["status", path])[1]
     assert table.count("invitation open, until ") == 2
-    newcomer = Newcomer(group, "s2")
+    newcomer = JoiningStation(group, "s2")
     code, out, err = said(capsys, ["join", str(newcomer.path), token, *newcomer.options()])
     assert (code, err) == (0, "s1 is reached, and asked\n") and "slot 2 of group g" in out
     for arguments in (["--rejoin", "--hosts", newcomer.hosts], ["--id", "s3"], []):
@@ -232,7 +232,7 @@ def test_a_token_is_good_once_for_its_time_and_whole(
     group = make_group(1)
     running = group.start("s1")
     token = invite(group)
-    first, other = Newcomer(group, "s2"), Newcomer(group, "s3")
+    first, other = JoiningStation(group, "s2"), JoiningStation(group, "s3")
     command = ["join", str(other.path), "TOKEN", *other.options()]
     code, _, err = said(capsys, [token[:-7] if word == "TOKEN" else word for word in command])
     assert code == 2 and "cut off" in err
@@ -266,7 +266,7 @@ def test_a_retiring_station_lets_nobody_in(make_group: MakeGroup, until: Until) 
     assert main(["stations", "retire", str(group.path("s1")), "s2"]) == 0
     until(lambda: group.running["s2"].status()["group"]["retiring"])
     assert "being retired" in ask(group.path("s2"), {"command": "invite", "valid": MINUTE_US})["error"]
-    refused = Newcomer(group, "s4").join(token)
+    refused = JoiningStation(group, "s4").join(token)
     assert refused.error is not None and "it is being retired; ask another station" in str(refused.error)
 
 
@@ -289,7 +289,7 @@ def test_a_station_whose_store_went_back_comes_back_as_another_one(
     shutil.copy(tmp_path / "old", group.path("s2") / STORE_NAME)
     error = group.start("s2").join()
     assert "--lost" in str(error) and "--rejoin" in str(error)
-    again = Newcomer(group, "s2")
+    again = JoiningStation(group, "s2")
     token = invite(group)
     again.join(token, rejoin=True)
     assert again.error is not None and "stations retire DIR s2 --lost" in str(again.error)
@@ -318,7 +318,7 @@ def test_a_wiped_station_is_a_new_one_and_the_old_directory_stays_out(make_group
     former = group.path("former")
     group.path("s2").rename(former)
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
-    newcomer = Newcomer(group, "s3").join(invite(group))
+    newcomer = JoiningStation(group, "s3").join(invite(group))
     newcomer.done()
     third = group.start("s3")
     until(lambda: serving(third))

@@ -204,12 +204,12 @@ def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
 
 
 def test_a_newcomer_gets_mail_and_sends_some(make_group: MakeGroup, until: Until) -> None:
-    from tests.support.newcomers import Newcomer, invite
+    from tests.support.newcomers import JoiningStation, invite
 
     group = make_group(1)
     a = group.start("s1").station
     a.send("s1", b"before")
-    newcomer = Newcomer(group, "s2")
+    newcomer = JoiningStation(group, "s2")
     assert main(["join", str(newcomer.path), invite(group), *newcomer.options()]) == 0
     running = group.start("s2")
     until(lambda: running.status()["group"]["serving"])

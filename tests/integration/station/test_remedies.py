@@ -13,7 +13,7 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import StoreError
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
-from tests.support.newcomers import MINUTE_US, Newcomer, invite
+from tests.support.newcomers import MINUTE_US, JoiningStation, invite
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]
@@ -69,7 +69,7 @@ def test_a_join_that_is_done_is_told_so_when_it_is_given_again(
     """Before it runs and while it runs, after the token's time too; the command changes nothing."""
     group = make_group(1)
     group.start("s1")
-    newcomer = Newcomer(group, "s2")
+    newcomer = JoiningStation(group, "s2")
     token = invite(group, valid_us=MINUTE_US)
     command = ["join", str(newcomer.path), token, *newcomer.options()]
     done = f"station s2 in {newcomer.path} is counted in: slot 2 of group g; start it: run\n"
@@ -93,7 +93,7 @@ def test_the_founder_of_another_group_of_that_name_is_not_taken_for_a_member(
 ) -> None:
     group = make_group(1)
     group.start("s1")
-    alone = Newcomer(group, "s2")
+    alone = JoiningStation(group, "s2")
     assert main(["init", str(alone.path), "--group", "g", *alone.options()]) == 0
     code, told = said(capsys, ["join", str(alone.path), invite(group), *alone.options()])
     assert code == 2 and "holds a station already" in told

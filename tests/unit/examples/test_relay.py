@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from examples.support.relay import Gate, LinkProfile, Relay
+from examples.support.relay import LinkProfile, Proxy, Relay
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def relay() -> Iterator[Relay]:
 
 
 @pytest.fixture
-def gate(relay: Relay) -> Iterator[Gate]:
+def proxy(relay: Relay) -> Iterator[Proxy]:
     """A gate in front of an echo server."""
     server = socket.create_server(("127.0.0.1", 0))
 
@@ -40,14 +40,14 @@ def gate(relay: Relay) -> Iterator[Gate]:
                 return
 
     threading.Thread(target=serve, daemon=True).start()
-    yield relay.gate(f"tcp://127.0.0.1:{server.getsockname()[1]}")
+    yield relay.proxy(f"tcp://127.0.0.1:{server.getsockname()[1]}")
     server.shutdown(socket.SHUT_RDWR)
     server.close()
 
 
-def connect(gate: Gate) -> socket.socket:
+def connect(proxy: Proxy) -> socket.socket:
     """A client of `gate`; every read gives up after two seconds."""
-    client = socket.create_connection(("127.0.0.1", int(gate.endpoint.rpartition(":")[2])), timeout=2)
+    client = socket.create_connection(("127.0.0.1", int(proxy.endpoint.rpartition(":")[2])), timeout=2)
     return client
 
 
@@ -59,8 +59,8 @@ def ask(client: socket.socket, data: bytes) -> bytes:
     return answer
 
 
-def test_forwards_both_ways(gate: Gate) -> None:
-    with connect(gate) as client:
+def test_forwards_both_ways(proxy: Proxy) -> None:
+    with connect(proxy) as client:
         data = bytes(range(256)) * 4000
         thread = threading.Thread(target=client.sendall, args=(data,))
         thread.start()
@@ -69,76 +69,76 @@ def test_forwards_both_ways(gate: Gate) -> None:
             answer += client.recv(65536)
         thread.join()
         assert answer == data
-    assert gate.accepted == 1
+    assert proxy.accepted == 1
 
 
-def test_cut_resets_present_connections_and_takes_new_ones(gate: Gate) -> None:
-    with connect(gate) as client:
+def test_cut_resets_present_connections_and_takes_new_ones(proxy: Proxy) -> None:
+    with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
-        assert gate.cut() == 1
+        assert proxy.cut() == 1
         with pytest.raises(ConnectionResetError):
             client.recv(1)
-    with connect(gate) as client:
+    with connect(proxy) as client:
         assert ask(client, b"b") == b"b"
-    assert gate.cuts == 1
+    assert proxy.cuts == 1
 
 
 @pytest.mark.parametrize(("up", "down"), [(True, True), (True, False), (False, True)])
-def test_black_hole_says_nothing_and_heals(gate: Gate, up: bool, down: bool) -> None:
-    with connect(gate) as client:
+def test_black_hole_says_nothing_and_heals(proxy: Proxy, up: bool, down: bool) -> None:
+    with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
-        gate.swallow(up=up, down=down)
+        proxy.blackhole(up=up, down=down)
         client.sendall(b"b")
         client.settimeout(0.2)
         with pytest.raises(TimeoutError):
             client.recv(1)
-        assert gate.connections == 1
-        gate.heal()
+        assert proxy.connections == 1
+        proxy.heal()
         client.settimeout(2)
         assert client.recv(1) == b"b"
 
 
-def test_black_hole_takes_new_connections_and_is_silent(gate: Gate) -> None:
-    gate.swallow()
-    with connect(gate) as client:
+def test_black_hole_takes_new_connections_and_is_silent(proxy: Proxy) -> None:
+    proxy.blackhole()
+    with connect(proxy) as client:
         client.sendall(b"a")
         client.settimeout(0.2)
         with pytest.raises(TimeoutError):
             client.recv(1)
-        assert gate.cut() == 1
+        assert proxy.cut() == 1
 
 
-def test_slow_delays_and_limits(gate: Gate) -> None:
-    with connect(gate) as client:
-        gate.slow(delay_s=0.1)
+def test_slow_delays_and_limits(proxy: Proxy) -> None:
+    with connect(proxy) as client:
+        proxy.slow(delay_s=0.1)
         begun = time.monotonic()
         assert ask(client, b"a") == b"a"
         assert time.monotonic() - begun >= 0.2
-        gate.slow(bytes_per_s=100_000)
+        proxy.slow(bytes_per_s=100_000)
         begun = time.monotonic()
         ask(client, bytes(20_000))
         ask(client, b"a")
         assert time.monotonic() - begun >= 0.2
-        gate.heal()
+        proxy.heal()
         begun = time.monotonic()
         ask(client, bytes(20_000))
         assert time.monotonic() - begun < 0.2
 
 
-def test_refuse_closes_the_port_until_healed(gate: Gate) -> None:
-    with connect(gate) as client:
+def test_refuse_closes_the_port_until_healed(proxy: Proxy) -> None:
+    with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
-        gate.refuse()
+        proxy.refuse()
         assert ask(client, b"a") == b"a"
         with pytest.raises(ConnectionRefusedError):
-            connect(gate)
-        gate.heal()
-        with connect(gate) as other:
+            connect(proxy)
+        proxy.heal()
+        with connect(proxy) as other:
             assert ask(other, b"b") == b"b"
 
 
-def test_end_of_one_side_ends_the_other(gate: Gate) -> None:
-    with connect(gate) as client:
+def test_end_of_one_side_ends_the_other(proxy: Proxy) -> None:
+    with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
         client.shutdown(socket.SHUT_WR)
         assert client.recv(1) == b""
@@ -147,70 +147,70 @@ def test_end_of_one_side_ends_the_other(gate: Gate) -> None:
 def test_target_that_does_not_listen(relay: Relay) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-    gate = relay.gate(f"tcp://127.0.0.1:{port}")
+    proxy = relay.proxy(f"tcp://127.0.0.1:{port}")
     with pytest.raises(ConnectionResetError):  # by the connect already, or by the first read
-        with connect(gate) as client:
+        with connect(proxy) as client:
             client.recv(1)
 
 
-def test_shape_charges_the_handshake_and_survives_heal(gate: Gate) -> None:
-    gate.shape(LinkProfile(round_trip_s=0.1))
-    gate.heal()
+def test_shape_charges_the_handshake_and_survives_heal(proxy: Proxy) -> None:
+    proxy.shape(LinkProfile(round_trip_s=0.1))
+    proxy.heal()
     begun = time.monotonic()
-    with connect(gate) as client:
+    with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
     assert time.monotonic() - begun >= 0.2
 
 
-def test_connections_share_the_rate_and_jitter_keeps_the_order(gate: Gate) -> None:
-    gate.shape(LinkProfile(up_bits_per_s=1_024_000, jitter_s=0.05))
+def test_connections_share_the_rate_and_jitter_keeps_the_order(proxy: Proxy) -> None:
+    proxy.shape(LinkProfile(up_bits_per_s=1_024_000, jitter_s=0.05))
     data = bytes(range(256)) * 100
     begun = time.monotonic()
-    with connect(gate) as first, connect(gate) as second, first.makefile("rb") as answer:
+    with connect(proxy) as first, connect(proxy) as second, first.makefile("rb") as answer:
         first.sendall(data)
         assert ask(second, data) == data
         assert answer.read(len(data)) == data
     assert time.monotonic() - begun >= 0.4
-    assert gate.bytes_up == gate.bytes_down == 2 * len(data)
+    assert proxy.bytes_up == proxy.bytes_down == 2 * len(data)
 
 
-def test_a_long_write_arrives_packet_by_packet(gate: Gate) -> None:
-    gate.shape(LinkProfile(down_bits_per_s=40_000))
-    with connect(gate) as client:
+def test_a_long_write_arrives_packet_by_packet(proxy: Proxy) -> None:
+    proxy.shape(LinkProfile(down_bits_per_s=40_000))
+    with connect(proxy) as client:
         client.sendall(bytes(60_000))
         assert 0 < len(client.recv(65536)) < 60_000
 
 
 def test_data_in_flight_arrives_after_its_sender_closed(relay: Relay) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        gate = relay.gate(f"tcp://127.0.0.1:{server.getsockname()[1]}")
-        gate.shape(LinkProfile(round_trip_s=0.1))
-        with connect(gate) as client, client.makefile("rb") as answer:
+        proxy = relay.proxy(f"tcp://127.0.0.1:{server.getsockname()[1]}")
+        proxy.shape(LinkProfile(round_trip_s=0.1))
+        with connect(proxy) as client, client.makefile("rb") as answer:
             with server.accept()[0] as peer:
                 peer.sendall(b"goodbye")
             assert answer.read() == b"goodbye"
 
 
-def test_an_idle_connection_is_forgotten_silently_and_for_good(gate: Gate) -> None:
-    with connect(gate) as client:
+def test_an_idle_connection_is_forgotten_silently_and_for_good(proxy: Proxy) -> None:
+    with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
-        gate.drop_idle(0.05)
+        proxy.drop_idle(0.05)
         client.settimeout(0.2)
         with pytest.raises(TimeoutError):  # the connection expires without a FIN or a reset
             client.recv(1)
-        gate.heal()
+        proxy.heal()
         client.sendall(b"b")
         client.shutdown(socket.SHUT_WR)
         with pytest.raises(TimeoutError):
             client.recv(1)
-    gate.drop_idle(60)
-    with connect(gate) as client:
+    proxy.drop_idle(60)
+    with connect(proxy) as client:
         assert ask(client, b"c") == b"c"
-    assert gate.bytes_up == 2
+    assert proxy.bytes_up == 2
 
 
-def test_ipv6_listener_and_target(relay: Relay, gate: Gate) -> None:
-    inner = relay.gate(gate.endpoint, host="::1")
+def test_ipv6_listener_and_target(relay: Relay, proxy: Proxy) -> None:
+    inner = relay.proxy(proxy.endpoint, host="::1")
     assert inner.endpoint.startswith("tcp://[::1]:")
-    with connect(relay.gate(inner.endpoint)) as client:
+    with connect(relay.proxy(inner.endpoint)) as client:
         assert ask(client, b"a") == b"a"
