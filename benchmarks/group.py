@@ -22,7 +22,7 @@ from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.settings import Plain
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.topic_schema import TopicCard, topic_key, topic_value
+from roamcast.mss_station.config.topic_schema import TopicRecord, topic_key, topic_value
 from roamcast.mss_station.runtime.bootstrap import make_core, open_store
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
@@ -79,10 +79,10 @@ class StationGroup:
             for i, (name, keys) in enumerate(self._keys.items(), 1)
         ]
         config, clock = read_station(first.directory), Clock()
-        signer = Signer(read_signing_key(first.directory), config.card.group)
+        signer = Signer(read_signing_key(first.directory), config.info.group)
         with DirectoryLock(first.directory), open_store(first.directory, config) as opened:
             core = make_core(opened.directory, first.slot, opened.image)
-            node = make_node(config.card, opened.image.lan, signer)
+            node = make_node(config.info, opened.image.lan, signer)
             for each in (core, node):
                 each.begin(clock.now(), clock.wall())
             core.set_linked()
@@ -107,7 +107,7 @@ class StationGroup:
         drawn = random.Random("topics").sample(range(1, UINT32_MAX), len(subscribed))
         subs: dict[str, Subs] = {}
         for number, (topic, hosts) in zip(drawn, subscribed.items(), strict=True):
-            node.put(topic_key(topic), topic_value(TopicCard(topic, number)))
+            node.put(topic_key(topic), topic_value(TopicRecord(topic, number)))
             for host in hosts:
                 subs.setdefault(host, {})[number] = (slot, 1)
         return subs
@@ -133,7 +133,7 @@ class StationGroup:
 
     def fleet(self, module: str = "fleet", only: str = "") -> Child:
         """The light hosts, not attached yet. only: those whose names begin so. module: what they are run by."""
-        cards = [read_station(station.directory).card for station in self._cluster.stations]
+        cards = [read_station(station.directory).info for station in self._cluster.stations]
         rng = random.Random(self.home.name)
         places = [
             {

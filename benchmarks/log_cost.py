@@ -27,7 +27,7 @@ from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.codec import encode_item
 from roamcast.transport.segment.reader import read_segment
@@ -111,7 +111,7 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
     """CPU seconds of all ticks, user and system."""
     identity = StationIdentity("s1", 1, 7)
     Store.create(folder, identity)
-    card = StationCard("s1", 1, "bench", 7, "tcp://a:1", "tcp://a:2", "k" * 40, "00" * 32)
+    card = StationInfo("s1", 1, "bench", 7, "tcp://a:1", "tcp://a:2", "k" * 40, "00" * 32)
     signer = Signer(Ed25519PrivateKey.generate(), "bench")
     with Store.open(folder, identity) as store:
         log = DeliveryLog(folder, card, signer, [], {}, Clock(), Metrics())

@@ -137,7 +137,7 @@ class Station:
             recover(self._path)
             self._config = read_station(self._path)
             self._host_keys = read_host_keys(self._path)
-            self._signer = Signer(read_signing_key(self._path), self._config.card.group)
+            self._signer = Signer(read_signing_key(self._path), self._config.info.group)
         except BaseException:
             self._lock.release()
             raise
@@ -152,13 +152,13 @@ class Station:
             StationRetired: the group has ended this station's membership.
             InvariantError: a fault of ours; the process must end.
         """
-        datadir.check(self._path)
+        datadir.check_not_rolled_back(self._path)
         with ExitStack() as stack:
             stack.callback(lambda: self._door.close("this station has ended"))
             server = self._compose(stack)
             self._running = server
             self._door.open(server.wake_up.ring)
-            card = self._config.card
+            card = self._config.info
             _log.info("running: station %s, slot %d, start %d", card.id, card.slot, self._starts)
             self.ready.set()
             if self._stopping:
@@ -166,7 +166,7 @@ class Station:
             try:
                 server.run()
             except StoreWentBack as error:
-                datadir.note(self._path, str(error))
+                datadir.mark_rolled_back(self._path, str(error))
                 raise
 
     def stop(self) -> None:
@@ -224,14 +224,14 @@ class Station:
         self._warn_of_bad_addresses()
         opened = stack.enter_context(open_store(self._path, self._config))
         self._store, self._directory = opened.store, opened.directory
-        check_membership(self._config.card, self._directory.own_record(), opened.image.view)
+        check_membership(self._config.info, self._directory.own_record(), opened.image.view)
         minor = frozenset(self._directory.early_faults())
         for text in self._directory.faults:
             level = "warning" if text in minor else "alarm"
             self._metrics.notice(Notice(level, "configuration_fault", {"text": text}))
         self._invitations = Invitations(opened.image.invitations)
-        self._starts = count_start(opened, self._config.card.slot)
-        self._log = make_log(self._path, self._config.card, self._signer, opened, self._clock, self._metrics)
+        self._starts = count_start(opened, self._config.info.slot)
+        self._log = make_log(self._path, self._config.info, self._signer, opened, self._clock, self._metrics)
         stack.callback(self._end_log)
         server = self._make_server(opened.image)
         self._log.name_of = lambda number: server.core.ledger.names.get(number)
@@ -243,7 +243,7 @@ class Station:
 
     def _warn_of_bad_addresses(self) -> None:
         """station.toml may hold addresses that `init` would refuse."""
-        card = self._config.card
+        card = self._config.info
         for key, endpoint in ((HOSTS, card.hosts), (STATIONS, card.stations)):
             try:
                 normalise(endpoint)
@@ -272,7 +272,7 @@ class Station:
         return Engine(
             path=self._path,
             settings=self._directory.settings(),
-            slot=self._config.card.slot,
+            slot=self._config.info.slot,
             clock=self._clock,
             image=image,
             store=self._store,
@@ -287,7 +287,7 @@ class Station:
 
     def _make_core(self, image: DurableState) -> StationCore:
         self._invitations.start_again(image.invitations)
-        core = make_core(self._directory, self._config.card.slot, image)
+        core = make_core(self._directory, self._config.info.slot, image)
         if self._log.is_new and core.newcomer is None:
             begin_log(core.ledger)
         return core
@@ -318,7 +318,7 @@ class Station:
         return _Sockets(context, zap, hosts, stations, handshakes), access
 
     def _connect(self, stack: ExitStack, server: Engine, opened: Opened) -> None:
-        card, metrics, directory = self._config.card, self._metrics, self._directory
+        card, metrics, directory = self._config.info, self._metrics, self._directory
         control = stack.enter_context(closing(ControlServer(self._path, server.poller)))
         sockets, access = self._bind(stack, server.clock)
         seen = PeersSeen(self._path)
@@ -400,10 +400,10 @@ class Station:
         self._log.cut()
         self._config = read_station(self._path)
         self._signer.renew(read_signing_key(self._path))
-        own_record.card = sponsor.own = self._config.card
+        own_record.info = sponsor.own = self._config.info
         rekey_router(router, self._config.keys)
         connections.reconnect()
-        _log.info("keys_rotated: stations know %s by its new keys", self._config.card.id)
+        _log.info("keys_rotated: stations know %s by its new keys", self._config.info.id)
 
     def _rotate_hosts(self, router: Listener, own_record: OwnRecord) -> None:
         rekey_router(router, rotate_hosts(self._path))
@@ -414,6 +414,6 @@ class Station:
             known = server.core.ledger.fifo.known
             return known[slot] if slot < len(known) else 0
 
-        card = self._config.card
+        card = self._config.info
         me = Identity(card.group, card.id, card.slot, card.generation, secrets.randbits(64), self._starts)
         return Links(me, [], seen.seen, highest, self._alone, mail)

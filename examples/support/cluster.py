@@ -291,7 +291,7 @@ class Cluster:
         end = time.monotonic() + READY_S_MAX
         wanted = set(names)
         for station in self.stations:
-            while wanted - set(read_configuration(station.directory)[2].book.names()):
+            while wanted - set(read_configuration(station.directory)[2].topic_registry.names()):
                 if time.monotonic() > end:
                     raise CommandFailed(f"{station.id} does not learn of the topics")
                 time.sleep(0.02)

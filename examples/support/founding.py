@@ -17,7 +17,7 @@ from roamcast.mss_station.system.files import read_station
 def found_group(directories: Sequence[Path]) -> None:
     """Put into the store of each station what the others say of themselves. `mss-station init` has made all of them."""
     wall = time.time_ns() // 1_000
-    told = [read_lan(directory).entries[STATIONS + read_station(directory).card.id] for directory in directories]
+    told = [read_lan(directory).entries[STATIONS + read_station(directory).info.id] for directory in directories]
     for directory in directories:
         with DirectoryLock(directory), open_store(directory, read_station(directory)) as opened:
             news = [entry for entry in told if entry.key not in opened.image.lan.entries]

@@ -16,7 +16,7 @@ class OutcomeUnknown(Error):
     """The station was asked and has not answered: it may have done what was asked, or do it yet."""
 
 
-def change(path: Path, request: Json, stopped: Callable[[StoppedStation], Json], unknown: str) -> Json:
+def apply_change(path: Path, request: Json, stopped: Callable[[StoppedStation], Json], unknown: str) -> Json:
     """The answer of the station that runs in `path`; if none does, what `stopped` returns, once that is durable.
 
     Args:

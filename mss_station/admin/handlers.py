@@ -56,7 +56,9 @@ class CommandHandlers:
             "config set": self._set,
             "config delete": self._delete,
             **dict.fromkeys(self._updates.topics.commands, self._change_topics),
-            "topics": lambda client, _: client.answer({"ok": True, "topics": seen(directory.book, server.core)}),
+            "topics": lambda client, _: client.answer(
+                {"ok": True, "topics": seen(directory.topic_registry, server.core)}
+            ),
             "stations retire": self._retire,
             "invite": self._invite,
             "keys rotate": self._rotate,
@@ -112,7 +114,7 @@ class CommandHandlers:
 
     def _retire(self, client: Client, request: Json) -> None:
         if request["lost"]:
-            done = self._retirement.give_up(str(request["id"]), bool(request["release"]), bool(request["force"]))
+            done = self._retirement.declare_lost(str(request["id"]), bool(request["release"]), bool(request["force"]))
         else:
             heir = request["heir"]
             done = self._retirement.retire(str(request["id"]), None if heir is None else str(heir))

@@ -21,14 +21,14 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
-from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, prepare, prepare_again
+from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, prepare, prepare_rejoin
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import SchemaError, StoreError
 from roamcast.mss_station.system.datadir import DirectoryLock
-from roamcast.mss_station.system.files import STATION_FILE, StationCard, StationConfig
+from roamcast.mss_station.system.files import STATION_FILE, StationConfig, StationInfo
 from roamcast.transport.errors import DecodeError, KeyFileError
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.plain_text import printable
@@ -46,7 +46,7 @@ KEPT: Final = "; the keys that were made here are kept: put it right, and give t
 SPENT: Final = ("generation", "key")
 """Refusals of these very keys."""
 
-Fill = Callable[[StationCard, int, tuple[Entry, ...]], None]
+Fill = Callable[[StationInfo, int, tuple[Entry, ...]], None]
 """(the new station, slot of its sponsor, all records): makes the store and puts them into it (see `complete`)."""
 
 
@@ -58,7 +58,7 @@ class JoinError(Error):
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class NewStation:
     """What the operator gives a new station."""
 
     id: str
@@ -81,7 +81,7 @@ class Rejoin:
 def join(
     directory: Path,
     pasted: str,
-    who: Names | Rejoin,
+    who: NewStation | Rejoin,
     *,
     fill: Fill,
     wall: int,
@@ -106,7 +106,7 @@ def join(
         return done
     if not has_begun(directory):
         parse(pasted, wall)
-    if isinstance(who, Names):
+    if isinstance(who, NewStation):
         directory.mkdir(parents=True, exist_ok=True)
     with DirectoryLock(directory):
         finished = finish(directory)
@@ -122,13 +122,13 @@ def join(
                 joined.slot,
                 joined.group,
                 lambda card: fill(card, sponsor.slot, joined.entries),
-                who.binds if isinstance(who, Names) else None,
+                who.binds if isinstance(who, NewStation) else None,
             )
         except KeyboardInterrupt:
             raise JoinError(f"interrupted; {GO_ON}") from None
 
 
-def _done(directory: Path, who: Names | Rejoin, token: Token) -> StationConfig | None:
+def _done(directory: Path, who: NewStation | Rejoin, token: Token) -> StationConfig | None:
     """The station that this command has made before, if that is what `directory` holds; it may run."""
     if has_begun(directory) or not (directory / STATION_FILE).exists():
         return None
@@ -136,17 +136,17 @@ def _done(directory: Path, who: Names | Rejoin, token: Token) -> StationConfig |
         config, _, known = read_configuration(directory)
     except (KeyFileError, StoreError):  # told by what follows
         return None
-    card = config.card
-    named = who == Names(card.id, card.hosts, card.stations) if isinstance(who, Names) else who.id == card.id
+    card = config.info
+    named = who == NewStation(card.id, card.hosts, card.stations) if isinstance(who, NewStation) else who.id == card.id
     signing = [key for record in known.members() if record.id == token.sponsor for key in record.signing]
     return config if named and card.group == token.group and token.signing_key in signing else None
 
 
-def _prepare(directory: Path, who: Names | Rejoin, token: Token, wall: int) -> Draft:
-    if isinstance(who, Names):
+def _prepare(directory: Path, who: NewStation | Rejoin, token: Token, wall: int) -> Draft:
+    if isinstance(who, NewStation):
         return prepare(directory, id=who.id, hosts=who.hosts, stations=who.stations)
     recover(directory)
-    draft = prepare_again(directory, who.id, wall)
+    draft = prepare_rejoin(directory, who.id, wall)
     if draft.group != token.group:
         raise KeyFileError(f"the token is for group {token.group!r}, {directory} belongs to {draft.group!r}")
     return draft

@@ -27,13 +27,13 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.keys import NEXT_FILE, keep_host_keys, read_host_keys
 from roamcast.mss_station.log.files import FOLDER
 from roamcast.mss_station.store import STORE_NAME
-from roamcast.mss_station.system.datadir import NOTE
+from roamcast.mss_station.system.datadir import ROLLBACK_MARKER
 from roamcast.mss_station.system.files import (
     CURVE_FILE,
     SIGNING_FILE,
     STATION_FILE,
-    StationCard,
     StationConfig,
+    StationInfo,
     TomlTable,
     check_station,
     make_keys,
@@ -90,7 +90,7 @@ def finish(directory: Path) -> StationConfig | None:
     if not has_begun(directory) or not (directory / STATION_FILE).exists():
         return None
     config = read_station(directory)
-    if config.card.generation != _generation(directory, "")[0]:
+    if config.info.generation != _generation(directory, "")[0]:
         return None
     _forget(directory)
     return config
@@ -112,7 +112,7 @@ def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
     return Draft(id, hosts, stations, generation, key.public, read_host_keys(directory).public, signing_key)
 
 
-def prepare_again(directory: Path, id: str | None, wall: int) -> Draft:
+def prepare_rejoin(directory: Path, id: str | None, wall: int) -> Draft:
     """The same for the directory of a station that the group has given up as lost. Its store stays as yet.
 
     Args:
@@ -122,7 +122,7 @@ def prepare_again(directory: Path, id: str | None, wall: int) -> Draft:
     Raises:
         KeyFileError: there is no station, or the id is not acceptable.
     """
-    card = read_station(directory).card
+    card = read_station(directory).info
     id = id or next_id(card.id)
     check_station(id=id, group=card.group, hosts=card.hosts, stations=card.stations)
     if has_begun(directory) and not _generation(directory, "")[1]:  # left from before there was a station
@@ -154,7 +154,7 @@ def complete(
     draft: Draft,
     slot: int,
     group: str,
-    fill: Callable[[StationCard], None],
+    fill: Callable[[StationInfo], None],
     binds: Mapping[str, str] | None = None,
 ) -> StationConfig:
     """The newcomer is counted in: make it a station.
@@ -167,7 +167,7 @@ def complete(
     Raises:
         KeyFileError: a file cannot be written.
     """
-    card = StationCard(
+    card = StationInfo(
         draft.id, slot, group, draft.generation, draft.hosts, draft.stations, draft.key, draft.signing_key
     )
     if draft.aside:
@@ -179,7 +179,7 @@ def complete(
     return config
 
 
-def _rename(directory: Path, card: StationCard) -> StationConfig:
+def _rename(directory: Path, card: StationInfo) -> StationConfig:
     """Write id, slot and generation into station.toml; whatever else the operator wrote there stays."""
     path = directory / STATION_FILE
     text = path.read_text("utf-8")
@@ -211,7 +211,7 @@ def _set_aside(directory: Path, aside: Path) -> None:
     try:
         aside.mkdir(exist_ok=True)
         if not (aside / STORE_NAME).exists():
-            for name in (NOTE, FOLDER, *STORE_FILES):
+            for name in (ROLLBACK_MARKER, FOLDER, *STORE_FILES):
                 with suppress(FileNotFoundError):
                     os.replace(directory / name, aside / name)
         for folder in (aside, directory):

@@ -35,16 +35,16 @@ class StoppedStation:
         self._opened = opened
         self._clock = Clock()
         self._writes: list[StoreWrite] = []
-        signer = Signer(read_signing_key(path), config.card.group)
-        self._log = make_log(path, config.card, signer, opened, self._clock, Metrics())
-        self._node = make_node(config.card, opened.image.lan, signer)
+        signer = Signer(read_signing_key(path), config.info.group)
+        self._log = make_log(path, config.info, signer, opened, self._clock, Metrics())
+        self._node = make_node(config.info, opened.image.lan, signer)
         self._node.begin(self._clock.now(), self._clock.wall())
         self._node.start()
         self.updates = Updates(opened.directory, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
 
     def enrol(self, name: str, key: str) -> HostRecord:
         """Enrol a host here: its card, custody record and row. Raises SchemaError, LanRefused."""
-        opened, slot = self._opened, self._config.card.slot
+        opened, slot = self._opened, self._config.info.slot
         core = make_core(opened.directory, slot, opened.image)
         check_serving(core.ledger.view)
         core.begin(self._clock.now(), self._clock.wall())
@@ -77,10 +77,10 @@ def stopped_station(path: Path) -> Iterator[StoppedStation]:
         StoreWentBack: a start has shown that it is an old copy.
     """
     with DirectoryLock(path):
-        datadir.check(path)
+        datadir.check_not_rolled_back(path)
         config = read_station(path)
         with open_store(path, config) as opened:
-            check_membership(config.card, opened.directory.own_record(), opened.image.view)
+            check_membership(config.info, opened.directory.own_record(), opened.image.view)
             station = StoppedStation(path, config, opened)
             yield station
             station.commit()

@@ -49,7 +49,7 @@ class Retirement:
                 return name
         raise UsageError(f"no station is linked here that could take the place of {id}; name one with --heir")
 
-    def give_up(self, id: str, release: bool, force: bool) -> Json:
+    def declare_lost(self, id: str, release: bool, force: bool) -> Json:
         """A station is lost for good; release: its hosts are not waited for. Raises WrongUse."""
         record = self._record(id)
         if record.slot == self._slot:

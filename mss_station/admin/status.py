@@ -17,7 +17,7 @@ from roamcast.mss_station.errors import StoreError
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import Store
 from roamcast.mss_station.system.control import Json
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.station import HandshakeMonitor
 from roamcast.transport.sockets.zap import ZapResponder
@@ -36,7 +36,7 @@ def totals(core: StationCore) -> Json:
 
 def seen(book: TopicRegistry, core: StationCore) -> Json:
     """By topic, for `mss-station topics list`."""
-    return {name: _one(core, card.number) for name in book.names() if (card := book.card(name)) is not None}
+    return {name: _one(core, card.number) for name in book.names() if (card := book.record(name)) is not None}
 
 
 def _one(core: StationCore, number: int) -> Json:
@@ -46,7 +46,7 @@ def _one(core: StationCore, number: int) -> Json:
 
 
 def build(
-    card: StationCard,
+    card: StationInfo,
     starts: int,
     server: Engine,
     store: Store,

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry, LanImage, PutHistory, Version
-from roamcast.mss_station.admin.client import change
+from roamcast.mss_station.admin.client import apply_change
 from roamcast.mss_station.cli.output import columns
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.updates import look_up, lost_to, remark_unseen
+from roamcast.mss_station.config.updates import describe_overridden, lost_to, read_outcome
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_found, read_history
 from roamcast.mss_station.system.control import Json
@@ -88,7 +88,7 @@ def get(options: argparse.Namespace) -> str:
         if options.json:
             return json.dumps(config_text.describe(entry), indent=1)
         lost = lost_to(read_history(options.dir, key), entry.version)
-        return "\n".join([config_text.shown(entry), *(remark_unseen(line.entry) for line in lost)])
+        return "\n".join([config_text.shown(entry), *(describe_overridden(line.entry) for line in lost)])
     one = SETTINGS.get(key.removeprefix(schema.SETTINGS)) if key.startswith(schema.SETTINGS) else None
     if one is None:
         raise SchemaError(f"there is no entry {key!r}; {EPILOG}")
@@ -192,7 +192,7 @@ def put(options: argparse.Namespace) -> str:
     """Write an entry."""
     key, text = options.key, options.value
     request = {"command": "config set", "key": key, "text": text}
-    answer = change(
+    answer = apply_change(
         options.dir, request, lambda station: {"version": list(station.updates.set(key, text))}, _unknown(options)
     )
     return _told(options, "is", answer)
@@ -202,7 +202,7 @@ def delete(options: argparse.Namespace) -> str:
     """Delete an entry."""
     key = options.key
     request = {"command": "config delete", "key": key}
-    answer = change(
+    answer = apply_change(
         options.dir, request, lambda station: {"version": list(station.updates.delete(key))}, _unknown(options)
     )
     return _told(options, "goes back to", answer)
@@ -215,7 +215,7 @@ def _unknown(options: argparse.Namespace) -> str:
 def _told(options: argparse.Namespace, word: str, answer: Json) -> str:
     """What the write has done: the new value, the one that it replaced, and when it takes effect."""
     key, version = options.key, Version(*answer["version"])
-    done = look_up(options.dir, key, version)
+    done = read_outcome(options.dir, key, version)
     if options.json:
         told = {
             **config_text.describe(done.entry),

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.client import OutcomeUnknown, change
+from roamcast.mss_station.admin.client import OutcomeUnknown, apply_change
 from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -19,7 +19,7 @@ from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import check_host
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.control import Json
-from roamcast.mss_station.system.files import StationCard, TomlTable, toml_text, write_credential, write_new
+from roamcast.mss_station.system.files import StationInfo, TomlTable, toml_text, write_credential, write_new
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
 from roamcast.transport.identity.curve import generate
@@ -63,7 +63,7 @@ def enrol(options: argparse.Namespace) -> str:
     path, name, out = options.dir, options.name, options.out
     config, _, directory = read_configuration(path)
     again, card = out.exists(), directory.named(name)
-    key = _key_of(options, config.card) if again else _write(options, config.card, directory)
+    key = _key_of(options, config.info) if again else _write(options, config.info, directory)
     if again and card is not None and card.key != key:
         raise SchemaError(f"host {name!r} is enrolled already, with another key than that in {out}")
     if not again or card is None:
@@ -82,7 +82,7 @@ def _ask(options: argparse.Namespace, key: str, again: bool) -> HostRecord:
     request = {"command": "hosts enrol", "name": name, "key": key}
     unknown = f"it is not known whether host {name} is enrolled; its key is in {out}: give the same command again"
     try:
-        answer = change(path, request, lambda station: {"host": asdict(station.enrol(name, key))}, unknown)
+        answer = apply_change(path, request, lambda station: {"host": asdict(station.enrol(name, key))}, unknown)
     except OutcomeUnknown:
         raise
     except Error:
@@ -96,7 +96,7 @@ def _ask(options: argparse.Namespace, key: str, again: bool) -> HostRecord:
     return HostRecord(**answer["host"])
 
 
-def _write(options: argparse.Namespace, own: StationCard, directory: ConfigRegistry) -> str:
+def _write(options: argparse.Namespace, own: StationInfo, directory: ConfigRegistry) -> str:
     """Write the credential; returns the host's public key."""
     check_host(options.name, options.public_key)
     here = StationAddress(own.id, own.slot, own.hosts, read_host_keys(options.dir).public)
@@ -114,7 +114,7 @@ def _write(options: argparse.Namespace, own: StationCard, directory: ConfigRegis
     return key
 
 
-def _key_of(options: argparse.Namespace, own: StationCard) -> str:
+def _key_of(options: argparse.Namespace, own: StationInfo) -> str:
     """The host's public key in the credential that the same command has left before. Raises KeyFileError."""
     out, wanted = options.out, (own.group, options.name, own.slot)
     try:
@@ -154,7 +154,7 @@ def withdraw(options: argparse.Namespace) -> str:
         return {}
 
     unknown = f"it is not known whether host {name} is revoked; give the same command again"
-    change(options.dir, {"command": "hosts revoke", "name": name}, revoke, unknown)
+    apply_change(options.dir, {"command": "hosts revoke", "name": name}, revoke, unknown)
     if options.json:
         return json.dumps({"revoked": name})
     return f"host {name} is revoked; every station ends its session as soon as it learns of it"

@@ -81,9 +81,9 @@ def verify(options: argparse.Namespace) -> Told:
     """Check the log."""
     config, image, directory = read_configuration(options.dir)
     record = directory.own_record()
-    publics = [bytes.fromhex(each) for each in (record.signing if record is not None else (config.card.signing_key,))]
-    head = read_heads(image.entries).get(config.card.slot)
-    found = list(verify_log(options.dir, config.card, publics, head, _reach(options.dir), _say))
+    publics = [bytes.fromhex(each) for each in (record.signing if record is not None else (config.info.signing_key,))]
+    head = read_heads(image.entries).get(config.info.slot)
+    found = list(verify_log(options.dir, config.info, publics, head, _reach(options.dir), _say))
     rows = [[one.seq, one.status, one.events, _time(one.opened), one.problem or one.note] for one in found]
     table = "\n".join(columns(["segment", "status", "events", "opened", "remark"], rows)).rstrip() or "no segments"
     text = json.dumps([asdict(one) for one in found], indent=1) if options.json else table
@@ -101,8 +101,8 @@ def _reach(path: Path) -> tuple[int, int]:
 def send(options: argparse.Namespace) -> str:
     """Copy what is closed."""
     config, _, directory = read_configuration(options.dir)
-    keys = known_keys(config.card, directory, Clock().wall())
-    done = list(upload(options.dir, config.card, options.dest, keys, _say))
+    keys = known_keys(config.info, directory, Clock().wall())
+    done = list(upload(options.dir, config.info, options.dest, keys, _say))
     if options.json:
         return json.dumps([asdict(one) for one in done], indent=1)
     copied = [one for one in done if one.state == "copied"]
@@ -115,7 +115,7 @@ def send(options: argparse.Namespace) -> str:
 def show_keys(options: argparse.Namespace) -> str:
     """Print or write the keys."""
     config, _, directory = read_configuration(options.dir)
-    text = known_keys(config.card, directory, Clock().wall())
+    text = known_keys(config.info, directory, Clock().wall())
     if options.out is None:
         return text.rstrip()
     write_new(options.out, text)

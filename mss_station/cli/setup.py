@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.client import change
-from roamcast.mss_station.admin.init import fill, found
-from roamcast.mss_station.admin.join import Names, Rejoin, join
+from roamcast.mss_station.admin.client import apply_change
+from roamcast.mss_station.admin.init import create_first_store, fill
+from roamcast.mss_station.admin.join import NewStation, Rejoin, join
 from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
@@ -23,7 +23,7 @@ from roamcast.mss_station.services.invitations import VALID, VALID_MAX
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json, ask
 from roamcast.mss_station.system.files import create_station, typed_endpoint
-from roamcast.mss_station.system.units import DURATIONS, read_number, show_number
+from roamcast.mss_station.system.units import DURATIONS, format_number, read_number
 
 CODES: Final = "exit codes: 0 done, 2 wrong use (also a token that is none), 3 not counted in: the last line says why"
 
@@ -52,7 +52,7 @@ def add_parsers(commands: Any) -> None:
         epilog="example: mss-station invite /var/lib/s1 --valid 2h",
     )
     one.add_argument("dir", type=Path, metavar="DIR")
-    one.add_argument("--valid", default=show_number(VALID, DURATIONS), metavar="TIME", help="1min to 7d (1h)")
+    one.add_argument("--valid", default=format_number(VALID, DURATIONS), metavar="TIME", help="1min to 7d (1h)")
     one.add_argument("--json", action="store_true", help="for a program")
     one.set_defaults(action=invite)
 
@@ -133,8 +133,8 @@ def init(options: argparse.Namespace) -> str:
         stations=stations,
         binds=binds,
     )
-    found(directory, Clock().wall())
-    return f"station {config.card.id} made in {directory}: the first one of group {config.card.group}"
+    create_first_store(directory, Clock().wall())
+    return f"station {config.info.id} made in {directory}: the first one of group {config.info.group}"
 
 
 def invite(options: argparse.Namespace) -> str:
@@ -158,7 +158,7 @@ def join_group(options: argparse.Namespace) -> str:
         raise UsageError("--rejoin keeps the endpoints; change them in station.toml")
     if not (options.rejoin or all(named)):
         raise UsageError("--id, --hosts and --stations are needed, or --rejoin")
-    who = Rejoin(options.id) if options.rejoin else Names(options.id, *_addresses(options))
+    who = Rejoin(options.id) if options.rejoin else NewStation(options.id, *_addresses(options))
     token = sys.stdin.read() if options.token == "-" else options.token
     wall = Clock().wall()
     config = join(
@@ -169,7 +169,7 @@ def join_group(options: argparse.Namespace) -> str:
         wall=wall,
         tell=lambda text: sys.stderr.write(f"{text}\n"),
     )
-    card = config.card
+    card = config.info
     return f"station {card.id} in {directory} is counted in: slot {card.slot} of group {card.group}; start it: run"
 
 
@@ -182,11 +182,11 @@ def rotate(options: argparse.Namespace) -> str:
             rotation.rotate_hosts(path)
         else:
             config, _, known = read_configuration(path)
-            rotation.begin(path, wanted_record(path, config.card, known.own_record()))
+            rotation.begin(path, wanted_record(path, config.info, known.own_record()))
         return {"waits_for": []}
 
     unknown = f"it is not known whether there are other keys; look with mss-station config history {path} stations/ID"
-    waits_for = change(path, {"command": "keys rotate", "hosts": options.hosts}, stopped, unknown)["waits_for"]
+    waits_for = apply_change(path, {"command": "keys rotate", "hosts": options.hosts}, stopped, unknown)["waits_for"]
     if options.json:
         return json.dumps({"waits_for": waits_for})
     if options.hosts:

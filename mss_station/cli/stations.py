@@ -81,7 +81,7 @@ def list_stations(options: argparse.Namespace) -> str:
             "id": one.id,
             "slot": one.slot,
             "state": one.state,
-            "own": one.id == config.card.id,
+            "own": one.id == config.info.id,
             "heir": one.heir,
             "hosts": one.hosts,
             "stations": one.stations,

@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Version
-from roamcast.mss_station.admin.client import change
+from roamcast.mss_station.admin.client import apply_change
 from roamcast.mss_station.cli.config import ARRIVES
 from roamcast.mss_station.cli.output import columns
 from roamcast.mss_station.config import topic_schema
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.text import shown
-from roamcast.mss_station.config.topic_schema import RECEIVE, RIGHTS, SEND, names_in, shown_who
+from roamcast.mss_station.config.topic_schema import PERMISSIONS, RECEIVE, SEND, format_names, split_names
 from roamcast.mss_station.config.topics import TopicRegistry
-from roamcast.mss_station.config.updates import Written, look_up, remark_unseen
+from roamcast.mss_station.config.updates import WriteOutcome, describe_overridden, read_outcome
 from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
 
 RIGHTS_EXPLAINED: Final = (
@@ -65,7 +65,7 @@ def _adder(commands: Any, group: str, about: str) -> Add:
 def _add_topics(add: Add) -> None:
     one = add("add", add_topic, "make a topic", "weather --send @stations,ann", RIGHTS_EXPLAINED)
     one.add_argument("name", metavar="TOPIC", help="letters, digits, '.', '_', '-'; at most 64")
-    for right in RIGHTS:
+    for right in PERMISSIONS:
         one.add_argument(
             f"--{right}", metavar="LIST", help="names with commas between them; '': nobody; not given: '*'"
         )
@@ -76,7 +76,7 @@ def _add_topics(add: Add) -> None:
     ):
         one = add(name, action, about, f"weather {RECEIVE} ann @crew", f"{more} {RIGHTS_EXPLAINED}")
         one.add_argument("name", metavar="TOPIC")
-        one.add_argument("right", choices=RIGHTS)
+        one.add_argument("right", choices=PERMISSIONS)
         one.add_argument("who", metavar="WHO", nargs="+", help="a host, '@' and a group, or '*'")
         if action is grant:
             one.add_argument("--only", action="store_true", help="these and nobody else")
@@ -105,16 +105,16 @@ def _add_groups(add: Add) -> None:
 def list_topics(options: argparse.Namespace) -> str:
     """All topics."""
     _, _, directory = read_configuration(options.dir)
-    book, live = directory.book, _live(options.dir)
+    book, live = directory.topic_registry, _live(options.dir)
     topics = []
     for name in book.names():
-        who = {right: book.who(name, right) for right in RIGHTS}
+        who = {right: book.permitted(name, right) for right in PERMISSIONS}
         lists = {right: None if names is None else list(names) for right, names in who.items()}
         topics.append({"name": name, **lists, **(live or {}).get(name, {})})
     if options.json:
         return json.dumps(topics, indent=1)
     head = ["topic", "may send", "may receive"]
-    rows = [[topic["name"], shown_who(topic[SEND]), shown_who(topic[RECEIVE])] for topic in topics]
+    rows = [[topic["name"], format_names(topic[SEND]), format_names(topic[RECEIVE])] for topic in topics]
     if live is not None:
         head += ["last value of (UTC)", "subscribed here"]
         for topic, row in zip(topics, rows, strict=True):
@@ -138,10 +138,10 @@ def _live(path: Path) -> Json | None:
 
 def list_groups(options: argparse.Namespace) -> str:
     """All groups."""
-    groups = read_configuration(options.dir)[2].book.groups()
+    groups = read_configuration(options.dir)[2].topic_registry.groups()
     if options.json:
         return json.dumps({name: list(hosts) for name, hosts in groups.items()}, indent=1)
-    rows = [[name, shown_who(hosts)] for name, hosts in groups.items()]
+    rows = [[name, format_names(hosts)] for name, hosts in groups.items()]
     return "\n".join(columns(["group", "hosts"], rows)).rstrip() or "no groups"
 
 
@@ -150,20 +150,20 @@ def list_groups(options: argparse.Namespace) -> str:
 
 def add_topic(options: argparse.Namespace) -> str:
     """Make a topic."""
-    given = {right: getattr(options, right) for right in RIGHTS}
-    lists = {right: None if text is None else names_in(text) for right, text in given.items()}
+    given = {right: getattr(options, right) for right in PERMISSIONS}
+    lists = {right: None if text is None else split_names(text) for right, text in given.items()}
     return _change(options, {"command": "topics add", "name": options.name, **lists}, f"topic {options.name} is made")
 
 
 def grant(options: argparse.Namespace) -> str:
     """Give a right."""
-    asked = {"right": options.right, "who": _names(options.who), "only": options.only}
+    asked = {"right": options.right, "who": _names(options.permitted), "only": options.only}
     return _change(options, {"command": "topics grant", "name": options.name, **asked}, "")
 
 
 def revoke(options: argparse.Namespace) -> str:
     """Take a right back."""
-    asked = {"right": options.right, "who": _names(options.who)}
+    asked = {"right": options.right, "who": _names(options.permitted)}
     return _change(options, {"command": "topics revoke", "name": options.name, **asked}, "")
 
 
@@ -175,7 +175,7 @@ def remove(options: argparse.Namespace) -> str:
 
 def _group_action(command: str) -> Callable[[argparse.Namespace], str]:
     def act(options: argparse.Namespace) -> str:
-        name = options.name.removeprefix(topic_schema.GROUP_SIGN)
+        name = options.name.removeprefix(topic_schema.GROUP_PREFIX)
         hosts = {"hosts": _names(options.hosts)} if "hosts" in options else {}
         done = "" if hosts else f"group {name} is deleted: where a list names it, it stands for nobody"
         return _change(options, {"command": command, "name": name, **hosts}, done)
@@ -184,35 +184,35 @@ def _group_action(command: str) -> Callable[[argparse.Namespace], str]:
 
 
 def _names(words: Iterable[str]) -> list[str]:
-    return [name for word in words for name in names_in(word)]
+    return [name for word in words for name in split_names(word)]
 
 
 def _change(options: argparse.Namespace, request: Json, done: str) -> str:
     """Have it done, and tell what that has made, replaced and overruled."""
     group = request["command"].split()[0]
     unknown = f"it is not known whether it was taken; look with mss-station {group} list {options.dir}"
-    answer = change(options.dir, request, lambda station: station.updates.topics.perform(request), unknown)
-    written = {key: look_up(options.dir, key, Version(*version)) for key, version in answer["versions"].items()}
-    book = read_configuration(options.dir)[2].book
+    answer = apply_change(options.dir, request, lambda station: station.updates.topics.perform(request), unknown)
+    written = {key: read_outcome(options.dir, key, Version(*version)) for key, version in answer["versions"].items()}
+    book = read_configuration(options.dir)[2].topic_registry
     if options.json:
         return json.dumps(_described(request["name"], book, written), indent=1)
     if not written:
         return "nothing has changed: it was so before"
     lines = [done] if done else []
     if request["command"] == "topics add":
-        lines += [f"{_sentence(key)}: {shown_who(who)}" for key, who in _rights(book, request["name"])]
+        lines += [f"{_sentence(key)}: {format_names(who)}" for key, who in _rights(book, request["name"])]
     for key, one in written.items():
         is_list = group == "groups" or key.count("/") > 1
         if is_list and not done:
             lines += [f"{_sentence(key)}: {shown(one.entry)}", *one.remarks()]
         else:
-            lines += map(remark_unseen, one.unseen)
+            lines += map(describe_overridden, one.unseen)
     return "\n".join([*lines, *_lacking(book, written), ARRIVES])
 
 
 def _rights(book: TopicRegistry, name: str) -> Iterator[tuple[str, tuple[str, ...] | None]]:
-    for right in RIGHTS:
-        yield topic_schema.right_key(name, right), book.who(name, right)
+    for right in PERMISSIONS:
+        yield topic_schema.permission_key(name, right), book.permitted(name, right)
 
 
 def _sentence(key: str) -> str:
@@ -224,14 +224,14 @@ def _sentence(key: str) -> str:
 
 def _lacking(book: TopicRegistry, written: Iterable[str]) -> list[str]:
     """Lines on names in the lists just written for which there is nobody; a typing error looks like that."""
-    lacking = book.lacking()
+    lacking = book.unknown_names()
     return [f"nobody has that name yet: {', '.join(lacking[key])}" for key in written if key in lacking]
 
 
-def _described(name: str, book: TopicRegistry, written: dict[str, Written]) -> Json:
+def _described(name: str, book: TopicRegistry, written: dict[str, WriteOutcome]) -> Json:
     return {
         "name": name,
         "written": sorted(written),
         "unseen": {key: [shown(entry) for entry in one.unseen] for key, one in written.items() if one.unseen},
-        "lacking": {key: list(names) for key, names in book.lacking().items() if key in written},
+        "lacking": {key: list(names) for key, names in book.unknown_names().items() if key in written},
     }

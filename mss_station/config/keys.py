@@ -38,7 +38,7 @@ from roamcast.mss_station.system.files import (
     CURVE_FILE,
     HEX32,
     SIGNING_FILE,
-    StationCard,
+    StationInfo,
     pair_text,
     replace_file,
     signing_text,
@@ -105,7 +105,7 @@ def pending(directory: Path) -> NextKeys | None:
     return NextKeys(read_keys(table), Ed25519PrivateKey.from_private_bytes(bytes.fromhex(secret)))
 
 
-def announced(record: StationRecord, card: StationCard, coming: NextKeys | None) -> StationRecord:
+def announced(record: StationRecord, card: StationInfo, coming: NextKeys | None) -> StationRecord:
     """What the record of a station must say of its keys, whatever point a rotation is at: compare, and put it.
 
     Args:

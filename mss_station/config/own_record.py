@@ -14,14 +14,14 @@ from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.errors import StationRetired
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 
 Put = Callable[[str, bytes], Version]
 """Writes an entry in an open tick; raises LanRefused."""
 
 
-def check_membership(card: StationCard, record: StationRecord | None, view: View | None = None) -> None:
+def check_membership(card: StationInfo, record: StationRecord | None, view: View | None = None) -> None:
     """Raise StationRetired if the station `card` must not run, as its record and what it knows of the group say.
 
     One that was retired in order runs, and serves nobody, until it was heard by another one.
@@ -42,14 +42,14 @@ def check_membership(card: StationCard, record: StationRecord | None, view: View
         raise StationRetired(_over(card, record.state))
 
 
-def _over(card: StationCard, state: str) -> str:
+def _over(card: StationInfo, state: str) -> str:
     return (
         f"the group has ended the membership of {card.id}: it is {state}. It can join under another id, without what "
         "it has stored: mss-station join DIR TOKEN --rejoin"
     )
 
 
-def wanted_record(path: Path, card: StationCard, record: StationRecord | None) -> StationRecord:
+def wanted_record(path: Path, card: StationInfo, record: StationRecord | None) -> StationRecord:
     """What the record of the station in `path` must be, where it is `record` now. Raises KeyFileError."""
     host_key = rotation.read_host_keys(path).public
     if record is None:
@@ -72,14 +72,14 @@ class OwnRecord:
     def __init__(
         self,
         path: Path,
-        card: StationCard,
+        card: StationInfo,
         read: Callable[[], tuple[bytes | None, StationRecord | None]],
         open_tick: Callable[[], None],
         put: Put,
         metrics: Metrics,
     ) -> None:
         self._path = path
-        self.card = card
+        self.info = card
         """Its keys may change."""
         self._read = read
         self._open_tick = open_tick
@@ -97,11 +97,11 @@ class OwnRecord:
         if not self.due:
             return
         value, record = self._read()
-        wanted = wanted_record(self._path, self.card, record)
+        wanted = wanted_record(self._path, self.info, record)
         if wanted != record:
             self._open_tick()
             try:
-                self._put(schema.station_key(self.card.id), schema.station_value(wanted, value))
+                self._put(schema.station_key(self.info.id), schema.station_value(wanted, value))
             except LanRefused as error:
                 self._metrics.notice(Notice("warning", "own_record_not_published", {"reason": str(error)}))
                 return

@@ -22,18 +22,18 @@ from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.clusters import ClusterRegistry
 from roamcast.mss_station.config.hosts import Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
-from roamcast.mss_station.config.settings import PAIRS, SETTINGS, Plain, contradictions, core_settings
+from roamcast.mss_station.config.settings import ORDERED_PAIRS, SETTINGS, Plain, contradictions, core_settings
 from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 
 
 @dataclass(frozen=True, slots=True)
 class StationsChanged:
     """Other peers are active members, or one of them has another key or endpoint. By slot, without this station."""
 
-    before: tuple[StationCard, ...]
-    after: tuple[StationCard, ...]
+    before: tuple[StationInfo, ...]
+    after: tuple[StationInfo, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,13 +77,13 @@ T = TypeVar("T")
 class Directory(Protocol):
     """What a station asks about its group. Keys are CURVE public keys in Z85."""
 
-    def stations(self) -> list[StationCard]:
+    def stations(self) -> list[StationInfo]:
         """All active stations but this one, by slot."""
 
-    def station(self, key: str) -> StationCard | None:
+    def station(self, key: str) -> StationInfo | None:
         """The active peer that has this key, its newest or an older one."""
 
-    def peer(self, id: str) -> StationCard | None:
+    def peer(self, id: str) -> StationInfo | None:
         """The active peer of this id."""
 
     def former(self, key: str) -> StationRecord | None:
@@ -123,17 +123,17 @@ class ConfigRegistry:
         former: names of topics, by number, that its store knows to be or have been.
     """
 
-    def __init__(self, own: StationCard, entries: Mapping[str, Entry], former: Mapping[int, str] | None = None) -> None:
+    def __init__(self, own: StationInfo, entries: Mapping[str, Entry], former: Mapping[int, str] | None = None) -> None:
         self._own = own
         self._seen: dict[str, bytes] = {}
         self._records: dict[str, StationRecord] = {}
-        self._peers: tuple[StationCard, ...] = ()
-        self._peers_by_key: dict[str, StationCard] = {}
+        self._peers: tuple[StationInfo, ...] = ()
+        self._peers_by_key: dict[str, StationInfo] = {}
         self._former_by_key: dict[str, StationRecord] = {}
         self._shadowed: dict[str, str] = {}
         """By station id: why its record does not hold."""
         self._cards = HostRegistry()
-        self.book = TopicRegistry(self._cards)
+        self.topic_registry = TopicRegistry(self._cards)
         """Topics, rights and groups as they were written."""
         self._topics = Topics(former=former)
         self._topics_due = False
@@ -222,7 +222,7 @@ class ConfigRegistry:
     def _with_topics(self, changes: Iterable[HostChange]) -> list[Change]:
         """These changes of hosts, and what they change of topics."""
         names = {change.card.name for change in changes if not isinstance(change, Fault)}
-        listed = [name for name in names if self.book.host_changed(name)]
+        listed = [name for name in names if self.topic_registry.host_changed(name)]
         return [*changes, *(self._topics_changed() if listed else ())]
 
     def hosts(self) -> list[HostRecord]:
@@ -260,11 +260,11 @@ class ConfigRegistry:
             changes.append(LayoutChanged())
         return changes
 
-    def _hold_slots(self, changes: list[Change]) -> tuple[StationCard, ...]:
+    def _hold_slots(self, changes: list[Change]) -> tuple[StationInfo, ...]:
         """The active peers, and who is found by which key. The first id that claims a slot or a key has it."""
         holders: dict[int | str, str] = {}
         shadowed: dict[str, str] = {}
-        peers: list[StationCard] = []
+        peers: list[StationInfo] = []
         self._peers_by_key, self._former_by_key = {}, {}
         own = self._own
         claims: dict[str, set[int | str]] = {one.id: {one.slot, *one.keys} for one in self._records.values()}
@@ -288,8 +288,8 @@ class ConfigRegistry:
         self._shadowed = shadowed
         return tuple(sorted(peers, key=lambda card: card.slot))
 
-    def _card(self, record: StationRecord) -> StationCard:
-        return StationCard(
+    def _card(self, record: StationRecord) -> StationInfo:
+        return StationInfo(
             record.id,
             record.slot,
             self._own.group,
@@ -300,15 +300,15 @@ class ConfigRegistry:
             record.signing[0],
         )
 
-    def stations(self) -> list[StationCard]:
+    def stations(self) -> list[StationInfo]:
         """All active stations but this one, by slot."""
         return list(self._peers)
 
-    def station(self, key: str) -> StationCard | None:
+    def station(self, key: str) -> StationInfo | None:
         """The active peer that has this key, its newest or an older one."""
         return self._peers_by_key.get(key)
 
-    def peer(self, id: str) -> StationCard | None:
+    def peer(self, id: str) -> StationInfo | None:
         """The active peer of this id."""
         return next((card for card in self._peers if card.id == id), None)
 
@@ -355,7 +355,7 @@ class ConfigRegistry:
         if name in SETTINGS and (read := self._read(key, value, schema.read_setting, changes)) is not None:
             self._values[name] = read
         wrong = contradictions(self._values)
-        for low, high in PAIRS:
+        for low, high in ORDERED_PAIRS:
             text = f"settings/{low} is above settings/{high}: both are at their defaults until one is set again"
             self._tell(f"{low} {high}", text if (low, high) in wrong else None, changes)
         if before != self._values.get(name):
@@ -390,8 +390,8 @@ class ConfigRegistry:
         changes: list[Change] = []
         name, slash, right = key.removeprefix(topic_schema.TOPICS).partition("/")
         if not slash:
-            self.book.put_topic(name, self._read(key, value, topic_schema.read_topic, changes))
-        elif right in topic_schema.RIGHTS:
+            self.topic_registry.put_topic(name, self._read(key, value, topic_schema.read_topic, changes))
+        elif right in topic_schema.PERMISSIONS:
             self._take_list(key, value, changes)
         else:
             return changes
@@ -403,8 +403,8 @@ class ConfigRegistry:
         return changes + self._topics_changed()
 
     def _take_list(self, key: str, value: bytes | None, changes: list[Change]) -> None:
-        who = self._read(key, value, topic_schema.read_who, changes, "nobody stands in it until it is put right")
-        self.book.put_list(key, () if who is None and value is not None else who)
+        who = self._read(key, value, topic_schema.read_names, changes, "nobody stands in it until it is put right")
+        self.topic_registry.put_list(key, () if who is None and value is not None else who)
 
     def _topics_changed(self) -> list[Change]:
         self._topics_due = True
@@ -414,7 +414,9 @@ class ConfigRegistry:
         """The topics and the rights on them that hold now."""
         if self._topics_due:
             self._topics_due = False
-            self._topics = Topics(self.book.topics(), presence=self.value("presence") == "on", before=self._topics)
+            self._topics = Topics(
+                self.topic_registry.topics(), presence=self.value("presence") == "on", before=self._topics
+            )
         return self._topics
 
     # ---- faults ----
@@ -428,4 +430,4 @@ class ConfigRegistry:
 
     def early_faults(self) -> list[str]:
         """Those of them that may be gone when more entries have arrived."""
-        return [*self.book.faults(), *self.clusters.faults]
+        return [*self.topic_registry.faults(), *self.clusters.faults]

@@ -29,7 +29,7 @@ from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
 from roamcast.mss_station.config.signing import Signer, verify
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.peer import encode_peer
 
@@ -37,7 +37,7 @@ Send = Callable[[int, bytes], bool | None]
 """(slot of the peer, frame) -> whether it went out; None: the peer is not linked."""
 
 
-def make_node(own: StationCard, image: LanImage, signer: Signer) -> LanNode:
+def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
     """A node over what a store holds, in a new life."""
 
     def is_signed(entry: Entry, entries: Mapping[str, Entry]) -> bool:
@@ -59,7 +59,7 @@ class ConfigReplicator:
 
     def __init__(
         self,
-        own: StationCard,
+        own: StationInfo,
         image: LanImage,
         signer: Signer,
         directory: ConfigRegistry,

@@ -16,7 +16,7 @@ from typing import Any, Final
 from roamcast.middleware.model.settings import DAY, MIB, MS, SECOND, Settings
 from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
 from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.system.units import DURATIONS, SIZES, read_number, show_number
+from roamcast.mss_station.system.units import DURATIONS, SIZES, format_number, read_number
 from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX, SLOT_MAX
 
 Plain = int | str
@@ -102,7 +102,7 @@ class Setting:
         units = UNITS.get(self.kind)
         if self.kind is Kind.CLUSTERS:
             return str(value) or FLAT
-        return str(value) if units is None or isinstance(value, str) else show_number(value, units)
+        return str(value) if units is None or isinstance(value, str) else format_number(value, units)
 
 
 def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_MAX) -> Setting:
@@ -188,7 +188,7 @@ SETTINGS: Final = {
     )
 }  # fmt: skip
 
-PAIRS: Final = (("heartbeat", "down-after"), ("ephemeral-away-max", "away-max"))
+ORDERED_PAIRS: Final = (("heartbeat", "down-after"), ("ephemeral-away-max", "away-max"))
 """The first must not be above the second."""
 
 LOG_LEVELS: Final = {word: getattr(logging, word.upper()) for word in SETTINGS["log-level"].words}
@@ -211,7 +211,7 @@ def _sharing_words(name: str) -> list[str]:
 def contradictions(values: Mapping[str, Plain]) -> list[tuple[str, str]]:
     """The pairs of PAIRS that are the wrong way round, where a setting without a value has its default."""
     held = {name: values.get(name, one.default) for name, one in SETTINGS.items()}
-    return [(low, high) for low, high in PAIRS if held[low] > held[high]]  # type: ignore[operator]
+    return [(low, high) for low, high in ORDERED_PAIRS if held[low] > held[high]]  # type: ignore[operator]
 
 
 def check_pairs(values: Mapping[str, Plain], changed: str) -> None:

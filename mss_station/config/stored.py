@@ -18,4 +18,4 @@ def read_configuration(path: Path) -> tuple[StationConfig, LanImage, ConfigRegis
     """
     config = read_station(path)
     image = read_lan(path)
-    return config, image, ConfigRegistry(config.card, image.entries)
+    return config, image, ConfigRegistry(config.info, image.entries)

@@ -122,7 +122,7 @@ def shown(entry: Entry) -> str:
     if one is not None and isinstance(value, int | str):
         return one.show(value)
     if isinstance(value, list) and all(isinstance(name, str) for name in value):
-        return topic_schema.shown_who(value)
+        return topic_schema.format_names(value)
     text = json.dumps(value, ensure_ascii=False)
     return text if text.isprintable() else json.dumps(value)
 

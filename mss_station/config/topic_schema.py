@@ -23,15 +23,15 @@ from roamcast.transport.limits import LAN_VALUE_BYTES_MAX, UINT32_MAX
 from roamcast.transport.wire.config import encode_map
 
 TOPICS, GROUPS = "topics/", "groups/"
-SEND, RECEIVE = RIGHTS = ("send", "receive")
+SEND, RECEIVE = PERMISSIONS = ("send", "receive")
 EVERYBODY: Final = "*"
-GROUP_SIGN: Final = "@"
+GROUP_PREFIX: Final = "@"
 LIST_BYTES_MAX: Final = LAN_VALUE_BYTES_MAX - 64
 """Of all names together, each with what it adds beside its letters."""
 
 
 @dataclass(frozen=True, slots=True)
-class TopicCard:
+class TopicRecord:
     """The value of `topics/<t>`."""
 
     name: str
@@ -49,7 +49,7 @@ def topic_key(name: str) -> str:
     return TOPICS + name
 
 
-def right_key(name: str, right: str) -> str:
+def permission_key(name: str, right: str) -> str:
     """Key of the list of those who may send, or receive, on a topic."""
     return f"{TOPICS}{name}/{right}"
 
@@ -63,7 +63,7 @@ def split_topic(key: str) -> tuple[str, str]:
     """(topic, right) of a key that begins with TOPICS; right is "" in that of the topic itself. Raises SchemaError."""
     name, slash, right = key.removeprefix(TOPICS).partition("/")
     check_topic(name)
-    if slash and right not in RIGHTS:
+    if slash and right not in PERMISSIONS:
         raise SchemaError(f"{key!r} must be {TOPICS}<topic>, {TOPICS}<topic>/{SEND} or {TOPICS}<topic>/{RECEIVE}")
     return name, right
 
@@ -88,24 +88,24 @@ def check_group(name: str) -> None:
 # ---- values ----
 
 
-def read_topic(key: str, value: bytes) -> TopicCard:
+def read_topic(key: str, value: bytes) -> TopicRecord:
     """The value of a topic's entry. Raises SchemaError."""
     name, values = split_topic(key)[0], read_map(key, value)
     number, lists = values.get("number"), values.get("lists", [])
     if type(number) is not int or not 1 <= number <= UINT32_MAX:
         raise SchemaError(f"{key}: number must be an integer from 1 to {UINT32_MAX}")
-    if not isinstance(lists, list) or any(right not in RIGHTS for right in lists):
-        raise SchemaError(f"{key}: lists must be some of {', '.join(RIGHTS)}")
-    return TopicCard(name, number, tuple(right for right in RIGHTS if right in lists))
+    if not isinstance(lists, list) or any(right not in PERMISSIONS for right in lists):
+        raise SchemaError(f"{key}: lists must be some of {', '.join(PERMISSIONS)}")
+    return TopicRecord(name, number, tuple(right for right in PERMISSIONS if right in lists))
 
 
-def topic_value(card: TopicCard, before: bytes | None = None) -> bytes:
+def topic_value(card: TopicRecord, before: bytes | None = None) -> bytes:
     """The value of a topic's entry; fields that `before` has and a card has not are kept."""
     kept = {} if before is None else read_map(topic_key(card.name), before)
     return encode_map(kept | {"number": card.number, "lists": list(card.lists)})
 
 
-def read_who(key: str, value: bytes) -> tuple[str, ...]:
+def read_names(key: str, value: bytes) -> tuple[str, ...]:
     """Who stands in a list, in the order of the alphabet. Raises SchemaError."""
     if key.startswith(TOPICS):
         split_topic(key)
@@ -114,16 +114,16 @@ def read_who(key: str, value: bytes) -> tuple[str, ...]:
     who = read_map(key, value).get("who")
     if not isinstance(who, list) or not all(isinstance(name, str) for name in who):
         raise SchemaError(f"{key}: who must be a list of names")
-    return check_who(key, who)
+    return check_names(key, who)
 
 
-def check_who(key: str, who: Iterable[str]) -> tuple[str, ...]:
+def check_names(key: str, who: Iterable[str]) -> tuple[str, ...]:
     """These names, each once and in the order of the alphabet, if they may stand in that list. Raises SchemaError."""
     names = set(who)
     for name in names:
-        host = name.removeprefix(GROUP_SIGN) if key.startswith(TOPICS) else name
+        host = name.removeprefix(GROUP_PREFIX) if key.startswith(TOPICS) else name
         if not NAME.fullmatch(host) and not (name == EVERYBODY and key.startswith(TOPICS)):
-            wanted = f"a host, {GROUP_SIGN} and a group, or {EVERYBODY!r}" if key.startswith(TOPICS) else "a host"
+            wanted = f"a host, {GROUP_PREFIX} and a group, or {EVERYBODY!r}" if key.startswith(TOPICS) else "a host"
             raise SchemaError(f"{key}: {name!r} is not the name of {wanted}")
     size = sum(len(name) + 2 for name in names)
     if size > LIST_BYTES_MAX:
@@ -131,17 +131,17 @@ def check_who(key: str, who: Iterable[str]) -> tuple[str, ...]:
     return (EVERYBODY,) if EVERYBODY in names else tuple(sorted(names))
 
 
-def who_value(who: Iterable[str]) -> bytes:
+def names_value(who: Iterable[str]) -> bytes:
     """The value of a list."""
     return encode_map({"who": list(who)})
 
 
-def names_in(text: str) -> list[str]:
+def split_names(text: str) -> list[str]:
     """Names that a person wrote, with commas or blanks between them."""
     return text.replace(",", " ").split()
 
 
-def shown_who(who: Iterable[str] | None) -> str:
+def format_names(who: Iterable[str] | None) -> str:
     """A list as a person writes it; None: there is none."""
     return EVERYBODY if who is None else ", ".join(who) or "nobody"
 

@@ -13,24 +13,24 @@ from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_schema import (
     EVERYBODY,
-    GROUP_SIGN,
+    GROUP_PREFIX,
     GROUPS,
-    RIGHTS,
+    PERMISSIONS,
     TOPICS,
-    TopicCard,
+    TopicRecord,
     check_group,
+    check_names,
     check_topic,
-    check_who,
     group_key,
-    names_in,
+    names_value,
+    permission_key,
+    read_names,
     read_topic,
-    read_who,
-    right_key,
+    split_names,
     split_topic,
     topic_key,
     topic_value,
     value_in,
-    who_value,
 )
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_past
@@ -39,7 +39,7 @@ from roamcast.transport.limits import UINT32_MAX
 TOPICS_MAX: Final = 10_000
 """Of a group: every change of one, or of who stands for a name in a list, costs every station a look at all of them."""
 
-Written = dict[str, Version]
+NewVersions = dict[str, Version]
 """Key -> version of its new entry; nothing where all was so before."""
 
 
@@ -74,12 +74,12 @@ class TopicUpdates:
         put: Callable[[str, bytes | None], Version],
         past: Callable[[], Iterable[int]],
     ) -> None:
-        self._book = directory.book
+        self._book = directory.topic_registry
         self._entries = entries
         self._put = put
         self._past = past
         self._numbers: set[int] | None = None
-        self.commands: dict[str, Callable[[Mapping[str, Any]], Written]] = {
+        self.commands: dict[str, Callable[[Mapping[str, Any]], NewVersions]] = {
             "topics add": lambda asked: self.add(asked["name"], asked["send"], asked["receive"]),
             "topics grant": lambda asked: self.grant(asked["name"], asked["right"], asked["who"], asked["only"]),
             "topics revoke": lambda asked: self.revoke(asked["name"], asked["right"], asked["who"]),
@@ -96,21 +96,23 @@ class TopicUpdates:
 
     # ---- topics ----
 
-    def add(self, name: str, send: Iterable[str] | None, receive: Iterable[str] | None) -> Written:
+    def add(self, name: str, send: Iterable[str] | None, receive: Iterable[str] | None) -> NewVersions:
         """A new topic, with these lists; None: everybody has the right."""
         check_topic(name)
         if self._value(topic_key(name)) is not None:
             raise SchemaError(f"there is a topic {name!r} already; `mss-station topics list` shows all")
         if len(self._book.names()) >= TOPICS_MAX:
             raise SchemaError(f"there are {TOPICS_MAX} topics, which is the limit: remove some, or use one for more")
-        given = dict(zip(RIGHTS, (send, receive), strict=True))
-        lists = {right: check_who(right_key(name, right), who) for right, who in given.items() if who is not None}
-        card = TopicCard(name, self._draw(), tuple(lists))
+        given = dict(zip(PERMISSIONS, (send, receive), strict=True))
+        lists = {
+            right: check_names(permission_key(name, right), who) for right, who in given.items() if who is not None
+        }
+        card = TopicRecord(name, self._draw(), tuple(lists))
         written = {topic_key(name): self._put(topic_key(name), topic_value(card))}
-        for right in RIGHTS:
-            key = right_key(name, right)
+        for right in PERMISSIONS:
+            key = permission_key(name, right)
             if right in lists:
-                written[key] = self._put(key, who_value(lists[right]))
+                written[key] = self._put(key, names_value(lists[right]))
             elif self._value(key) is not None:  # left by one that was removed at another station meanwhile
                 written[key] = self._put(key, None)
         return written
@@ -125,10 +127,10 @@ class TopicUpdates:
                 self._numbers.add(number)
                 return number
 
-    def grant(self, name: str, right: str, who: Iterable[str], only: bool) -> Written:
+    def grant(self, name: str, right: str, who: Iterable[str], only: bool) -> NewVersions:
         """These may, too; only: these and nobody else."""
         card, held = self._card(name), self._who(name, right)
-        asked = check_who(right_key(name, right), who)
+        asked = check_names(permission_key(name, right), who)
         if held is None and asked == (EVERYBODY,):
             return {}
         if only or asked == (EVERYBODY,):
@@ -139,10 +141,10 @@ class TopicUpdates:
             )
         return self._put_list(card, right, {*held, *asked})
 
-    def revoke(self, name: str, right: str, who: Iterable[str]) -> Written:
+    def revoke(self, name: str, right: str, who: Iterable[str]) -> NewVersions:
         """These may not, any more."""
         card, held = self._card(name), self._who(name, right)
-        asked = check_who(right_key(name, right), who)
+        asked = check_names(permission_key(name, right), who)
         if asked == (EVERYBODY,):
             return self._put_list(card, right, ())
         if held is None:
@@ -153,31 +155,31 @@ class TopicUpdates:
         for one in asked:
             if one not in held and (group := self._group_with(one, held)) is not None:
                 raise SchemaError(
-                    f"{one} may {right} on {name!r} as one of {GROUP_SIGN}{group}: take it out of that group, with "
+                    f"{one} may {right} on {name!r} as one of {GROUP_PREFIX}{group}: take it out of that group, with "
                     f"`mss-station groups drop DIR {group} {one}`, or the right from the whole group"
                 )
         return self._put_list(card, right, {*held} - {*asked})
 
     def _group_with(self, host: str, who: Iterable[str]) -> str | None:
         groups = self._book.groups()
-        names = [name.removeprefix(GROUP_SIGN) for name in who if name.startswith(GROUP_SIGN)]
+        names = [name.removeprefix(GROUP_PREFIX) for name in who if name.startswith(GROUP_PREFIX)]
         return next((name for name in names if host in groups.get(name, ())), None)
 
-    def remove(self, name: str) -> Written:
+    def remove(self, name: str) -> NewVersions:
         """The topic and its lists go."""
         check_topic(name)
-        keys = [topic_key(name), *(right_key(name, right) for right in RIGHTS)]
+        keys = [topic_key(name), *(permission_key(name, right) for right in PERMISSIONS)]
         there = [key for key in keys if self._value(key) is not None]
         if not there:
             raise _no_topic(name)
         return {key: self._put(key, None) for key in there}
 
-    def _put_list(self, card: TopicCard, right: str, who: Iterable[str]) -> Written:
+    def _put_list(self, card: TopicRecord, right: str, who: Iterable[str]) -> NewVersions:
         """The list, and in the topic's own entry that there is one."""
-        key = right_key(card.name, right)
-        value, written = who_value(check_who(key, who)), {}
+        key = permission_key(card.name, right)
+        value, written = names_value(check_names(key, who)), {}
         if right not in card.lists:
-            told = TopicCard(card.name, card.number, (*card.lists, right))
+            told = TopicRecord(card.name, card.number, (*card.lists, right))
             own = topic_key(card.name)
             written[own] = self._put(own, topic_value(told, self._value(own)))
         if value != self._value(key):
@@ -186,25 +188,25 @@ class TopicUpdates:
 
     # ---- groups ----
 
-    def set_group(self, name: str, hosts: Iterable[str]) -> Written:
+    def set_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
         """The group has these hosts and no others."""
         check_group(name)
         key = group_key(name)
-        value = who_value(check_who(key, hosts))
+        value = names_value(check_names(key, hosts))
         return {} if value == self._value(key) else {key: self._put(key, value)}
 
-    def add_to_group(self, name: str, hosts: Iterable[str]) -> Written:
+    def add_to_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
         """The group has these hosts, too."""
         check_group(name)
         held = self._value(group_key(name))
-        return self.set_group(name, [*(() if held is None else read_who(group_key(name), held)), *hosts])
+        return self.set_group(name, [*(() if held is None else read_names(group_key(name), held)), *hosts])
 
-    def drop_from_group(self, name: str, hosts: Iterable[str]) -> Written:
+    def drop_from_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
         """The group has these hosts no more."""
-        held, gone = self._group(name), check_who(group_key(name), hosts)
+        held, gone = self._group(name), check_names(group_key(name), hosts)
         return self.set_group(name, [host for host in held if host not in gone])
 
-    def delete_group(self, name: str) -> Written:
+    def delete_group(self, name: str) -> NewVersions:
         """There is no group of this name any more; where it stands in a list it stands for nobody."""
         self._group(name)
         return {group_key(name): self._put(group_key(name), None)}
@@ -215,7 +217,7 @@ class TopicUpdates:
         """`config set` of a topic, right or group."""
         if key.startswith(GROUPS):
             check_group(key.removeprefix(GROUPS))
-            return self._put(key, who_value(check_who(key, _names(key, text))))
+            return self._put(key, names_value(check_names(key, _names(key, text))))
         name, right = split_topic(key)
         card = self._card(name)
         if not right:
@@ -231,7 +233,7 @@ class TopicUpdates:
             name, right = split_topic(key)
             if right:
                 self._forget_list(name, right)
-            elif any(self._value(right_key(name, each)) is not None for each in RIGHTS):
+            elif any(self._value(permission_key(name, each)) is not None for each in PERMISSIONS):
                 raise SchemaError(f"{key} has lists of rights: `mss-station topics remove DIR {name}` deletes all")
         return self._put(key, None)
 
@@ -240,14 +242,14 @@ class TopicUpdates:
         before = self._value(own)
         if before is not None and right in (card := read_topic(own, before)).lists:
             left = tuple(each for each in card.lists if each != right)
-            self._put(own, topic_value(TopicCard(name, card.number, left), before))
+            self._put(own, topic_value(TopicRecord(name, card.number, left), before))
 
     # ---- what is held ----
 
     def _value(self, key: str) -> bytes | None:
         return value_in(self._entries().get(key))
 
-    def _card(self, name: str) -> TopicCard:
+    def _card(self, name: str) -> TopicRecord:
         check_topic(name)
         value = self._value(topic_key(name))
         if value is None:
@@ -256,12 +258,12 @@ class TopicUpdates:
 
     def _who(self, name: str, right: str) -> tuple[str, ...] | None:
         """Who has the right; None: everybody."""
-        if right not in RIGHTS:
-            raise SchemaError(f"the right must be {' or '.join(RIGHTS)}, not {right!r}")
-        value = self._value(right_key(name, right))
+        if right not in PERMISSIONS:
+            raise SchemaError(f"the right must be {' or '.join(PERMISSIONS)}, not {right!r}")
+        value = self._value(permission_key(name, right))
         if value is None:
             return () if right in self._card(name).lists else None
-        who = read_who(right_key(name, right), value)
+        who = read_names(permission_key(name, right), value)
         return None if EVERYBODY in who else who
 
     def _group(self, name: str) -> tuple[str, ...]:
@@ -269,7 +271,7 @@ class TopicUpdates:
         value = self._value(group_key(name))
         if value is None:
             raise SchemaError(f"there is no group {name!r}; `mss-station groups list` shows all")
-        return read_who(group_key(name), value)
+        return read_names(group_key(name), value)
 
 
 def _no_topic(name: str) -> SchemaError:
@@ -279,7 +281,7 @@ def _no_topic(name: str) -> SchemaError:
 def _names(key: str, text: str) -> list[str]:
     """Names as a person writes them: with commas between them, or as a JSON list."""
     if not text.lstrip().startswith("["):
-        return names_in(text)
+        return split_names(text)
     try:
         found = json.loads(text)
     except (ValueError, RecursionError) as error:

@@ -13,15 +13,15 @@ from roamcast.middleware.model.topics import Hosts, Topic
 from roamcast.mss_station.config.hosts import HostRegistry
 from roamcast.mss_station.config.topic_schema import (
     EVERYBODY,
-    GROUP_SIGN,
+    GROUP_PREFIX,
     GROUPS,
+    PERMISSIONS,
     RECEIVE,
-    RIGHTS,
     SEND,
     TOPICS,
-    TopicCard,
+    TopicRecord,
     group_key,
-    right_key,
+    permission_key,
     topic_key,
     topic_of,
 )
@@ -51,7 +51,7 @@ class TopicRegistry:
 
     def __init__(self, hosts: HostRegistry) -> None:
         self._hosts = hosts
-        self._cards: dict[str, TopicCard] = {}
+        self._cards: dict[str, TopicRecord] = {}
         self._claims: dict[int, set[str]] = {}
         """Topic number -> names of the topics that claim it."""
         self._lists: dict[str, tuple[str, ...]] = {}
@@ -68,7 +68,7 @@ class TopicRegistry:
 
     # ---- in ----
 
-    def put_topic(self, name: str, card: TopicCard | None) -> None:
+    def put_topic(self, name: str, card: TopicRecord | None) -> None:
         """The topic of this name is now this one; None: there is none."""
         before = self._cards.pop(name, None)
         if before is not None:
@@ -108,7 +108,7 @@ class TopicRegistry:
         if key.startswith(TOPICS):
             self._changed_topics.add(topic_of(key))
         else:
-            naming = self._named.get(GROUP_SIGN + key.removeprefix(GROUPS), ())
+            naming = self._named.get(GROUP_PREFIX + key.removeprefix(GROUPS), ())
             self._changed_topics |= {topic_of(other) for other in naming}
 
     # ---- out ----
@@ -122,13 +122,13 @@ class TopicRegistry:
         """Of all topics, those at fault too."""
         return sorted(self._cards)
 
-    def card(self, name: str) -> TopicCard | None:
+    def record(self, name: str) -> TopicRecord | None:
         """The entry of a topic, whether it holds or not."""
         return self._cards.get(name)
 
-    def who(self, name: str, right: str) -> tuple[str, ...] | None:
+    def permitted(self, name: str, right: str) -> tuple[str, ...] | None:
         """Who has this right on the topic; None: everybody."""
-        who = self._lists.get(right_key(name, right))
+        who = self._lists.get(permission_key(name, right))
         card = self._cards.get(name)
         if who is None and (card is None or right in card.lists):
             return ()
@@ -139,20 +139,20 @@ class TopicRegistry:
         found = {key.removeprefix(GROUPS): who for key, who in self._lists.items() if key.startswith(GROUPS)}
         return dict(sorted(found.items()))
 
-    def lacking(self) -> dict[str, tuple[str, ...]]:
+    def unknown_names(self) -> dict[str, tuple[str, ...]]:
         """By key of a list: names in it for which there is no host, not even a revoked one, and no group."""
         found = {key: tuple(name for name in who if self._is_lacking(name)) for key, who in sorted(self._lists.items())}
         return {key: names for key, names in found.items() if names}
 
     def _is_lacking(self, name: str) -> bool:
-        if name[:1] == GROUP_SIGN:
+        if name[:1] == GROUP_PREFIX:
             return group_key(name[1:]) not in self._lists
         return name != EVERYBODY and name not in self._hosts.live and name not in self._hosts.out
 
     def faults(self) -> Iterator[str]:
         """What is wrong with topics, lists and groups, a sentence for each. Looks at all of them."""
         self._settle()
-        for key, names in self.lacking().items():
+        for key, names in self.unknown_names().items():
             yield f"{key} names {', '.join(names)}: there is nobody of that name yet"
         for key in self._lists:
             if key.startswith(TOPICS) and topic_of(key) not in self._cards:
@@ -172,7 +172,7 @@ class TopicRegistry:
             if card is None or min(self._claims[card.number]) != name:
                 self._made.pop(name, None)
             else:
-                allowed = {right: self._allowed(name, right) for right in RIGHTS}
+                allowed = {right: self._allowed(name, right) for right in PERMISSIONS}
                 self._made[name] = Topic(card.number, name, allowed[SEND], allowed[RECEIVE])
         self._changed_topics.clear()
 
@@ -183,10 +183,10 @@ class TopicRegistry:
             self._members[key] = frozenset(live[name].number for name in who if name in live)
 
     def _allowed(self, topic: str, right: str) -> Hosts:
-        who = self.who(topic, right)
+        who = self.permitted(topic, right)
         if who is None:
             return None
-        groups = [group_key(name[1:]) for name in who if name[:1] == GROUP_SIGN]
-        sets = [self._members.get(key, frozenset()) for key in (right_key(topic, right), *groups)]
+        groups = [group_key(name[1:]) for name in who if name[:1] == GROUP_PREFIX]
+        sets = [self._members.get(key, frozenset()) for key in (permission_key(topic, right), *groups)]
         parts = tuple(part for part in sets if part)
         return AnyOf(parts) if len(parts) > 1 else parts[0] if parts else NOBODY

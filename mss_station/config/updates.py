@@ -28,7 +28,7 @@ from roamcast.transport.limits import UINT32_MAX
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class WriteOutcome:
     """An entry that was written at this station."""
 
     entry: Entry
@@ -43,16 +43,16 @@ class Written:
         if self.before is not None:
             author, at = self.before.version.node, config_text.time_of(self.before.version)
             lines.append(f"it replaces {config_text.shown(self.before)}, written at {author} on {at} UTC")
-        return lines + [remark_unseen(entry) for entry in self.unseen]
+        return lines + [describe_overridden(entry) for entry in self.unseen]
 
 
-def look_up(path: Path, key: str, version: Version) -> Written:
+def read_outcome(path: Path, key: str, version: Version) -> WriteOutcome:
     """What became of the write of `key` at the station in `path` that made this version. Raises StoreError."""
     lines = {line.entry.version: line for line in read_history(path, key)}
     entry = lines[version].entry
     before = None if entry.after is None else lines.get(entry.after)
     unseen = () if entry.after is None else tuple(line.entry for line in lost_to(lines.values(), entry.after))
-    return Written(entry, None if before is None else before.entry, unseen)
+    return WriteOutcome(entry, None if before is None else before.entry, unseen)
 
 
 def lost_to(lines: Iterable[PutHistory], version: Version) -> list[PutHistory]:
@@ -60,7 +60,7 @@ def lost_to(lines: Iterable[PutHistory], version: Version) -> list[PutHistory]:
     return [line for line in lines if line.lost_to == version]
 
 
-def remark_unseen(entry: Entry) -> str:
+def describe_overridden(entry: Entry) -> str:
     """A line on a concurrent write that was overruled."""
     author, at = entry.version.node, config_text.time_of(entry.version)
     return f"which overruled {config_text.shown(entry)}, written at {author} on {at} UTC, without having seen it"
@@ -104,7 +104,7 @@ class Updates:
             if name == "clusters":
                 check_members(str(read), self._directory.record)
         elif key.startswith(schema.HOSTS):
-            check_card(self._directory, schema.read_host(key, value))
+            check_host_record(self._directory, schema.read_host(key, value))
         return self._put(key, value)
 
     def delete(self, key: str) -> Version:
@@ -141,7 +141,7 @@ class Updates:
         taken = [number for number in (*(card.number for card in cards), *numbers) if number >> 32 == slot]
         counter = 1 + max((number & UINT32_MAX for number in taken), default=0)
         card = HostRecord(name, slot << 32 | counter, key, slot)
-        check_card(self._directory, card)
+        check_host_record(self._directory, card)
         if self._value(schema.host_key(name)) is not None:
             raise SchemaError(
                 f"the entry {schema.host_key(name)} is there already, and at fault; see `mss-station status`"
@@ -176,7 +176,7 @@ def check_serving(view: View) -> None:
         raise Error(f"no host can be enrolled at this station: {why}; enrol it at another one")
 
 
-def check_card(directory: ConfigRegistry, card: HostRecord) -> None:
+def check_host_record(directory: ConfigRegistry, card: HostRecord) -> None:
     """Raise SchemaError if the number or key of `card` is that of another host, or its name one that was revoked."""
     if card.name in [other.name for other in directory.revoked()]:
         raise SchemaError(f"host {card.name!r} was revoked; enrol it again under a new name")

@@ -14,7 +14,7 @@ from roamcast.mss_station.config.own_record import Put
 from roamcast.mss_station.config.schema import LOGS, LogHead, log_key, log_value, read_log
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.log.writer import DeliveryLog
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 
 
@@ -40,7 +40,7 @@ class OwnHead:
 
     def __init__(
         self,
-        card: StationCard,
+        card: StationInfo,
         log: DeliveryLog,
         open_tick: Callable[[], None],
         put: Put,

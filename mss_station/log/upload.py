@@ -18,7 +18,7 @@ import fsspec  # type: ignore[import-untyped]
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.log.files import segment_path, segments
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.keys import KEYS_NAME
 from roamcast.transport.url_secrets import secrets_of, shown
@@ -28,7 +28,7 @@ class UploadError(Error):
     """The destination cannot be written, or holds something else."""
 
 
-class OtherFile(UploadError):
+class ConflictingFile(UploadError):
     """There is another file under a segment's name."""
 
 
@@ -46,7 +46,7 @@ class Uploaded:
 
 
 def upload(
-    directory: Path, card: StationCard, destination: str, keys: str, say: Callable[[str], None]
+    directory: Path, card: StationInfo, destination: str, keys: str, say: Callable[[str], None]
 ) -> Iterator[Uploaded]:
     """Copy what is closed and not there yet, as DEST/GROUP/ID-GENERATION/SEQ.rclog, oldest first; then keys.json.
 
@@ -69,7 +69,7 @@ def upload(
 
 
 def _upload(
-    directory: Path, card: StationCard, destination: str, keys: str, say: Callable[[str], None]
+    directory: Path, card: StationInfo, destination: str, keys: str, say: Callable[[str], None]
 ) -> Iterator[Uploaded]:
     if not destination:
         raise UploadError("the destination is empty")
@@ -82,12 +82,12 @@ def _upload(
     except (OSError, ValueError, ImportError) as error:
         raise UploadError(f"{shown(destination)}: cannot be written ({shown(str(error))})") from error
     seqs = segments(directory)
-    others: list[OtherFile] = []
+    others: list[ConflictingFile] = []
     for place, seq in enumerate(seqs, 1):
         say(f"{place} of {len(seqs)} segments")
         try:
             done = _copy(system, folder, segment_path(directory, seq), sizes)
-        except OtherFile as error:
+        except ConflictingFile as error:
             others.append(error)
             continue
         except FileNotFoundError:  # it was old, and is gone meanwhile
@@ -103,7 +103,7 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
     target, size = f"{folder}/{path.name}", path.stat().st_size
     if path.name in sizes:
         if sizes[path.name] != size:
-            raise OtherFile(f"{target}: there is another file under this name; closed segments never change")
+            raise ConflictingFile(f"{target}: there is another file under this name; closed segments never change")
         return THERE, size
     data = path.read_bytes()
     if not end_of(data)[2]:

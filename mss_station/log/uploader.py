@@ -133,8 +133,8 @@ class Uploader:
 
     def _upload(self) -> None:
         config, _, directory = read_configuration(self._path)
-        keys = known_keys(config.card, directory, self._clock.wall())
-        for one in upload(self._path, config.card, self._wanted.destination, keys, self._say):
+        keys = known_keys(config.info, directory, self._clock.wall())
+        for one in upload(self._path, config.info, self._wanted.destination, keys, self._say):
             if one.state != NOT_CLOSED:
                 self._there = self._there | {one.seq}
             if self._stopping:

@@ -12,7 +12,7 @@ from typing import Final
 
 from roamcast.mss_station.config.schema import LogHead
 from roamcast.mss_station.log.files import segment_path, segments
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.format import CutHeader
@@ -23,7 +23,7 @@ MISSING: Final = "missing"
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class SegmentReport:
     """What was found of one segment."""
 
     seq: int
@@ -40,12 +40,12 @@ class Verdict:
 
 def verify_log(
     directory: Path,
-    card: StationCard,
+    card: StationInfo,
     publics: Sequence[bytes],
     head: LogHead | None,
     reach: tuple[int, int],
     say: Callable[[str], None],
-) -> Iterator[Verdict]:
+) -> Iterator[SegmentReport]:
     """Judge every segment of the station in `directory`, and those that must be there and are not.
 
     Args:
@@ -70,19 +70,19 @@ def verify_log(
             segment = _read(directory, seq, verify, is_last)
         except CutHeader:
             if is_last and reach <= (seq, 0):
-                yield Verdict(seq, TORN, 0, 0, "", "incomplete: it was about to begin")
+                yield SegmentReport(seq, TORN, 0, 0, "", "incomplete: it was about to begin")
                 continue
-            yield Verdict(seq, "damaged", 0, 0, "it has no header")
+            yield SegmentReport(seq, "damaged", 0, 0, "it has no header")
             before = None
             continue
         except DecodeError as error:
-            yield Verdict(seq, "damaged", 0, 0, error.reason)
+            yield SegmentReport(seq, "damaged", 0, 0, error.reason)
             before = None
             continue
         problem = _problem(segment, card, seq, before, head) or _short(segment, seq, reach, is_last)
         if not problem and place == 1 and seq > 1 and not segment.header.prev:
             problem = f"it follows none, though {seq - 1} came before it"
-        yield Verdict(seq, segment.status, segment.events, segment.header.opened, problem, _note(segment))
+        yield SegmentReport(seq, segment.status, segment.events, segment.header.opened, problem, _note(segment))
         before = segment
     needed = max(0 if head is None else head.seq, reach[0] if reach[1] else reach[0] - 1)
     yield from (_missing(gone) for gone in range((seqs[-1] if seqs else 0) + 1, needed + 1))
@@ -100,11 +100,11 @@ def _read(directory: Path, seq: int, verify: Verify, is_last: bool) -> Segment:
     return read_segment(data, verify)
 
 
-def _missing(seq: int) -> Verdict:
-    return Verdict(seq, MISSING, 0, 0, "the file is not here")
+def _missing(seq: int) -> SegmentReport:
+    return SegmentReport(seq, MISSING, 0, 0, "the file is not here")
 
 
-def _problem(segment: Segment, card: StationCard, seq: int, before: Segment | None, head: LogHead | None) -> str:
+def _problem(segment: Segment, card: StationInfo, seq: int, before: Segment | None, head: LogHead | None) -> str:
     header = segment.header
     mine = (card.group, card.id, card.slot, card.generation, seq)
     if (header.group, header.id, header.slot, header.generation, header.seq) != mine:

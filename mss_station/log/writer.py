@@ -28,7 +28,7 @@ from roamcast.mss_station.log.live import LiveRecords
 from roamcast.mss_station.store import STORE_NAME, DropTail, PutTail, TailWrite
 from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import DecodeError
@@ -62,7 +62,7 @@ class DeliveryLog:
     def __init__(
         self,
         directory: Path,
-        card: StationCard,
+        card: StationInfo,
         signer: Signer,
         tail: Sequence[PutTail],
         heads: Mapping[int, LogHead],

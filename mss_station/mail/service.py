@@ -42,7 +42,7 @@ from roamcast.mss_station.mail.api import Mailbox, Offer, Taking
 from roamcast.mss_station.runtime.bootstrap import group_value
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import DropMailLost, PutMailLost, Store, StoreWrite
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.limits import MAIL_ACKS_MAX, MAILS_MAX
 from roamcast.transport.wire.peer import encode_peer
@@ -116,7 +116,7 @@ class MailService:
     """
 
     def __init__(
-        self, own: StationCard, directory: ConfigRegistry, server: Engine, store: Store, door: Mailbox, metrics: Metrics
+        self, own: StationInfo, directory: ConfigRegistry, server: Engine, store: Store, door: Mailbox, metrics: Metrics
     ) -> None:
         self._own = own
         self._directory = directory

@@ -15,7 +15,7 @@ from roamcast.middleware.peer_link.effects import Member, Seen
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.key_rotation import PeerAddress
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.address_cycle import AddressCycle
 from roamcast.transport.sockets.agent import NOT_NOW, UNKNOWN_KEY, WRONG_KEY, LinkMonitor
@@ -85,7 +85,7 @@ class Dialer:
         self._metrics = metrics
         self._known: dict[int, _Peer] = {}
 
-    def follow(self, cards: Sequence[StationCard]) -> None:
+    def follow(self, cards: Sequence[StationInfo]) -> None:
         """The active peers are these: connect to new ones, and anew to those that have moved or lost their key."""
         wanted = {card.slot: card for card in cards}
         for slot in [slot for slot, peer in self._known.items() if not self._holds(peer, wanted.get(slot))]:
@@ -136,10 +136,10 @@ class Dialer:
         self._known.clear()
         self._peers.published.close()
 
-    def _endpoint(self, card: StationCard) -> str:
+    def _endpoint(self, card: StationInfo) -> str:
         return self._routes.get(card.id, card.stations)
 
-    def _holds(self, peer: _Peer, card: StationCard | None) -> bool:
+    def _holds(self, peer: _Peer, card: StationInfo | None) -> bool:
         """Whether the connection is still one to the peer in its slot."""
         if card is None or card.id != peer.id:
             return False

@@ -20,7 +20,7 @@ from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.store import Durability, StationIdentity, Store
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import StationCard, StationConfig
+from roamcast.mss_station.system.files import StationConfig, StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host_fast import encode_item
 
@@ -37,10 +37,10 @@ class Opened:
 @contextmanager
 def open_store(path: Path, config: StationConfig) -> Iterator[Opened]:
     """Open the store of the station in `path`; the caller holds the directory's lock. Raises StoreError."""
-    identity = StationIdentity(config.card.id, config.card.slot, config.card.generation)
+    identity = StationIdentity(config.info.id, config.info.slot, config.info.generation)
     with Store.open(path, identity, durability=cast(Durability, config.durability or "power")) as store:
         image = store.load()
-        directory = ConfigRegistry(config.card, image.lan.entries, past_topics(path))
+        directory = ConfigRegistry(config.info, image.lan.entries, past_topics(path))
         if config.durability is None:
             store.set_durability(cast(Durability, group_value(directory, "durability")))
         yield Opened(store, image, directory)
@@ -91,7 +91,7 @@ def make_core(directory: Directory, slot: int, image: DurableState) -> StationCo
 
 
 def make_log(
-    path: Path, card: StationCard, signer: Signer, opened: Opened, clock: Clock, metrics: Metrics
+    path: Path, card: StationInfo, signer: Signer, opened: Opened, clock: Clock, metrics: Metrics
 ) -> DeliveryLog:
     """The delivery log of the station in `path`, where its last life has left it. Raises OSError, StoreError."""
     return DeliveryLog(

@@ -27,7 +27,7 @@ from roamcast.middleware.model.invitations import (
 from roamcast.middleware.model.join_frames import Join, JoinRefused
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.mss_station.config.schema import ENDED, StationRecord
-from roamcast.mss_station.system.files import HEX32, StationCard, check_station
+from roamcast.mss_station.system.files import HEX32, StationInfo, check_station
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import generate, is_key
 from roamcast.transport.limits import INT64_MAX, SLOT_MAX
@@ -61,7 +61,7 @@ class Invitations:
         self._image = image
 
     def issue(
-        self, sponsor: StationCard, highest: int, wall: int, valid: int = VALID
+        self, sponsor: StationInfo, highest: int, wall: int, valid: int = VALID
     ) -> tuple[Token, tuple[InvitationWrite, ...]]:
         """A new token. It may be shown when the writes are durable, and must not be kept.
 

@@ -21,7 +21,7 @@ from roamcast.mss_station.config.schema import ACTIVE, ENDED, LOST, RETIRED, RET
 from roamcast.mss_station.errors import RetirementDone, StationRetired
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Json
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.endpoints import advertised
 
@@ -38,7 +38,7 @@ class MembershipService:
 
     def __init__(
         self,
-        own: StationCard,
+        own: StationInfo,
         directory: ConfigRegistry,
         server: Engine,
         slot_given: Callable[[SlotGiven], None],

@@ -22,7 +22,7 @@ from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.net.dialer import Dialer
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.membership import MembershipService
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 
 PACKAGE_LOG = logging.getLogger("roamcast")
@@ -40,7 +40,7 @@ class Reconciler:
 
     def __init__(
         self,
-        own: StationCard,
+        own: StationInfo,
         directory: ConfigRegistry,
         server: Engine,
         connections: Dialer,
@@ -103,7 +103,7 @@ class Reconciler:
             case Fault(text):
                 self._metrics.notice(Notice("alarm", "configuration_fault", {"text": text}))
 
-    def _dismiss(self, former: list[StationCard]) -> None:
+    def _dismiss(self, former: list[StationInfo]) -> None:
         """Tell these stations, once that is durable, that the group has ended their membership."""
 
         def tell(committed: bool) -> None:

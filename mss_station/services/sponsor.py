@@ -17,7 +17,7 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.invitations import CannotInvite, Invitations, record_of, refusal
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.wire.invitation import Token
 
 
@@ -39,7 +39,7 @@ class Sponsor:
         own: this station, with the keys in use; its keys may change.
     """
 
-    def __init__(self, own: StationCard, directory: ConfigRegistry, server: Engine, invitations: Invitations) -> None:
+    def __init__(self, own: StationInfo, directory: ConfigRegistry, server: Engine, invitations: Invitations) -> None:
         self.own = own
         self._directory = directory
         self._server = server

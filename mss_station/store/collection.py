@@ -19,7 +19,7 @@ REMOVE_ROWS_MAX: Final = 1000
 REMOVE_ROWS: Final = "DELETE FROM message WHERE id BETWEEN ? AND ?"
 
 
-class Collection:
+class RowCollector:
     """Knows per origin the floor that is committed, and up to which number rows are really gone."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:

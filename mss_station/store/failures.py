@@ -25,7 +25,7 @@ OTHER_SCHEMA: Final = re.compile(
 )
 """SQLite's words for a statement of ours that does not fit to the store: the text of its schema has changed."""
 
-OTHER_WAY: Final = (
+REJOIN_REMEDY: Final = (
     "give the station up at another one (mss-station stations retire DIR ID --lost) and let it join again (mss-station "
     "join DIR TOKEN --rejoin, or join in a new directory)"
 )
@@ -53,7 +53,7 @@ def damaged(path: Path, why: str) -> StoreDamaged:
     return StoreDamaged(
         f"{path}: damaged ({why}). Keep the file and do not start with an empty or an older one: its numbers would be "
         "given twice. Put back an undamaged copy of the directory that is not older; if there is none, "
-        f"{OTHER_WAY}"
+        f"{REJOIN_REMEDY}"
     )
 
 

@@ -11,7 +11,7 @@ from roamcast.middleware.model.invitations import DropInvitation, Invitation, Ne
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import DurableState, PutReservation, PutView
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.sums import checked, summed
+from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 GroupWrite = PutView | PutReservation | PutInvitation | DropInvitation
 
@@ -27,9 +27,9 @@ def write_group(connection: sqlite3.Connection, writes: Sequence[GroupWrite]) ->
     for write in writes:
         match write:
             case PutView(view):
-                connection.execute(PUT_VIEW, summed(1, _view_text(view)))
+                connection.execute(PUT_VIEW, with_checksum(1, _view_text(view)))
             case PutReservation(slot, generation):
-                connection.execute(PUT_RESERVATION, summed(slot, signed(generation)))
+                connection.execute(PUT_RESERVATION, with_checksum(slot, signed(generation)))
             case PutInvitation(invitation):
                 connection.execute(PUT_INVITATION, _invitation_columns(invitation))
             case DropInvitation(key):
@@ -38,11 +38,11 @@ def write_group(connection: sqlite3.Connection, writes: Sequence[GroupWrite]) ->
 
 def load_group(connection: sqlite3.Connection, state: DurableState) -> None:
     """Fill in all of it. Raises sqlite3.Error, ValueError: the store does not hold what was written."""
-    for _, content in checked(connection, "group_view", "one, content"):
+    for _, content in select_verified(connection, "group_view", "one, content"):
         state.view = _view(content)
-    for slot, generation in checked(connection, "reservation", "slot, generation", "ORDER BY slot"):
+    for slot, generation in select_verified(connection, "reservation", "slot, generation", "ORDER BY slot"):
         state.reserved[slot] = unsigned(generation)
-    for columns in checked(connection, "invitation", INVITATION_NAMES, "ORDER BY key"):
+    for columns in select_verified(connection, "invitation", INVITATION_NAMES, "ORDER BY key"):
         invitation = _invitation(*columns)
         state.invitations.invitations[invitation.key] = invitation
 
@@ -69,7 +69,7 @@ def _view(text: str) -> View:
 def _invitation_columns(invitation: Invitation) -> tuple[Any, ...]:
     used = invitation.used_by
     by = (None, None) if used is None else (signed(used.generation), used.key)
-    return summed(invitation.key, invitation.slot, invitation.expires, *by)
+    return with_checksum(invitation.key, invitation.slot, invitation.expires, *by)
 
 
 def _invitation(key: str, slot: int, expires: int, generation: int | None, used_key: str) -> Invitation:

@@ -26,7 +26,7 @@ from roamcast.middleware.model.config_records import (
     Version,
 )
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.sums import checked, summed
+from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 VERSION_COLUMNS: Final = 4
 ENTRY_COLUMNS: Final = 12
@@ -76,10 +76,10 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
                 history[entry.key, entry.version] = write
     connection.executemany(DROP_ENTRY, [(key,) for key, entry in entries.items() if entry is None])
     connection.executemany(
-        PUT_ENTRY, [summed(*_entry_columns(entry)) for entry in entries.values() if entry is not None]
+        PUT_ENTRY, [with_checksum(*_entry_columns(entry)) for entry in entries.values() if entry is not None]
     )
     if found:
-        connection.executemany(PUT_FOUND, [summed(*_entry_columns(line.entry), line.wall) for line in found])
+        connection.executemany(PUT_FOUND, [with_checksum(*_entry_columns(line.entry), line.wall) for line in found])
         connection.execute(PRUNE_FOUND)
     if history:
         connection.executemany(PUT_HISTORY, [_history_columns(line) for line in history.values()])
@@ -94,7 +94,7 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
     """
     image = LanImage()
     (image.alive,) = connection.execute("SELECT alive FROM self").fetchone()
-    for columns in checked(connection, "lan_entry", ENTRY_NAMES, "ORDER BY key"):
+    for columns in select_verified(connection, "lan_entry", ENTRY_NAMES, "ORDER BY key"):
         entry = _entry(columns)
         image.entries[entry.key] = entry
     for (key,) in connection.execute(HISTORY_KEYS).fetchall():
@@ -110,7 +110,7 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
 
 def load_found(connection: sqlite3.Connection) -> list[PutFound]:
     """All of lost+found, in the order in which it came. Raises as `load_lan`."""
-    lines = checked(connection, "lan_found", FOUND_NAMES, "ORDER BY id")
+    lines = select_verified(connection, "lan_found", FOUND_NAMES, "ORDER BY id")
     return [PutFound(_entry(columns), columns[ENTRY_COLUMNS]) for columns in lines]
 
 
@@ -127,7 +127,7 @@ def load_past(connection: sqlite3.Connection, prefix: str) -> list[PutHistory]:
 def _history(connection: sqlite3.Connection, which: str, *parameters: str | int) -> list[PutHistory]:
     return [
         PutHistory(_entry(columns), columns[ENTRY_COLUMNS], _version(columns[ENTRY_COLUMNS + 1 :]))
-        for columns in checked(connection, "lan_history", HISTORY_NAMES, which, parameters)
+        for columns in select_verified(connection, "lan_history", HISTORY_NAMES, which, parameters)
     ]
 
 
@@ -152,7 +152,7 @@ def _entry_columns(entry: Entry) -> tuple[Any, ...]:
 
 
 def _history_columns(line: PutHistory) -> tuple[Any, ...]:
-    return summed(*_entry_columns(line.entry), line.wall, *_version_columns(line.lost_to))
+    return with_checksum(*_entry_columns(line.entry), line.wall, *_version_columns(line.lost_to))
 
 
 def _entry(columns: tuple[Any, ...]) -> Entry:

@@ -32,7 +32,7 @@ from roamcast.middleware.model.mail_records import (
     PutRetired,
     PutSRecord,
 )
-from roamcast.mss_station.store.sums import checked, summed
+from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 
 @dataclass(slots=True, frozen=True)
@@ -151,10 +151,10 @@ def write_mail(connection: sqlite3.Connection, writes: Sequence[MailStoreWrite])
     for slot in all_of.retired:  # before what came behind it
         connection.execute("DELETE FROM mail_record WHERE sender = ? OR receiver = ?", (slot, slot))
         connection.execute("DELETE FROM mail_out WHERE addressee = ?", (slot,))
-        connection.execute(PUT_RETIRED, summed(slot))
+        connection.execute(PUT_RETIRED, with_checksum(slot))
     many = connection.executemany
     if all_of.counts:
-        many(PUT_COUNT, [summed(*pair) for pair in all_of.counts.items()])
+        many(PUT_COUNT, [with_checksum(*pair) for pair in all_of.counts.items()])
     _change(many, all_of.records, "mail_record", "sender = ? AND receiver = ?", PUT_RECORD, _record_columns)
     _change(many, all_of.out, "mail_out", "addressee = ? AND number = ?", PUT_OUT, _out_columns)
     _change(many, all_of.held, "mail_held", "sender = ? AND number = ?", PUT_HELD, _held_columns)
@@ -165,13 +165,13 @@ def write_mail(connection: sqlite3.Connection, writes: Sequence[MailStoreWrite])
     if all_of.last is not None or all_of.taken is not None:
         _write_ends(connection, all_of)
     if all_of.acked:
-        known = dict(checked(connection, "mail_acked", "slot, number"))
-        many(PUT_ACKED, [summed(slot, max(number, known.get(slot, 0))) for slot, number in all_of.acked.items()])
+        known = dict(select_verified(connection, "mail_acked", "slot, number"))
+        many(PUT_ACKED, [with_checksum(slot, max(number, known.get(slot, 0))) for slot, number in all_of.acked.items()])
     for slot, numbers in all_of.lost.items():
         if numbers is None:
             connection.execute("DELETE FROM mail_lost WHERE slot = ?", (slot,))
         else:
-            connection.execute(PUT_LOST, summed(slot, _pack(numbers)))
+            connection.execute(PUT_LOST, with_checksum(slot, _pack(numbers)))
 
 
 def _change(
@@ -190,7 +190,7 @@ def _change(
 
 
 def _record_columns(key: Key, number: int) -> tuple[Any, ...]:
-    return summed(*key, number)
+    return with_checksum(*key, number)
 
 
 def _out_columns(key: tuple[int, int], mail: Mail) -> tuple[Any, ...]:
@@ -208,13 +208,15 @@ def _item_columns(item: InboxItem) -> tuple[Any, ...]:
 
 def _ends(connection: sqlite3.Connection) -> tuple[int, int]:
     """Highest position ever given, highest one taken."""
-    return next(((last, taken) for _, last, taken in checked(connection, "mail_ends", "one, last, taken")), (0, 0))
+    return next(
+        ((last, taken) for _, last, taken in select_verified(connection, "mail_ends", "one, last, taken")), (0, 0)
+    )
 
 
 def _write_ends(connection: sqlite3.Connection, all_of: _Gathered) -> None:
     last, taken = _ends(connection)
     ends = max(last, all_of.last or 0), taken if all_of.taken is None else all_of.taken
-    connection.execute(PUT_ENDS, summed(1, *ends))
+    connection.execute(PUT_ENDS, with_checksum(1, *ends))
 
 
 def load_mail(connection: sqlite3.Connection, own: int) -> MailImage:
@@ -224,8 +226,8 @@ def load_mail(connection: sqlite3.Connection, own: int) -> MailImage:
         sqlite3.Error, ValueError, struct.error: the store does not hold what was written.
     """
     image = MailImage()
-    image.counts = dict(checked(connection, "mail_count", "slot, count", "ORDER BY slot"))
-    rows = checked(connection, "mail_record", "sender, receiver, number", "ORDER BY sender, receiver")
+    image.counts = dict(select_verified(connection, "mail_count", "slot, count", "ORDER BY slot"))
+    rows = select_verified(connection, "mail_record", "sender, receiver, number", "ORDER BY sender, receiver")
     image.records = {(sender, receiver): number for sender, receiver, number in rows}
     for addressee, number, *rest in connection.execute(
         "SELECT addressee, number, stamp, checksum, content FROM mail_out ORDER BY number"
@@ -241,15 +243,16 @@ def load_mail(connection: sqlite3.Connection, own: int) -> MailImage:
         _check((position, src, number), b"", checksum, body)
         image.inbox[position] = InboxItem(position, src, number, body)
     image.inbox_last, image.inbox_taken = _ends(connection)
-    image.acknowledged = dict(checked(connection, "mail_acked", "slot, number", "ORDER BY slot"))
-    image.retired = {slot for (slot,) in checked(connection, "mail_retired", "slot")}
+    image.acknowledged = dict(select_verified(connection, "mail_acked", "slot, number", "ORDER BY slot"))
+    image.retired = {slot for (slot,) in select_verified(connection, "mail_retired", "slot")}
     return image
 
 
 def load_mail_lost(connection: sqlite3.Connection) -> dict[int, tuple[int, ...]]:
     """Losses that the station's program was not told of yet, by addressee. Raises as `load_mail`."""
     return {
-        slot: _unpack(numbers) for slot, numbers in checked(connection, "mail_lost", "slot, numbers", "ORDER BY slot")
+        slot: _unpack(numbers)
+        for slot, numbers in select_verified(connection, "mail_lost", "slot, numbers", "ORDER BY slot")
     }
 
 

@@ -24,7 +24,7 @@ from roamcast.mss_station.errors import (
     StoreVersion,
 )
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.failures import OTHER_WAY, damaged
+from roamcast.mss_station.store.failures import REJOIN_REMEDY, damaged
 from roamcast.transport.durable_files import sync_file
 
 STORE_NAME: Final = "station.db"
@@ -33,7 +33,7 @@ APPLICATION_ID: Final = 0x526F616D
 SCHEMA_VERSION: Final = 4
 SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
 MAIL_TABLES: Final = re.findall(r"^CREATE TABLE mail_.*?^\)[^;]*;", SCHEMA, re.MULTILINE | re.DOTALL)
-OLDER: Final = {
+MIGRATIONS: Final = {
     1: ("CREATE TABLE log_tail (id INTEGER PRIMARY KEY, events BLOB NOT NULL)",),
     2: ("DELETE FROM log_tail",),  # packed otherwise; no release has written it
     3: (
@@ -80,7 +80,7 @@ def connect_for_writing(path: Path, durability: Durability) -> sqlite3.Connectio
     if mode != "wal":
         connection.close()
         raise StoreUnwritable(f"{path}: a write-ahead log is not possible here; use a local file system")
-    _raise_format(connection)
+    _migrate(connection)
     set_durability(connection, durability)
     connection.execute("PRAGMA fullfsync = ON")
     connection.execute("PRAGMA secure_delete = OFF")
@@ -89,12 +89,12 @@ def connect_for_writing(path: Path, durability: Durability) -> sqlite3.Connectio
     return connection
 
 
-def _raise_format(connection: sqlite3.Connection) -> None:
+def _migrate(connection: sqlite3.Connection) -> None:
     """A store of an older format becomes one of this release."""
     version = connection.execute("PRAGMA user_version").fetchone()[0]
-    while version in OLDER:
+    while version in MIGRATIONS:
         connection.execute("BEGIN IMMEDIATE")
-        for statement in OLDER[version]:
+        for statement in MIGRATIONS[version]:
             connection.execute(statement)
         version += 1
         connection.execute(f"PRAGMA user_version = {version}")
@@ -162,14 +162,14 @@ def _examine_header(path: Path) -> None:
     except FileNotFoundError:
         raise StoreMissing(
             f"{path}: there is no store. Bring back the station's own; an empty one is never made in its place, for "
-            f"its numbers would be given twice. If it is gone, {OTHER_WAY}"
+            f"its numbers would be given twice. If it is gone, {REJOIN_REMEDY}"
         ) from None
     except OSError as error:
         raise StoreUnwritable(f"{path}: cannot be read ({error.strerror})") from error
     if len(header) < 100 or not header.startswith(b"SQLite format 3\0"):
         raise StoreForeign(
             f"{path}: not an SQLite file, or damaged in its first bytes. Bring back the station's store. If it is gone,"
-            f" {OTHER_WAY}"
+            f" {REJOIN_REMEDY}"
         )
     _examine_format(path, int.from_bytes(header[68:72], "big"), int.from_bytes(header[60:64], "big", signed=True))
 
@@ -179,7 +179,7 @@ def _examine_format(path: Path, application: int, version: int) -> None:
         raise StoreForeign(
             f"{path}: an SQLite file of another program. Move it away and bring back the station's store"
         )
-    if version != SCHEMA_VERSION and version not in OLDER:
+    if version != SCHEMA_VERSION and version not in MIGRATIONS:
         newer = "newer than" if version > SCHEMA_VERSION else "not known to"
         raise StoreVersion(
             f"{path}: store format {version} is {newer} this release, which knows format {SCHEMA_VERSION}. Run the "

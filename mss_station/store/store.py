@@ -27,7 +27,7 @@ from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.errors import StoreFull, StoreNotCommitted
 from roamcast.mss_station.store import columns, opening
 from roamcast.mss_station.store.batch import Batch, StoreWrite
-from roamcast.mss_station.store.collection import Collection
+from roamcast.mss_station.store.collection import RowCollector
 from roamcast.mss_station.store.failures import damaged, failure
 from roamcast.mss_station.store.lan import load_found, load_history, load_lan, load_past
 from roamcast.mss_station.store.loading import load_state
@@ -50,7 +50,7 @@ class Store:
 
     def __init__(self, directory: Path, connection: sqlite3.Connection) -> None:
         """Use `open`."""
-        self._collection = Collection(connection)
+        self._collection = RowCollector(connection)
         self._directory = directory
         self._path = directory / STORE_NAME
         self._connection = connection
@@ -65,7 +65,7 @@ class Store:
             StoreFull, StoreUnwritable: it cannot be made here.
         """
         path = directory / STORE_NAME
-        _typed(path, lambda: opening.create(path, identity))
+        _translate_errors(path, lambda: opening.create(path, identity))
         Reserve(directory).restore()
 
     @classmethod
@@ -85,16 +85,16 @@ class Store:
             return opening.connect_for_writing(path, durability)
 
         try:
-            connection = _typed(path, attempt)
+            connection = _translate_errors(path, attempt)
         except StoreFull:
             if not Reserve(directory).release():
                 raise
-            connection = _typed(path, attempt)
-        return _typed(path, lambda: cls(directory, connection))
+            connection = _translate_errors(path, attempt)
+        return _translate_errors(path, lambda: cls(directory, connection))
 
     def set_durability(self, durability: Durability) -> None:
         """From the next commit on. Raises StoreUnwritable, StoreBusy."""
-        _typed(self._path, lambda: opening.set_durability(self._connection, durability))
+        _translate_errors(self._path, lambda: opening.set_durability(self._connection, durability))
 
     def load(self) -> DurableState:
         """Everything that was committed. Items that are not empty stay in the store: `item` is None (see `load_item`).
@@ -105,7 +105,7 @@ class Store:
         collecting = gc.isenabled()
         gc.disable()  # a million new objects, none of them garbage: its scans would take a third of the time
         try:
-            return _typed(self._path, lambda: load_state(self._connection))
+            return _translate_errors(self._path, lambda: load_state(self._connection))
         finally:
             if collecting:
                 gc.freeze()  # what was loaded lives long: later scans pass it by
@@ -113,15 +113,15 @@ class Store:
 
     def load_tail(self) -> list[PutTail]:
         """Events of the delivery log that no synced block may hold yet. Raises as `load`."""
-        return _typed(self._path, lambda: load_tail(self._connection))
+        return _translate_errors(self._path, lambda: load_tail(self._connection))
 
     def load_mail(self, own: int) -> MailImage:
         """All station mail, bodies too. own: slot of this station. Raises as `load`."""
-        return _typed(self._path, lambda: load_mail(self._connection, own))
+        return _translate_errors(self._path, lambda: load_mail(self._connection, own))
 
     def load_mail_lost(self) -> dict[int, tuple[int, ...]]:
         """By addressee: mail that was given up, of which the station's program was not told yet. Raises as `load`."""
-        return _typed(self._path, lambda: load_mail_lost(self._connection))
+        return _translate_errors(self._path, lambda: load_mail_lost(self._connection))
 
     def load_item(self, slot: int, n: int) -> bytes | None:
         """Bytes of the item of message (slot, n), from the log or the spools; None if it is in neither (any more).
@@ -138,7 +138,7 @@ class Store:
             found = execute(ROW_ITEM, key).fetchone() or execute(SPOOL_ITEM, key).fetchone()
         except sqlite3.Error as error:
             raise failure(error, self._path) from error
-        return _typed(self._path, lambda: columns.item(slot, n, *found)) if found else None
+        return _translate_errors(self._path, lambda: columns.item(slot, n, *found)) if found else None
 
     def commit(self, writes: Sequence[StoreWrite]) -> None:
         """Make all writes of a tick durable in one transaction.
@@ -179,7 +179,7 @@ class Store:
                 else:
                     write_snapshot(connection, part)
             if len(parts) > 1:  # rows and floors are others now
-                collection, floors = Collection(connection), {}
+                collection, floors = RowCollector(connection), {}
             elif floors or collection.is_behind():
                 gone = collection.remove(connection, floors)
             connection.execute("COMMIT")
@@ -202,7 +202,7 @@ class Store:
         Raises:
             StoreFull, StoreUnwritable: it could not be copied; the log stays.
         """
-        return _typed(self._path, self._checkpoint)
+        return _translate_errors(self._path, self._checkpoint)
 
     def _checkpoint(self) -> bool:
         self._connection.execute("PRAGMA busy_timeout = 0")
@@ -233,7 +233,7 @@ class Store:
             return True
         if self._reserve.missing_bytes() <= self.unused_bytes():
             try:
-                _typed(self._path, self._shrink)
+                _translate_errors(self._path, self._shrink)
             except StoreNotCommitted:
                 return False
         return self._reserve.restore()
@@ -245,7 +245,7 @@ class Store:
 
     def found_count(self) -> int:
         """Configuration entries that were set aside; `read_found` shows them."""
-        return _typed(self._path, lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
+        return _translate_errors(self._path, lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
 
     def free_space(self) -> int:
         """Bytes that may still be written on the store's volume. Free pages in the file are in `unused_bytes`."""
@@ -261,7 +261,7 @@ class Store:
 
     def unused_bytes(self) -> int:
         """Bytes of the file that dropped rows have left; new rows use them first."""
-        return _typed(self._path, lambda: self._pragma("freelist_count") * self._pragma("page_size"))
+        return _translate_errors(self._path, lambda: self._pragma("freelist_count") * self._pragma("page_size"))
 
     def close(self) -> None:
         """Copy the log back and close. Every commit is already durable without it."""
@@ -295,40 +295,40 @@ def read_lan(directory: Path) -> LanImage:
         StoreMissing, StoreForeign, StoreVersion, StoreDamaged: there is nothing to be read here.
         StoreUnwritable, StoreBusy: not now.
     """
-    return _look(directory, load_lan)
+    return _read_only(directory, load_lan)
 
 
 def read_tail(directory: Path) -> list[PutTail]:
     """Events of the delivery log that no synced block may hold yet, and how far it had come then. As `read_lan`."""
-    return _look(directory, load_tail)
+    return _read_only(directory, load_tail)
 
 
 def read_history(directory: Path, key: str) -> list[PutHistory]:
     """All that a station's store knows of the writes of one key, versions ascending. As `read_lan`."""
-    return _look(directory, lambda connection: load_history(connection, key))
+    return _read_only(directory, lambda connection: load_history(connection, key))
 
 
 def read_past(directory: Path, prefix: str) -> list[PutHistory]:
     """The history of all keys that are `prefix` (it ends with a slash) and a word. As `read_lan`."""
-    return _look(directory, lambda connection: load_past(connection, prefix))
+    return _read_only(directory, lambda connection: load_past(connection, prefix))
 
 
 def read_found(directory: Path) -> list[PutFound]:
     """What was set aside at a station, in the order in which it came. As `read_lan`."""
-    return _look(directory, load_found)
+    return _read_only(directory, load_found)
 
 
-def _look(directory: Path, read: Callable[[sqlite3.Connection], T]) -> T:
+def _read_only(directory: Path, read: Callable[[sqlite3.Connection], T]) -> T:
     path = directory / STORE_NAME
 
     def attempt() -> T:
         with opening.reading(path) as connection:
             return read(connection)
 
-    return _typed(path, attempt)
+    return _translate_errors(path, attempt)
 
 
-def _typed(path: Path, work: Callable[[], T]) -> T:
+def _translate_errors(path: Path, work: Callable[[], T]) -> T:
     """Result of `work`; its errors become those of the store."""
     try:
         return work()

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from typing import Any
 
 
-def summed(*columns: Any) -> tuple[Any, ...]:
+def with_checksum(*columns: Any) -> tuple[Any, ...]:
     """The columns and their checksum. As JSON, which tells types apart; bytes as a list of their digits."""
     text = json.dumps(columns, default=lambda content: [content.hex()])
     return *columns, zlib.crc32(text.encode())
 
 
-def checked(
+def select_verified(
     connection: sqlite3.Connection, table: str, names: str, rest: str = "", parameters: tuple[Any, ...] = ()
 ) -> Iterator[tuple[Any, ...]]:
     """Lines of a table whose last column is their checksum, without it.
@@ -28,6 +28,6 @@ def checked(
         ValueError: a line is not the one that was written.
     """
     for line in connection.execute(f"SELECT {names}, checksum FROM {table} {rest}", parameters):
-        if summed(*line[:-1]) != line:
+        if with_checksum(*line[:-1]) != line:
             raise ValueError(f"line {line[0]!r} of {table} is not the one that was written: its checksum is wrong")
         yield line[:-1]

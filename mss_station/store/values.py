@@ -8,7 +8,7 @@ from typing import Final
 
 from roamcast.middleware.model.writes import LastValue
 from roamcast.mss_station.store.columns import message_id, message_key
-from roamcast.mss_station.store.sums import checked, summed
+from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 NAMES: Final = "topic, first, second, third, message, position, cleared"
 PUT_VALUE: Final = f"INSERT OR REPLACE INTO last_value ({NAMES}, checksum) VALUES (?,?,?,?,?,?,?,?)"
@@ -23,13 +23,13 @@ def write_values(connection: sqlite3.Connection, values: Mapping[int, LastValue 
 
 def _columns(value: LastValue) -> tuple[int, ...]:
     place = message_key(value.slot, value.n), value.position
-    return summed(value.topic, *value.order, *place, int(value.cleared))
+    return with_checksum(value.topic, *value.order, *place, int(value.cleared))
 
 
 def load_values(connection: sqlite3.Connection) -> dict[int, LastValue]:
     """By topic. Raises sqlite3.Error, ValueError: the store does not hold what was written."""
     found = {}
-    for topic, first, second, third, message, position, cleared in checked(
+    for topic, first, second, third, message, position, cleared in select_verified(
         connection, "last_value", NAMES, "ORDER BY topic"
     ):
         found[topic] = LastValue(topic, (first, second, third), *message_id(message), position, bool(cleared))

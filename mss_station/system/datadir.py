@@ -34,31 +34,31 @@ from roamcast.mss_station.system.files import replace_file
 from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import KeyFileError
 
-NOTE = "went-back"
+ROLLBACK_MARKER = "went-back"
 
 
-def note(path: Path, text: str) -> None:
+def mark_rolled_back(path: Path, text: str) -> None:
     """Leave the note in the directory of a station; on a full disk there is none."""
     with suppress(KeyFileError):
-        replace_file(path / NOTE, text + "\n")
+        replace_file(path / ROLLBACK_MARKER, text + "\n")
 
 
-def noted(path: Path) -> str | None:
+def rollback_reason(path: Path) -> str | None:
     """What the note says; None: there is none."""
     try:
-        return (path / NOTE).read_text("utf-8").strip()
+        return (path / ROLLBACK_MARKER).read_text("utf-8").strip()
     except (OSError, ValueError):
         return None
 
 
-def check(path: Path) -> None:
+def check_not_rolled_back(path: Path) -> None:
     """Raises StoreWentBack: the directory has the note."""
-    if (text := noted(path)) is not None:
-        hint = f"If it was brought back into this directory, remove {path / NOTE}"
+    if (text := rollback_reason(path)) is not None:
+        hint = f"If it was brought back into this directory, remove {path / ROLLBACK_MARKER}"
         raise StoreWentBack(f"{path}: nothing is changed here: {text}. {hint}")
 
 
-FILE_NAME: Final = "peers-seen.json"
+PEERS_SEEN_FILE: Final = "peers-seen.json"
 
 _log = logging.getLogger("roamcast.station")
 
@@ -67,7 +67,7 @@ class PeersSeen:
     """Seen lives by slot, read at once, written whole at each change."""
 
     def __init__(self, directory: Path) -> None:
-        self._path = directory / FILE_NAME
+        self._path = directory / PEERS_SEEN_FILE
         self.seen = self._read()
 
     def _read(self) -> dict[int, Seen]:
@@ -96,7 +96,7 @@ class PeersSeen:
 
 
 FREE_SHARE: Final = 10
-LOG_BYTES_LEAST: Final = 64 << 20
+LOG_BYTES_MIN: Final = 64 << 20
 """On a disk that others have filled the log still gets this much."""
 
 
@@ -107,7 +107,7 @@ def log_limit(directory: Path, held_bytes: int, configured: int) -> int:
     except OSError:
         return configured
     room = held_bytes + usage.free - usage.total // FREE_SHARE
-    return min(configured, max(room, LOG_BYTES_LEAST))
+    return min(configured, max(room, LOG_BYTES_MIN))
 
 
 def has_room(directory: Path) -> bool:

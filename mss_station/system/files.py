@@ -60,7 +60,7 @@ TomlTable = Mapping[str, Scalar]
 
 
 @dataclass(frozen=True, slots=True)
-class StationCard:
+class StationInfo:
     """What others know of a station."""
 
     id: str
@@ -92,7 +92,7 @@ class LogUpload:
 class StationConfig:
     """station.toml and the link keys."""
 
-    card: StationCard
+    info: StationInfo
     keys: CurveKeys
     bind_hosts: str
     """Endpoint to bind for hosts: that of the card, unless `bind-hosts` says otherwise (0.0.0.0, behind a NAT)."""
@@ -206,7 +206,7 @@ def signing_text(key: Ed25519PrivateKey) -> str:
     return toml_text({"public": key.public_key().public_bytes_raw().hex(), "secret": key.private_bytes_raw().hex()})
 
 
-def write_station(directory: Path, card: StationCard, binds: Mapping[str, str] | None = None) -> StationConfig:
+def write_station(directory: Path, card: StationInfo, binds: Mapping[str, str] | None = None) -> StationConfig:
     """Write station.toml, which makes the directory that of a station.
 
     Args:
@@ -229,7 +229,7 @@ def write_station(directory: Path, card: StationCard, binds: Mapping[str, str] |
 
 
 def new_generation() -> int:
-    """A random generation (see `StationCard`)."""
+    """A random generation (see `StationInfo`)."""
     return secrets.randbits(63) or 1
 
 
@@ -254,7 +254,7 @@ def create_station(
     if (directory / STATION_FILE).exists():
         raise KeyFileError(f"{directory} holds a station already")
     keys, signing_key = make_keys(directory)
-    card = StationCard(id, slot, group, new_generation(), hosts, stations, keys.public, signing_key)
+    card = StationInfo(id, slot, group, new_generation(), hosts, stations, keys.public, signing_key)
     return write_station(directory, card, binds)
 
 
@@ -271,8 +271,8 @@ def write_credential(path: Path, credential: Credential) -> None:
 # ---- reading ----
 
 
-def _station_card(table: Table, key: str, signing_key: str) -> StationCard:
-    return StationCard(
+def _station_card(table: Table, key: str, signing_key: str) -> StationInfo:
+    return StationInfo(
         table.name("id"),
         table.integer("slot", 1, SLOT_MAX),
         table.name("group"),

@@ -22,7 +22,7 @@ def read_number(text: str, units: dict[str, int]) -> int | None:
     return None if factor is None else int(match[1]) * factor
 
 
-def show_number(number: int, units: dict[str, int]) -> str:
+def format_number(number: int, units: dict[str, int]) -> str:
     """`number` in the largest unit of which it is a whole multiple."""
     name, factor = max(
         ((name, factor) for name, factor in units.items() if number % factor == 0), key=lambda unit: unit[1]

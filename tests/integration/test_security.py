@@ -298,7 +298,7 @@ def test_hostile_bytes_of_a_station(make_bench: Callable[..., Bench]) -> None:
     assert target.process is not None
     before = memory_mib(target.process.pid)
     keys = read_keys(read_table(bench.station("s3").directory / "curve.key", private=True))
-    server = read_station(target.directory).card.key
+    server = read_station(target.directory).info.key
     bench.load(["a", "b"], rate=20)
     context = new_context()
     link = context.socket(zmq.DEALER)

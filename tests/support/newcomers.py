@@ -14,7 +14,7 @@ from examples.support.cluster import Station, check_command, program
 from examples.support.relay import free_port
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.init import fill
-from roamcast.mss_station.admin.join import Names, Rejoin, join
+from roamcast.mss_station.admin.join import NewStation, Rejoin, join
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import StationConfig
 from tests.support.harness import Bench
@@ -49,7 +49,7 @@ class JoiningStation:
 
     def join(self, token: str, rejoin: bool = False) -> JoiningStation:
         """Join at once; an error is in `error`."""
-        who = Rejoin() if rejoin else Names(self.name, self.hosts, self.stations)
+        who = Rejoin() if rejoin else NewStation(self.name, self.hosts, self.stations)
         wall = time.time_ns() // 1_000
         try:
             self.config = join(

@@ -199,7 +199,7 @@ def station_mail(group: Group) -> Transfer:
 
 
 def key_rotation(group: Group) -> Transfer:
-    old = read_configuration(group.s1.directory)[0].card.key
+    old = read_configuration(group.s1.directory)[0].info.key
     ada, bob = group.agent("ada"), group.agent("bob")
     group.slow_down()
     with group.measure(group.s2, 0) as transfer:
@@ -208,7 +208,7 @@ def key_rotation(group: Group) -> Transfer:
         for sender, name, receiver in ((ada, "bob", bob), (bob, "ada", ada)):
             send(sender, name, [b"after"])
             expect(receiver, [b"after"])
-    assert read_configuration(group.s1.directory)[0].card.key != old
+    assert read_configuration(group.s1.directory)[0].info.key != old
     return transfer
 
 

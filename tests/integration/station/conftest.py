@@ -19,7 +19,7 @@ from roamcast.mss_station import Station
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ask
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.sockets.agent import connect_host, new_context
 from roamcast.transport.wire.host import decode_down, encode_up
@@ -31,7 +31,7 @@ PATIENCE_S = 20.0
 class RawHost:
     """One connection of a host to one station: sends frames, waits for frames."""
 
-    def __init__(self, credential: Path, slot: int, where: StationCard | None = None) -> None:
+    def __init__(self, credential: Path, slot: int, where: StationInfo | None = None) -> None:
         """where: the station, if the credential does not know it."""
         card = read_credential(credential)
         known = {station.slot: (station.endpoint, station.key) for station in card.stations}
@@ -113,7 +113,7 @@ class Group:
         self._stack.callback(self.running[name].stop)
         return self.running[name]
 
-    def host(self, credential: Path, slot: int, where: StationCard | None = None) -> RawHost:
+    def host(self, credential: Path, slot: int, where: StationInfo | None = None) -> RawHost:
         host = RawHost(credential, slot, where)
         self._stack.callback(host.close)
         return host

@@ -76,7 +76,7 @@ def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: st
     group.start("s3")
     until(lambda: link(s1)["published_from"] and link(s2)["published_from"], "PUB/SUB both ways", 40)
     until(lambda: s2.station._running.peers.live._clocks._peers, "a clock on the live connection")
-    card = read_station(s1.path).card
+    card = read_station(s1.path).info
     group.host(group.enrol("ann"), 1, replace(card, hosts=card.hosts.replace(host, numeric))).attach()
     assert main(["keys", "rotate", str(s1.path)]) == 0
     until(lambda: s1.status()["rotation_waits_for"] is None, "the new keys are in use", 40)
@@ -92,7 +92,7 @@ def test_a_name_is_bound_at_all_its_local_addresses(make_group: MakeGroup, dns: 
     s1 = group.start("s1")
     dns.answering.clear()  # binding again under a new key must not need the resolver
     assert main(["keys", "rotate", str(s1.path), "--hosts"]) == 0
-    card = read_station(s1.path).card
+    card = read_station(s1.path).info
     for address in ("::1", "127.0.0.1"):
         for endpoint in (card.hosts, card.stations):
             socket.create_connection((address, port_of(endpoint)), 20).close()
@@ -103,7 +103,7 @@ def test_a_slow_lookup_blocks_nothing_and_a_new_address_is_followed(
     make_group: MakeGroup, dns: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     group = make_group(2)
-    real = read_station(group.path("s2")).card.stations
+    real = read_station(group.path("s2")).info.stations
     edit(group, "s1", {"routes.s2": f"south.test:{port_of(real)}"})
     dns.answering.clear()
     s1 = group.start("s1", alone=True)
@@ -130,7 +130,7 @@ def test_a_station_behind_a_forwarded_port_lets_others_join(make_group: MakeGrou
         assert (
             init(group, [*addresses("127.0.0.1"), "--stations", f"{outside.upper()}/", "--bind-stations", inside]) == 0
         )
-        assert read_station(group.start("s1").path).card.stations == outside
+        assert read_station(group.start("s1").path).info.stations == outside
         assert join(group, addresses("127.0.0.1")) == 0
 
 
@@ -178,7 +178,7 @@ def test_a_stored_malformed_address_costs_only_its_link(
 ) -> None:
     group = make_group(2)
     credential = group.enrol("ann")
-    card = read_station(group.path("s2")).card
+    card = read_station(group.path("s2")).info
     malformed = {"hosts": f"tcp://{host}:1", "stations": f"tcp://{host}:2"}
     edit(group, "s2", {**malformed, "bind-hosts": card.hosts, "bind-stations": card.stations})
     s1, s2 = group.start("s1", alone=True), group.start("s2")

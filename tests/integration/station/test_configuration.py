@@ -244,7 +244,7 @@ def retire(group: Any, name: str, author: str) -> None:
     value = before.value.replace(b"\x66active", b"\x67retired")
     later = before.version._replace(count=before.version.count + 1, node=author)
     entry = Entry(before.key, later, value, before.version)
-    signer = Signer(read_signing_key(group.path(author)), config.card.group)
+    signer = Signer(read_signing_key(group.path(author)), config.info.group)
     told = replace(entry, signature=signer.sign(entry))
     with open_store(group.path(author), config) as opened:
         opened.store.commit((PutEntry(told), PutHistory(told, 1)))

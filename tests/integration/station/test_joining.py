@@ -53,12 +53,12 @@ def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGrou
     host.broadcast(1, b"before")
     assert host.hear(Uack).lastseq == 1
     newcomer = JoiningStation(group, "s2").join(invite(group))
-    assert newcomer.done().card.slot == 2
+    assert newcomer.done().info.slot == 2
     assert newcomer.told == ["s1 is reached, and asked"]
     second = group.start("s2")
     until(lambda: serving(second))
     assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
-    there = group.host(bob, 2, newcomer.done().card)
+    there = group.host(bob, 2, newcomer.done().info)
     there.say(Ack(2, there.attach(2, le=1, c=at).at))
     assert [item.body for _, item in there.given()] == [b"before"]
     there.broadcast(1, b"after", e=2)
@@ -76,7 +76,7 @@ def test_a_newcomer_takes_hosts_only_when_all_count_it(make_group: MakeGroup, un
     for name in group.names:
         group.start(name)
     newcomer = JoiningStation(group, "s3").join(invite(group))
-    assert newcomer.done().card.slot == 3
+    assert newcomer.done().info.slot == 3
     out = group.path("ann.toml")
     assert main(["hosts", "enrol", str(newcomer.path), "ann", "--out", str(out)]) == 3, "it has not started yet"
     group.running["s2"].stop()
@@ -104,7 +104,7 @@ def test_a_join_waits_for_a_member_that_is_down_names_it_and_ends_when_it_is_bac
     until(lambda: group.running["s1"].status()["newcomers"] == [{"id": "s4", "waits_for": ["s3"]}])
     assert members(group, "s1").keys() == {"s1", "s2", "s3"}
     group.start("s3")
-    assert newcomer.done().card.slot == 4
+    assert newcomer.done().info.slot == 4
     fourth = group.start("s4")
     until(lambda: serving(fourth))
 
@@ -119,7 +119,7 @@ def test_two_that_join_at_once_at_two_stations_get_two_slots(make_group: MakeGro
     for _ in newcomers:  # who is counted in first must confirm the slot of the other one
         ready = until(lambda: [one for one in newcomers if one.config and one.name not in group.running])
         group.start(ready[0].name)
-    slots = [newcomer.done().card.slot for newcomer in newcomers]
+    slots = [newcomer.done().info.slot for newcomer in newcomers]
     assert len(set(slots)) == 2 and min(slots) >= 3
     until(lambda: all(serving(running) for running in group.running.values()))
     until(lambda: all(len(members(group, name)) == 4 for name in group.running))
@@ -136,7 +136,7 @@ def test_one_that_never_starts_is_named_and_given_up(make_group: MakeGroup, unti
     newcomer = JoiningStation(group, "s4").begin(invite(group))
     until(lambda: any("s3 (not linked)" in text for text in newcomer.told))
     assert main(["stations", "retire", str(group.path("s1")), "s3", "--lost"]) == 0
-    assert newcomer.done().card.slot == 4
+    assert newcomer.done().info.slot == 4
     third = group.start("s4")
     until(lambda: serving(third))
     anew = JoiningStation(group, "s3", "anew").join(invite(group))
@@ -157,7 +157,7 @@ def test_wherever_the_command_is_killed_it_goes_on_when_it_is_given_again(
     newcomer = JoiningStation(group, "s3")
     newcomer.die(token, stage)
     config = newcomer.join(token).done()
-    assert config.card.slot == 3 and members(group, "s1") == {"s1": 1, "s2": 2, "s3": 3}
+    assert config.info.slot == 3 and members(group, "s1") == {"s1": 1, "s2": 2, "s3": 3}
     third = group.start("s3")
     until(lambda: serving(third))
     assert read_configuration(newcomer.path)[2].faults == []
@@ -173,7 +173,7 @@ def test_the_sponsor_may_be_down_in_between(make_group: MakeGroup, until: Until)
     until(lambda: "s1 at" in newcomer.told[-1])
     group.start("s3")
     group.start("s1")
-    assert newcomer.done().card.slot == 4
+    assert newcomer.done().info.slot == 4
 
 
 def test_a_sponsor_that_cannot_write_its_store_lets_in_as_soon_as_it_can(make_group: MakeGroup, until: Until) -> None:
@@ -187,7 +187,7 @@ def test_a_sponsor_that_cannot_write_its_store_lets_in_as_soon_as_it_can(make_gr
     until(lambda: any("s1 cannot write its store" in text for text in newcomer.told))
     assert [one["used"] for one in running.status()["invitations"]] == [False]
     other.execute("ROLLBACK")
-    assert newcomer.done().card.slot == 2
+    assert newcomer.done().info.slot == 2
     assert members(group, "s1") == {"s1": 1, "s2": 2}
     other.close()
 
@@ -295,7 +295,7 @@ def test_a_station_whose_store_went_back_comes_back_as_another_one(
     assert again.error is not None and "stations retire DIR s2 --lost" in str(again.error)
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
     again.error = None
-    card = again.join(token, rejoin=True).done().card
+    card = again.join(token, rejoin=True).done().info
     assert (card.id, card.slot) == ("s2.2", 3)
     second = group.start("s2")
     until(lambda: serving(second))

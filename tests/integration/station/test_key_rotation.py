@@ -55,13 +55,13 @@ def test_new_keys_take_over_and_the_old_ones_open_no_door(make_group: MakeGroup,
     assert main(["keys", "rotate", str(group.path("s1"))]) == 0
     until(lambda: read_station(group.path("s1")).keys != old.keys)
     new = read_station(group.path("s1"))
-    until(lambda: all(known_keys(group, name, "s1") == (new.card.key,) for name in group.names))
+    until(lambda: all(known_keys(group, name, "s1") == (new.info.key,) for name in group.names))
     until(lambda: linked(group))
     assert group.running["s1"].status()["rotation_waits_for"] is None
-    second = read_station(group.path("s2")).card
+    second = read_station(group.path("s2")).info
     assert what_becomes(second.stations, old.keys, second.key, until) == UNKNOWN_KEY
     assert what_becomes(second.stations, new.keys, second.key, until) == UP
-    assert what_becomes(old.card.stations, new.keys, old.card.key, until) == WRONG_KEY
+    assert what_becomes(old.info.stations, new.keys, old.info.key, until) == WRONG_KEY
     host = group.host(ann, 1)
     host.say(Ack(1, host.attach().at))
     host.broadcast(1, b"hosts see nothing of it")

@@ -270,7 +270,7 @@ def own_entry(group: Any, name: str, **changed: Any) -> Entry:
     value = schema.station_value(replace(record(group, name, name), **changed), before.value)
     version = before.version._replace(time=before.version.time + HOUR_US)
     later = replace(before, version=version, value=value, after=before.version)
-    signer = Signer(read_signing_key(group.path(name)), read_station(group.path(name)).card.group)
+    signer = Signer(read_signing_key(group.path(name)), read_station(group.path(name)).info.group)
     return replace(later, signature=signer.sign(later))
 
 

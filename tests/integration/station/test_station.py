@@ -242,7 +242,7 @@ def test_a_peer_of_another_major_version_is_told_so(make_group: MakeGroup) -> No
     group = make_group(2)
     running = group.start("s1")
     keys = read_station(group.path("s2")).keys
-    card = read_station(group.path("s1")).card
+    card = read_station(group.path("s1")).info
     context = new_context()
     dealer, monitor = connect_peer(context, card.stations, keys, card.key)
     dealer.setsockopt(28, 10_000)
@@ -318,7 +318,7 @@ def test_wrong_use_is_told_without_a_trace(
 def test_a_host_with_its_own_pair_gets_a_credential_without_secret(make_group: MakeGroup, tmp_path: Path) -> None:
     group = make_group(1)
     out = tmp_path / "ann.toml"
-    key = read_station(group.path("s1")).card.key
+    key = read_station(group.path("s1")).info.key
     assert main(["hosts", "enrol", str(group.path("s1")), "ann", "--out", str(out), "--public-key", key]) == 0
     assert "secret" not in out.read_text() and key in out.read_text()
 

@@ -63,7 +63,7 @@ def test_a_right_that_is_taken_back_at_one_station_ends_the_subscription_at_anot
     one, two = (group.path(name) for name in group.names)
     command(one, "groups set crew bob")
     command(one, "topics add weather --send ann --receive @crew,ann")
-    until(lambda: group.knows("s1", "bob") and "weather" in read_configuration(two)[2].book.names())
+    until(lambda: group.knows("s1", "bob") and "weather" in read_configuration(two)[2].topic_registry.names())
     ann, bob = Talker(group.host(ann_file, 1)), Talker(group.host(bob_file, 2))
     ann.say(Kind.RETAINED, "weather", b"sun")
     until(lambda: json.loads(command(two, "topics list --json"))[0]["last_value"])

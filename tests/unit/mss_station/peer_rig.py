@@ -16,7 +16,7 @@ from roamcast.mss_station.net.live import LivePort
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import StationCard, StationConfig
+from roamcast.mss_station.system.files import StationConfig, StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.sockets.agent import new_context
@@ -62,7 +62,7 @@ class Rig:
         self.zap = ZapResponder(self.context, self._allow, lambda *_: None)
         self.router = bind_stations(self.context, endpoint, self.keys)
         self.endpoint = self.router.getsockopt_string(zmq.LAST_ENDPOINT)
-        card = StationCard(f"s{slot}", slot, "g", 100 + slot, "tcp://127.0.0.1:1", self.endpoint, self.keys.public, "")
+        card = StationInfo(f"s{slot}", slot, "g", 100 + slot, "tcp://127.0.0.1:1", self.endpoint, self.keys.public, "")
         self.config = StationConfig(card, self.keys, card.hosts, self.endpoint, None, None, {}, None, publish_port)
         self.clock, self.metrics = Clock(), Metrics()
         self._read: dict[Any, Callable[[], object]] = {}

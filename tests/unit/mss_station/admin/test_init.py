@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.model.view import View
-from roamcast.mss_station.admin.init import fill, found, own_entry
+from roamcast.mss_station.admin.init import create_first_store, fill, own_entry
 from roamcast.mss_station.errors import StoreExists, StoreIdentity
 from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_history, read_lan
@@ -24,12 +24,12 @@ def station(path: Path, id: str, slot: int) -> StationConfig:
 
 def test_a_founder_knows_itself_and_waits_for_nobody(tmp_path: Path) -> None:
     config = station(tmp_path, "s1", 1)
-    found(tmp_path, WALL)
+    create_first_store(tmp_path, WALL)
     assert list(read_lan(tmp_path).entries) == ["stations/s1"]
     with DirectoryLock(tmp_path), open_store(tmp_path, config) as opened:
         assert opened.image.view is None and opened.directory.own_record() is not None
     with pytest.raises(StoreExists):
-        found(tmp_path, WALL)
+        create_first_store(tmp_path, WALL)
 
 
 def test_a_newcomer_knows_all_records_and_takes_up_what_was_begun(tmp_path: Path) -> None:
@@ -37,10 +37,10 @@ def test_a_newcomer_knows_all_records_and_takes_up_what_was_begun(tmp_path: Path
     station(tmp_path / "s7", "s7", 7)
     entries = tuple(own_entry(tmp_path / name, WALL) for name in ("s4", "s7"))
     for told in (entries[:1], entries):
-        fill(tmp_path / "s4", config.card, 7, told, WALL)
+        fill(tmp_path / "s4", config.info, 7, told, WALL)
     assert read_lan(tmp_path / "s4").entries == {entry.key: entry for entry in entries}
     assert len(read_history(tmp_path / "s4", "stations/s7")) == 1
     with DirectoryLock(tmp_path / "s4"), open_store(tmp_path / "s4", config) as opened:
         assert opened.image.view == View((4, 7), serving=False, sponsor=7)
     with pytest.raises(StoreIdentity):
-        fill(tmp_path / "s4", replace(config.card, generation=config.card.generation ^ 1), 7, entries, WALL)
+        fill(tmp_path / "s4", replace(config.info, generation=config.info.generation ^ 1), 7, entries, WALL)

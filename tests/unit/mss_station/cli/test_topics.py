@@ -13,7 +13,7 @@ from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config import topic_schema, topic_updates
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.topic_schema import TopicCard
+from roamcast.mss_station.config.topic_schema import TopicRecord
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_lan
@@ -61,8 +61,8 @@ class Operator:
         prefixes = topic_schema.TOPICS, topic_schema.GROUPS
         return {key: entry.value for key, entry in entries if key.startswith(prefixes) and entry.value is not None}
 
-    def who(self, topic: str, right: str) -> Sequence[str] | None:
-        return read_configuration(self.path)[2].book.who(topic, right)
+    def permitted(self, topic: str, right: str) -> Sequence[str] | None:
+        return read_configuration(self.path)[2].topic_registry.permitted(topic, right)
 
     def number(self, topic: str) -> int:
         return topic_schema.read_topic(f"topics/{topic}", self.held()[f"topics/{topic}"]).number
@@ -115,25 +115,25 @@ def test_a_number_is_drawn_once_and_never_again(operator: Operator, monkeypatch:
 
 def test_a_topic_added_again_takes_no_list_over_that_was_left(operator: Operator) -> None:
     """A right was granted at another station while the topic was removed here."""
-    left = Entry("topics/news/send", Version(1, 0, "s2", 5), topic_schema.who_value(["bob"]), None, bytes(64))
+    left = Entry("topics/news/send", Version(1, 0, "s2", 5), topic_schema.names_value(["bob"]), None, bytes(64))
     operator.put(PutEntry(left))
     assert "topics/news/send" in operator.held()
     operator.told("topics add news")
-    assert list(operator.held()) == ["topics/news"] and operator.who("news", "send") is None
+    assert list(operator.held()) == ["topics/news"] and operator.permitted("news", "send") is None
 
 
 def test_granting_and_revoking_on_a_list(operator: Operator) -> None:
     operator.told("topics add news", "--send", "")
-    assert operator.who("news", "send") == () and operator.json("topics list")[0]["send"] == []
+    assert operator.permitted("news", "send") == () and operator.json("topics list")[0]["send"] == []
     said = operator.told("topics grant news send bob ann,@crew")
     assert said.startswith("who may send on news: @crew, ann, bob\nit replaces nobody, written at s1 on ")
     assert operator.told("topics grant news send ann") == "nothing has changed: it was so before\n"
     operator.told("topics revoke news send bob zoe")
-    assert operator.who("news", "send") == ("@crew", "ann"), "zoe could not anyway"
+    assert operator.permitted("news", "send") == ("@crew", "ann"), "zoe could not anyway"
     operator.told("topics revoke news send *")
-    assert operator.who("news", "send") == ()
+    assert operator.permitted("news", "send") == ()
     operator.told("topics grant news send *")
-    assert operator.who("news", "send") is None
+    assert operator.permitted("news", "send") is None
     assert operator.told("topics grant news send *") == "nothing has changed: it was so before\n"
 
 
@@ -145,17 +145,17 @@ def test_the_first_list_of_an_open_topic_has_to_be_meant(operator: Operator) -> 
     assert "first say who may" in said and "topics grant DIR news receive --only WHO" in said
     said = operator.told("topics grant news receive ann --only")
     assert said.splitlines() == ["who may receive on news: ann", ARRIVES.strip()]
-    assert operator.who("news", "receive") == ("ann",)
+    assert operator.permitted("news", "receive") == ("ann",)
     told = topic_schema.read_topic("topics/news", operator.held()["topics/news"])
-    assert told.lists == ("receive",) and operator.who("news", "send") is None
+    assert told.lists == ("receive",) and operator.permitted("news", "send") is None
     operator.told("topics grant news receive bob --only")
-    assert operator.who("news", "receive") == ("bob",)
+    assert operator.permitted("news", "receive") == ("bob",)
 
 
 def test_nobody_may_any_more_on_a_topic_that_was_open(operator: Operator) -> None:
     operator.told("topics add news")
     operator.told("topics revoke news send *")
-    assert operator.who("news", "send") == ()
+    assert operator.permitted("news", "send") == ()
 
 
 def test_who_has_a_right_by_a_group_is_not_revoked_alone(operator: Operator) -> None:
@@ -164,7 +164,7 @@ def test_who_has_a_right_by_a_group_is_not_revoked_alone(operator: Operator) -> 
     said = operator.refused("topics revoke news receive ann")
     assert "ann may receive on 'news' as one of @crew" in said and "groups drop DIR crew ann" in said
     operator.told("topics revoke news receive @crew")
-    assert operator.who("news", "receive") == ()
+    assert operator.permitted("news", "receive") == ()
 
 
 @pytest.mark.parametrize(
@@ -256,12 +256,12 @@ def test_rights_and_groups_are_entries_of_the_configuration(operator: Operator) 
     assert operator.told("config get groups/crew") == "ann, bob\n"
     listed = operator.told("config list")
     assert "topics/news/receive  nobody" in listed and "groups/crew          ann, bob" in listed
-    assert operator.who("news", "receive") == () and operator.who("news", "send") == ("ann",)
+    assert operator.permitted("news", "receive") == () and operator.permitted("news", "send") == ("ann",)
     assert "has lists of rights: `mss-station topics remove" in operator.refused("config delete topics/news")
-    for right in topic_schema.RIGHTS:
+    for right in topic_schema.PERMISSIONS:
         said = operator.told(f"config delete topics/news/{right}")
         assert said.startswith(f"topics/news/{right} is deleted: every host has the right\nit replaces ")
-        assert operator.who("news", right) is None
+        assert operator.permitted("news", right) is None
     assert operator.told("config delete topics/news").startswith("topics/news is deleted\n")
     assert operator.told("config delete groups/crew").startswith("groups/crew is deleted\n")
     states = [(line["value"], line["state"]) for line in operator.json("config history topics/news/send")]
@@ -288,8 +288,8 @@ def test_what_a_change_overrules_is_told(operator: Operator) -> None:
     operator.told("topics add news --send ann")
     lines = read_lan(operator.path).entries["topics/news/send"]
     first = lines.version
-    winner = Entry(lines.key, Version(LATE, 0, "s2", 5), topic_schema.who_value(["bob"]), first, bytes(64))
-    loser = Entry(lines.key, Version(LATE - 1, 0, "s3", 5), topic_schema.who_value(["eve"]), first, bytes(64))
+    winner = Entry(lines.key, Version(LATE, 0, "s2", 5), topic_schema.names_value(["bob"]), first, bytes(64))
+    loser = Entry(lines.key, Version(LATE - 1, 0, "s3", 5), topic_schema.names_value(["eve"]), first, bytes(64))
     operator.put(PutEntry(winner), PutHistory(winner, 1), PutHistory(loser, 1, winner.version))
     said = operator.told("topics grant news send ann")
     assert "who may send on news: ann, bob\nit replaces bob, written at s2 on " in said
@@ -299,7 +299,7 @@ def test_what_a_change_overrules_is_told(operator: Operator) -> None:
 
 
 def test_what_a_removal_overrules_is_told(operator: Operator) -> None:
-    own = topic_schema.topic_value(TopicCard("news", 7))
+    own = topic_schema.topic_value(TopicRecord("news", 7))
     winner = Entry("topics/news", Version(LATE, 0, "s2", 5), own, Version(1, 0, "s1", 1), bytes(64))
     loser = Entry("topics/news", Version(LATE - 1, 0, "s3", 5), None, Version(1, 0, "s1", 1), bytes(64))
     operator.put(PutEntry(winner), PutHistory(winner, 1), PutHistory(loser, 1, winner.version))
@@ -309,10 +309,10 @@ def test_what_a_removal_overrules_is_told(operator: Operator) -> None:
 def test_a_list_that_cannot_be_read_is_put_right_by_config_and_goes_with_its_topic(operator: Operator) -> None:
     operator.told("topics add news --send ann")
     operator.put(PutEntry(Entry("topics/news/send", Version(LATE, 0, "s2", 5), b"\xff", None, bytes(64))))
-    assert operator.who("news", "send") == ()
+    assert operator.permitted("news", "send") == ()
     assert "topics/news/send" in operator.refused("topics grant news send bob")
     operator.told("config set topics/news/send bob")
-    assert operator.who("news", "send") == ("bob",)
+    assert operator.permitted("news", "send") == ("bob",)
     operator.put(PutEntry(Entry("topics/news", Version(LATE, 0, "s2", 5), b"\xff", None, bytes(64))))
     operator.told("topics remove news")
     assert operator.held() == {}

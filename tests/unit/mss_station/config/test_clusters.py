@@ -15,12 +15,12 @@ from roamcast.mss_station.config.registry import ConfigRegistry, LayoutChanged
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.config.settings import setting
 from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
 
 KEYS = [generate().public for _ in range(7)]
-OWN = StationCard("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", KEYS[0], "ab" * 32)
+OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", KEYS[0], "ab" * 32)
 TWO = "north: hill mast dome / south: dome mast pier / standbys: mast"
 
 

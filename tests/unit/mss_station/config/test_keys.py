@@ -31,7 +31,7 @@ class Rotating:
         self.first = create_station(
             directory, id="hill", slot=3, group="g", hosts="tcp://10.0.0.3:1", stations="tcp://10.0.0.3:2"
         )
-        card = self.first.card
+        card = self.first.info
         self.record = StationRecord(
             "hill", 3, card.generation, card.hosts, card.stations, (card.key,), (card.signing_key,)
         )
@@ -43,7 +43,7 @@ class Rotating:
 
     def put(self) -> StationRecord:
         """Bring the record up to date."""
-        self.record = announced(self.record, self.config().card, pending(self.directory))
+        self.record = announced(self.record, self.config().info, pending(self.directory))
         return self.record
 
 
@@ -68,8 +68,8 @@ def test_new_keys_are_announced_beside_the_old_ones_which_stay_in_use(rotating: 
     coming = begin(rotating.directory, rotating.record)
     assert rotating.config() == rotating.first and pending(rotating.directory) is not None
     record = rotating.put()
-    assert record.keys == (coming.curve.public, rotating.first.card.key)
-    assert record.signing == (coming.signing_key, rotating.first.card.signing_key)
+    assert record.keys == (coming.curve.public, rotating.first.info.key)
+    assert record.signing == (coming.signing_key, rotating.first.info.signing_key)
     assert rotating.put() == record, "after a restart there is nothing more to say"
 
 
@@ -79,10 +79,10 @@ def test_after_the_switch_the_old_key_is_out_of_use_and_what_it_signed_stays_goo
     switch(rotating.directory)
     config = rotating.config()
     assert (config.keys, public(rotating.directory)) == (coming.curve, coming.signing_key)
-    assert config.card == replace(rotating.first.card, key=coming.curve.public, signing_key=coming.signing_key)
+    assert config.info == replace(rotating.first.info, key=coming.curve.public, signing_key=coming.signing_key)
     record = rotating.put()
     assert record.keys == (coming.curve.public,)
-    assert record.signing == (coming.signing_key, rotating.first.card.signing_key)
+    assert record.signing == (coming.signing_key, rotating.first.info.signing_key)
     assert pending(rotating.directory) is None
     secrets = [rotating.first.keys.secret]
     found = [path.name for path in rotating.directory.iterdir() if any(s in path.read_text() for s in secrets)]
@@ -100,7 +100,7 @@ def test_hosts_see_nothing_of_it(rotating: Rotating) -> None:
 
 def test_the_key_for_hosts_is_changed_on_demand_and_nothing_else(rotating: Rotating) -> None:
     key = rotate_hosts(rotating.directory).public
-    assert read_host_keys(rotating.directory).public == key != rotating.first.card.key
+    assert read_host_keys(rotating.directory).public == key != rotating.first.info.key
     assert rotating.config() == rotating.first
     coming = begin(rotating.directory, rotating.record)
     switch(rotating.directory)
@@ -173,10 +173,10 @@ def test_wherever_the_switch_ends_the_next_start_has_all_old_keys_or_all_new_one
         with pytest.raises(Stopped):
             switch(rotating.directory)
     config = rotating.config()
-    old: tuple[CurveKeys, str] = (rotating.first.keys, rotating.first.card.signing_key)
+    old: tuple[CurveKeys, str] = (rotating.first.keys, rotating.first.info.signing_key)
     new = (coming.curve, coming.signing_key)
     assert (config.keys, public(rotating.directory)) == (old if nth == 1 else new)
-    assert config.card.signing_key == public(rotating.directory)
+    assert config.info.signing_key == public(rotating.directory)
     record = rotating.put()
     if nth == 1:
         assert record == announced_before

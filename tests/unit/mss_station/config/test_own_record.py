@@ -31,7 +31,7 @@ class Home:
         self.refuses = False
         self.puts = 0
         self.metrics = Metrics()
-        self.own = OwnRecord(path, self.config.card, self.read, lambda: None, self.put, self.metrics)
+        self.own = OwnRecord(path, self.config.info, self.read, lambda: None, self.put, self.metrics)
 
     def read(self) -> tuple[bytes | None, StationRecord | None]:
         return self.value, None if self.value is None else schema.read_station("stations/hill", self.value)
@@ -57,7 +57,7 @@ def home(tmp_path: Path) -> Home:
 
 def test_a_first_record_says_what_the_files_say(home: Home) -> None:
     home.own.publish()
-    record, card = home.record(), home.config.card
+    record, card = home.record(), home.config.info
     assert (record.id, record.slot, record.generation, record.state) == ("hill", 3, card.generation, "active")
     assert (record.hosts, record.stations) == (HOSTS, STATIONS)
     assert (record.keys, record.signing, record.host_key) == ((card.key,), (card.signing_key,), card.key)
@@ -93,10 +93,10 @@ def test_a_refused_put_is_tried_again(home: Home) -> None:
 def test_the_keys_of_a_rotation_are_announced_newest_first(home: Home) -> None:
     home.own.publish()
     coming = keys.begin(home.path, home.record())
-    wanted = wanted_record(home.path, home.config.card, home.record())
-    assert wanted.keys == (coming.curve.public, home.config.card.key)
-    assert wanted.signing == (coming.signing_key, home.config.card.signing_key)
-    assert wanted.key_for_hosts == home.config.card.key, "hosts keep the key that they know"
+    wanted = wanted_record(home.path, home.config.info, home.record())
+    assert wanted.keys == (coming.curve.public, home.config.info.key)
+    assert wanted.signing == (coming.signing_key, home.config.info.signing_key)
+    assert wanted.key_for_hosts == home.config.info.key, "hosts keep the key that they know"
 
 
 @pytest.mark.parametrize(
@@ -111,16 +111,16 @@ def test_the_keys_of_a_rotation_are_announced_newest_first(home: Home) -> None:
 )
 def test_a_station_whose_membership_is_over_must_not_run(home: Home, changed: dict[str, str], said: str) -> None:
     home.own.publish()
-    check_membership(home.config.card, home.record())
-    check_membership(home.config.card, None)
-    check_membership(home.config.card, replace(home.record(), state="retiring", heir="dale"))
+    check_membership(home.config.info, home.record())
+    check_membership(home.config.info, None)
+    check_membership(home.config.info, replace(home.record(), state="retiring", heir="dale"))
     with pytest.raises(StationRetired, match=said):
-        check_membership(home.config.card, replace(home.record(), **changed))  # type: ignore[arg-type]
+        check_membership(home.config.info, replace(home.record(), **changed))  # type: ignore[arg-type]
 
 
 def test_a_station_that_has_handed_over_runs_until_it_was_heard(home: Home) -> None:
     home.own.publish()
-    card, record = home.config.card, replace(home.record(), state="retired", heir="dale")
+    card, record = home.config.info, replace(home.record(), state="retired", heir="dale")
     handed = View((3, 4), retiring=4, handing=True)
     check_membership(card, record, handed)
     with pytest.raises(StationRetired, match="it is retired"):
@@ -134,4 +134,4 @@ def test_a_station_that_was_told_of_its_end_must_not_run(home: Home, state: str,
     home.own.publish()
     told = View((3, 4), {3: (4, ())}, retiring=4, handing=True)
     with pytest.raises(StationRetired, match=said):
-        check_membership(home.config.card, replace(home.record(), state=state), told)
+        check_membership(home.config.info, replace(home.record(), state=state), told)

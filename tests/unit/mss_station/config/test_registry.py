@@ -22,13 +22,13 @@ from roamcast.mss_station.config.registry import (
     StationsChanged,
 )
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.config import encode_map
 
 KEYS = [generate().public for _ in range(8)]
 SIGNING = "ab" * 32
-OWN = StationCard("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", KEYS[0], SIGNING)
+OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", KEYS[0], SIGNING)
 
 
 def entry(key: str, value: bytes | None, author: str = "hill") -> Entry:

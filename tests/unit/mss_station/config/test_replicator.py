@@ -16,7 +16,7 @@ from roamcast.mss_station.config.registry import Change, ConfigRegistry, Setting
 from roamcast.mss_station.config.replicator import ConfigReplicator
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.signing import Signer
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.peer import decode_peer
@@ -42,7 +42,7 @@ class Station:
         self.slot = SLOTS[id]
         self.disk = LanImage({each.key: each for each in map(record, SLOTS)})
         signing = SECRETS[id].public_key().public_bytes_raw().hex()
-        card = StationCard(id, self.slot, "g", self.slot, f"tcp://{id}:1", f"tcp://{id}:2", CURVE[id], signing)
+        card = StationInfo(id, self.slot, "g", self.slot, f"tcp://{id}:1", f"tcp://{id}:2", CURVE[id], signing)
         self.directory = ConfigRegistry(card, self.disk.entries)
         self.metrics = Metrics()
         self.sent: list[LanPacket | LanAck] = []

@@ -11,7 +11,7 @@ import pytest
 from roamcast.middleware.model.settings import DAY, SECOND, Settings
 from roamcast.mss_station.config.settings import (
     LOG_LEVELS,
-    PAIRS,
+    ORDERED_PAIRS,
     SETTINGS,
     Kind,
     check_pairs,
@@ -100,7 +100,7 @@ def test_an_unknown_name_is_refused_with_near_ones(name: str, said: str) -> None
 
 
 def test_two_settings_may_not_contradict_each_other() -> None:
-    (low, high) = PAIRS[0]
+    (low, high) = ORDERED_PAIRS[0]
     values = {low: SECOND, high: SECOND // 2}
     for changed in (low, high):
         with pytest.raises(SchemaError, match=f"{low} must not be above {high}"):

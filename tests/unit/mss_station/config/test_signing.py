@@ -81,7 +81,7 @@ def test_the_key_of_the_directory_signs_and_its_card_tells_who(tmp_path: Path) -
     )
     signer = Signer(read_signing_key(tmp_path), "fleet")
     entry = replace(UNSIGNED, signature=signer.sign(UNSIGNED))
-    assert verify(entry, "fleet", [bytes.fromhex(config.card.signing_key)])
+    assert verify(entry, "fleet", [bytes.fromhex(config.info.signing_key)])
     secret = read_signing_key(tmp_path).private_bytes_raw()
     assert secret.hex() not in repr(vars(signer)) and repr(secret) not in repr(vars(signer))
 

@@ -7,24 +7,24 @@ from typing import Any
 import pytest
 
 from roamcast.mss_station.config import topic_schema as schema
-from roamcast.mss_station.config.topic_schema import TopicCard
+from roamcast.mss_station.config.topic_schema import TopicRecord
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.limits import LAN_KEY_BYTES_MAX, LAN_VALUE_BYTES_MAX, TOPIC_BYTES_MAX
 from roamcast.transport.wire.config import decode_map, encode_map
 
-CARD = TopicCard("weather", (1 << 32) - 1, ("send", "receive"))
+CARD = TopicRecord("weather", (1 << 32) - 1, ("send", "receive"))
 
 
 def test_values_come_back() -> None:
-    for card in (CARD, TopicCard("t", 1), TopicCard("t", 1, ("receive",))):
+    for card in (CARD, TopicRecord("t", 1), TopicRecord("t", 1, ("receive",))):
         assert schema.read_topic(schema.topic_key(card.name), schema.topic_value(card)) == card
     for key in ("topics/t/send", "groups/crew"):
         for who in ((), ("ann",), ("ann", "bob.2")):
-            assert schema.read_who(key, schema.who_value(who)) == who
+            assert schema.read_names(key, schema.names_value(who)) == who
 
 
 def test_fields_that_are_not_known_here_survive_a_change_of_the_rest() -> None:
-    before = encode_map(decode_map(schema.topic_value(TopicCard("weather", 7))) | {"class": "live"})
+    before = encode_map(decode_map(schema.topic_value(TopicRecord("weather", 7))) | {"class": "live"})
     assert decode_map(schema.topic_value(CARD, before)) == {
         "number": CARD.number,
         "lists": [*CARD.lists],
@@ -59,8 +59,8 @@ def test_a_name_that_no_topic_or_group_can_have(name: str) -> None:
 def test_a_name_that_a_topic_can_have_and_its_keys(name: str) -> None:
     schema.check_topic(name)
     assert schema.split_topic(schema.topic_key(name)) == (name, "")
-    for right in schema.RIGHTS:
-        key = schema.right_key(name, right)
+    for right in schema.PERMISSIONS:
+        key = schema.permission_key(name, right)
         assert schema.split_topic(key) == (name, right) and schema.topic_of(key) == name
         assert len(key) <= LAN_KEY_BYTES_MAX and len(name) <= TOPIC_BYTES_MAX
 
@@ -77,27 +77,32 @@ def test_a_key_that_is_none_of_a_topic(key: str) -> None:
 )
 def test_a_list_of_anything_else_than_names_is_refused(key: str, who: Any) -> None:
     with pytest.raises(SchemaError, match=key):
-        schema.read_who(key, encode_map({"who": who}))
+        schema.read_names(key, encode_map({"who": who}))
 
 
 def test_groups_and_everybody_stand_in_rights_only() -> None:
-    assert schema.check_who("topics/t/send", ["bob", "@crew", "bob"]) == ("@crew", "bob")
-    assert schema.check_who("topics/t/send", ["bob", "*"]) == ("*",)
+    assert schema.check_names("topics/t/send", ["bob", "@crew", "bob"]) == ("@crew", "bob")
+    assert schema.check_names("topics/t/send", ["bob", "*"]) == ("*",)
     for name in ("@crew", "*"):
         with pytest.raises(SchemaError, match="is not the name of a host"):
-            schema.check_who("groups/all", ["ann", name])
+            schema.check_names("groups/all", ["ann", name])
 
 
 def test_the_longest_list_fits_an_entry_and_a_longer_one_is_refused_with_its_length() -> None:
     for length in (1, 5, 22, 23, 24, 64):
         count = schema.LIST_BYTES_MAX // (length + 2)
         names = [format(i, "x").rjust(length, "0") for i in range(min(count, 16**length))]
-        value = schema.who_value(schema.check_who("groups/g", names))
+        value = schema.names_value(schema.check_names("groups/g", names))
         assert len(value) <= LAN_VALUE_BYTES_MAX
     with pytest.raises(SchemaError, match="names are too many for one list"):
-        schema.check_who("groups/g", [f"host{i:04}" for i in range(2_000)])
+        schema.check_names("groups/g", [f"host{i:04}" for i in range(2_000)])
 
 
 def test_lists_as_people_write_and_read_them() -> None:
-    assert schema.names_in(" ann,@crew ,, bob ") == ["ann", "@crew", "bob"] and schema.names_in("") == []
-    assert [schema.shown_who(who) for who in (None, (), ("*",), ("@crew", "ann"))] == ["*", "nobody", "*", "@crew, ann"]
+    assert schema.split_names(" ann,@crew ,, bob ") == ["ann", "@crew", "bob"] and schema.split_names("") == []
+    assert [schema.format_names(who) for who in (None, (), ("*",), ("@crew", "ann"))] == [
+        "*",
+        "nobody",
+        "*",
+        "@crew, ann",
+    ]

@@ -15,13 +15,21 @@ from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.hosts import Fault
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, TopicsChanged
 from roamcast.mss_station.config.schema import HostRecord
-from roamcast.mss_station.config.topic_schema import RECEIVE, RIGHTS, SEND, TopicCard, group_key, right_key, topic_key
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.config.topic_schema import (
+    PERMISSIONS,
+    RECEIVE,
+    SEND,
+    TopicRecord,
+    group_key,
+    permission_key,
+    topic_key,
+)
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.config import encode_map
 
 KEYS = dict(zip("abcd", (generate().public for _ in range(4)), strict=True))
-OWN = StationCard("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
+OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
 NUMBER = {name: 3 << 32 | n for n, name in enumerate(KEYS, start=1)}
 
 
@@ -38,15 +46,15 @@ def revoked(name: str) -> Entry:
 
 
 def topic(name: str, number: int, *lists: str) -> Entry:
-    return entry(topic_key(name), topic_schema.topic_value(TopicCard(name, number, lists)))
+    return entry(topic_key(name), topic_schema.topic_value(TopicRecord(name, number, lists)))
 
 
 def right(name: str, which: str, *who: str) -> Entry:
-    return entry(right_key(name, which), topic_schema.who_value(who))
+    return entry(permission_key(name, which), topic_schema.names_value(who))
 
 
 def group(name: str, *hosts: str) -> Entry:
-    return entry(group_key(name), topic_schema.who_value(hosts))
+    return entry(group_key(name), topic_schema.names_value(hosts))
 
 
 def gone(one: Entry) -> Entry:
@@ -95,7 +103,7 @@ def test_a_list_that_has_not_arrived_yet_or_is_gone_before_its_topic_lets_nobody
 @pytest.mark.parametrize("value", [b"\xff", encode_map({"who": "a"}), encode_map({"who": [7]}), encode_map({})])
 def test_a_list_that_cannot_be_read_lets_nobody_in(value: bytes) -> None:
     found = directory(*HOSTS, topic("t", 7), right("t", SEND, "a"), group("g", "b"), right("t", RECEIVE, "@g", "c"))
-    changes = found.apply(entry(right_key("t", SEND), value))
+    changes = found.apply(entry(permission_key("t", SEND), value))
     assert may(found.topics(), 7) == ("", "bc") and TopicsChanged() in changes
     (fault,) = [change for change in changes if isinstance(change, Fault)]
     assert "topics/t/send" in fault.text and "nobody stands in it until it is put right" in fault.text
@@ -157,7 +165,7 @@ def test_a_removed_topic_is_still_called_by_its_name_and_one_added_later_is_anot
     assert found.topics().name(7) == "t" and not found.topics().exists(7)
     found.apply(topic("t", 9))
     assert found.topics().number("t", {}) == 9 and found.topics().name(7) == "t"
-    assert found.book.numbers == {7, 8, 9}
+    assert found.topic_registry.numbers == {7, 8, 9}
 
 
 def test_a_list_without_its_topic_is_told() -> None:
@@ -194,10 +202,10 @@ def any_entry(rng: random.Random) -> Entry:
         case 1:
             one = revoked(rng.choice(names))
         case 2:
-            one = topic(rng.choice(topics), rng.randint(1, 3), *rng.sample(RIGHTS, rng.randint(0, 2)))
+            one = topic(rng.choice(topics), rng.randint(1, 3), *rng.sample(PERMISSIONS, rng.randint(0, 2)))
         case 3 | 4:
             who = [*names, "@g", "@h", "x", *(("*",) if rng.random() < 0.2 else ())]
-            one = right(rng.choice(topics), rng.choice(RIGHTS), *sorted(rng.sample(who, rng.randint(0, 3))))
+            one = right(rng.choice(topics), rng.choice(PERMISSIONS), *sorted(rng.sample(who, rng.randint(0, 3))))
         case _:
             one = group(rng.choice(groups), *sorted(rng.sample([*names, "x"], rng.randint(0, 3))))
     return replace(one, value=rng.choice([None, b"\xff"])) if rng.random() < 0.25 else one
@@ -212,7 +220,7 @@ def plainly(entries: dict[str, Entry]) -> dict[str, tuple[int, str, str]]:
         value = entries[key].value if key in entries else None
         if value is None:
             return None
-        return set() if value == b"\xff" else set(topic_schema.read_who(key, value))
+        return set() if value == b"\xff" else set(topic_schema.read_names(key, value))
 
     def members(key: str, lists_there: tuple[str, ...], which: str) -> str:
         who = lists(key)
@@ -231,7 +239,10 @@ def plainly(entries: dict[str, Entry]) -> dict[str, tuple[int, str, str]]:
         if key.startswith("topics/") and key.count("/") == 1 and value not in (None, b"\xff"):
             card = topic_schema.read_topic(key, value or b"")
             if card.number not in [other.number for other in cards.values()]:
-                found[card.name] = (card.number, *(members(right_key(card.name, w), card.lists, w) for w in RIGHTS))
+                found[card.name] = (
+                    card.number,
+                    *(members(permission_key(card.name, w), card.lists, w) for w in PERMISSIONS),
+                )
             cards[card.name] = card
     return found
 
@@ -285,5 +296,5 @@ def test_lists_that_share_a_group_share_its_hosts() -> None:
     for i in range(3):
         found.apply(topic(f"t{i}", i + 1, SEND))
         found.apply(right(f"t{i}", SEND, "@g", *(["c"] if i else [])))
-    first, *others = [one.send for one in sorted(found.book.topics(), key=lambda one: one.name)]
+    first, *others = [one.send for one in sorted(found.topic_registry.topics(), key=lambda one: one.name)]
     assert all(any(part is first for part in other.parts) for other in others)

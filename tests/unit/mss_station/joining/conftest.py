@@ -17,7 +17,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.schema import StationRecord, station_key, station_value
 from roamcast.mss_station.net.auth import user_of
 from roamcast.mss_station.services.invitations import VALID, Invitations, record_of, refusal
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity import curve
 from roamcast.transport.sockets.agent import new_context
 from roamcast.transport.sockets.station import bind_stations
@@ -36,8 +36,8 @@ class Records:
         self.signing = Ed25519PrivateKey.generate()
         self.keys = curve.generate()
         public = self.signing.public_key().public_bytes_raw().hex()
-        self.card = StationCard("hill", 1, "fleet", 9, "tcp://10.0.0.1:1", "tcp://10.0.0.1:2", self.keys.public, public)
-        hill = StationRecord("hill", 1, 9, self.card.hosts, self.card.stations, (self.keys.public,), (public,))
+        self.info = StationInfo("hill", 1, "fleet", 9, "tcp://10.0.0.1:1", "tcp://10.0.0.1:2", self.keys.public, public)
+        hill = StationRecord("hill", 1, 9, self.info.hosts, self.info.stations, (self.keys.public,), (public,))
         self.records = {"hill": hill}
 
     def add(self, join: Join, slot: int) -> StationRecord:
@@ -65,13 +65,13 @@ class Sponsor:
         self._zap = ZapResponder(context, self._allow, lambda *report: None)
         self._router = bind_stations(context, "tcp://127.0.0.1:*", self.group.keys)
         self.endpoint = self._router.getsockopt_string(zmq.LAST_ENDPOINT)
-        self.group.card = replace(self.group.card, stations=self.endpoint)
+        self.group.info = replace(self.group.info, stations=self.endpoint)
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._serve)
 
     def invite(self) -> Token:
         """With a slot that is taken by the time that it is used."""
-        return self.invitations.issue(self.group.card, 1, NOW, VALID)[0]
+        return self.invitations.issue(self.group.info, 1, NOW, VALID)[0]
 
     def __enter__(self) -> Sponsor:
         self._thread.start()

@@ -21,13 +21,13 @@ from roamcast.mss_station.services.invitations import (
     record_of,
     refusal,
 )
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.invitation import Token
 
 NOW = 1_764_300_000 * SECOND
 KEY, OTHER = generate().public, generate().public
-SPONSOR = StationCard("hill", 1, "fleet", 9, "tcp://10.0.0.1:7001", "tcp://10.0.0.1:7002", generate().public, "aa" * 32)
+SPONSOR = StationInfo("hill", 1, "fleet", 9, "tcp://10.0.0.1:7001", "tcp://10.0.0.1:7002", generate().public, "aa" * 32)
 JOIN = Join(PROTOCOL_VERSION, "dale", 77, "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002", KEY, KEY, "bb" * 32)
 HILL = StationRecord("hill", 1, 9, SPONSOR.hosts, SPONSOR.stations, (SPONSOR.key,), (SPONSOR.signing_key,))
 DALE = StationRecord("dale", 4, 77, JOIN.hosts, JOIN.stations, (KEY,), (JOIN.signing_key,))

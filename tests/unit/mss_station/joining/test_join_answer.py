@@ -23,7 +23,7 @@ class Answer:
 
     def __init__(self, group: Any) -> None:
         self.group = group
-        card = self.group.card
+        card = self.group.info
         keys = curve.generate()
         self.draft = Draft("dale", HOSTS, STATIONS, 77, keys.public, keys.public, "bb" * 32)
         asked = Join((1, 0), "dale", 77, HOSTS, STATIONS, keys.public, keys.public, "bb" * 32)

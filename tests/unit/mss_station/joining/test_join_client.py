@@ -14,17 +14,17 @@ from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.admin import join as join_client
 from roamcast.mss_station.admin import join_files
-from roamcast.mss_station.admin.join import JoinError, Names, Rejoin, join
+from roamcast.mss_station.admin.join import JoinError, NewStation, Rejoin, join
 from roamcast.mss_station.config.schema import LOST
 from roamcast.mss_station.store import STORE_NAME
-from roamcast.mss_station.system.files import StationCard, StationConfig, create_station, read_station
+from roamcast.mss_station.system.files import StationConfig, StationInfo, create_station, read_station
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity import curve
 from roamcast.transport.wire.invitation import Token, TokenError
 from roamcast.transport.wire.membership import decode_join_answer
 
 NOW = 1_764_300_000 * SECOND
-NAMES = Names("dale", "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002")
+NAMES = NewStation("dale", "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002")
 
 
 class Newcomer:
@@ -33,11 +33,11 @@ class Newcomer:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.told: list[str] = []
-        self.filled: list[tuple[StationCard, int, tuple[Entry, ...]]] = []
+        self.filled: list[tuple[StationInfo, int, tuple[Entry, ...]]] = []
         self.on_tell: Callable[[str], None] = lambda text: None
         self.on_fill: Callable[[], None] = lambda: None
 
-    def join(self, token: Token | str, who: Names | Rejoin = NAMES, timeout_s: float = 20) -> StationConfig:
+    def join(self, token: Token | str, who: NewStation | Rejoin = NAMES, timeout_s: float = 20) -> StationConfig:
         text = token if isinstance(token, str) else token.secret_text()
         return join(self.directory, text, who, fill=self._fill, wall=NOW, tell=self._tell, timeout_s=timeout_s)
 
@@ -45,7 +45,7 @@ class Newcomer:
         self.told.append(text)
         self.on_tell(text)
 
-    def _fill(self, card: StationCard, sponsor_slot: int, entries: tuple[Entry, ...]) -> None:
+    def _fill(self, card: StationInfo, sponsor_slot: int, entries: tuple[Entry, ...]) -> None:
         self.filled.append((card, sponsor_slot, entries))
         self.on_fill()
 
@@ -67,11 +67,11 @@ def test_a_newcomer_becomes_a_station_with_the_slot_that_the_sponsor_gives(spons
     there: list[bool] = []
     newcomer.on_fill = lambda: there.append((newcomer.directory / "station.toml").exists())
     config = newcomer.join(token := sponsor.invite())
-    assert (token.slot, config.card.slot) == (2, 3)
+    assert (token.slot, config.info.slot) == (2, 3)
     assert config == read_station(newcomer.directory) and there == [False], "station.toml is written last"
-    assert newcomer.filled == [(config.card, 1, sponsor.group.entries())]
+    assert newcomer.filled == [(config.info, 1, sponsor.group.entries())]
     frame = sponsor.joins[0]
-    assert (frame.generation, frame.key) == (config.card.generation, config.card.key)
+    assert (frame.generation, frame.key) == (config.info.generation, config.info.key)
     assert not (newcomer.directory / "joining.toml").exists()
     assert token.keys.secret not in "".join(newcomer.told)
 
@@ -85,7 +85,7 @@ def test_it_asks_again_and_tells_once_who_is_waited_for(sponsor: Any, newcomer: 
 
 def test_a_lost_answer_is_asked_for_again_and_is_the_same(sponsor: Any, newcomer: Newcomer) -> None:
     sponsor.answers_lost = 2
-    assert newcomer.join(sponsor.invite()).card.slot == 3
+    assert newcomer.join(sponsor.invite()).info.slot == 3
     assert len(sponsor.joins) == 3 and len(set(sponsor.joins)) == 1
 
 
@@ -110,7 +110,7 @@ def test_an_interrupted_join_goes_on_as_the_same_newcomer_even_after_the_tokens_
     sponsor.waits = 0
     sponsor.wall = token.expires_s * SECOND + 1
     join_again = newcomer.join(token)
-    assert len(set(sponsor.joins)) == 1 and join_again.card.generation == sponsor.joins[0].generation
+    assert len(set(sponsor.joins)) == 1 and join_again.info.generation == sponsor.joins[0].generation
 
 
 def test_a_newcomer_that_fell_after_it_was_counted_in_gets_the_same_slot(sponsor: Any, newcomer: Newcomer) -> None:
@@ -124,7 +124,7 @@ def test_a_newcomer_that_fell_after_it_was_counted_in_gets_the_same_slot(sponsor
     with pytest.raises(Error, match="disk is full"):
         newcomer.join(token)
     assert not (newcomer.directory / "station.toml").exists()
-    assert newcomer.join(token).card == newcomer.filled[0][0]
+    assert newcomer.join(token).info == newcomer.filled[0][0]
 
 
 def test_another_token_may_carry_on_where_the_first_one_stopped(sponsor: Any, newcomer: Newcomer) -> None:
@@ -230,9 +230,9 @@ def test_a_lost_station_comes_back_as_another_one_and_hosts_know_its_key(sponsor
     assert read_station(directory) == before and (directory / STORE_NAME).read_text() == "old", "nothing has changed"
     sponsor.group.records["dale"] = replace(sponsor.group.records["dale"], state=LOST)
     after = newcomer.join(again, Rejoin())
-    assert (after.card.id, after.card.slot, after.card.hosts) == ("dale.2", 5, before.card.hosts)
+    assert (after.info.id, after.info.slot, after.info.hosts) == ("dale.2", 5, before.info.hosts)
     new, old = (sponsor.group.records[id] for id in ("dale.2", "dale"))
-    assert (old.state, new.host_key, after.card.key) == (LOST, before.card.key, new.keys[0])
+    assert (old.state, new.host_key, after.info.key) == (LOST, before.info.key, new.keys[0])
     assert not {*old.keys, *old.signing, old.generation} & {*new.keys, *new.signing, new.generation}
     assert not (directory / STORE_NAME).exists()
     assert [path.read_text() for path in directory.glob(f"store.old-*/{STORE_NAME}")] == ["old"]
@@ -244,7 +244,7 @@ def test_the_operator_may_say_under_which_id_it_comes_back(sponsor: Any, newcome
     token = sponsor.invite()
     with pytest.raises(JoinError, match="dale is lost in this group, and no id is used twice"):
         newcomer.join(token, Rejoin("dale"))
-    assert newcomer.join(token, Rejoin("glen")).card.id == "glen"
+    assert newcomer.join(token, Rejoin("glen")).info.id == "glen"
 
 
 def test_a_join_that_was_cut_off_at_its_very_end_is_done(

@@ -19,12 +19,12 @@ from roamcast.mss_station.admin.join_files import (
     has_begun,
     next_id,
     prepare,
-    prepare_again,
+    prepare_rejoin,
 )
 from roamcast.mss_station.config import keys
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.store import STORE_NAME
-from roamcast.mss_station.system.files import StationCard, StationConfig, read_signing_key, read_station
+from roamcast.mss_station.system.files import StationConfig, StationInfo, read_signing_key, read_station
 from roamcast.transport.errors import KeyFileError
 
 WALL = 1_764_300_000 * SECOND
@@ -44,7 +44,7 @@ def content(directory: Path) -> dict[str, str]:
     return {str(path.relative_to(directory)): path.read_text() for path in directory.rglob("*") if path.is_file()}
 
 
-def store_of(directory: Path) -> Callable[[StationCard], None]:
+def store_of(directory: Path) -> Callable[[StationInfo], None]:
     """What makes a store, or takes up the one that it has made."""
     return lambda card: [(directory / name).write_text(f"new {card.generation}") for name in STORE_FILES] and None
 
@@ -57,8 +57,8 @@ def test_keys_and_generation_stay_the_same_until_the_join_has_come_to_its_end(tm
     assert replace(other, id="dale") == draft, "the sponsor judges by generation and key"
     config = complete(tmp_path, draft, 4, "fleet", store_of(tmp_path))
     assert config == read_station(tmp_path) and not has_begun(tmp_path)
-    assert (config.card.slot, config.card.group, config.card.generation) == (4, "fleet", draft.generation)
-    assert (config.card.key, config.card.signing_key) == (draft.key, draft.signing_key)
+    assert (config.info.slot, config.info.group, config.info.generation) == (4, "fleet", draft.generation)
+    assert (config.info.key, config.info.signing_key) == (draft.key, draft.signing_key)
     with pytest.raises(KeyFileError, match=r"holds a station already; .* --rejoin makes another of it"):
         begin(tmp_path)
 
@@ -76,14 +76,14 @@ def test_secrets_are_only_in_the_key_files(tmp_path: Path) -> None:
 def test_a_fall_before_station_toml_is_there_loses_nothing(tmp_path: Path) -> None:
     draft = begin(tmp_path)
 
-    def fall(card: StationCard) -> None:
+    def fall(card: StationInfo) -> None:
         store_of(tmp_path)(card)
         raise Stopped
 
     with pytest.raises(Stopped):
         complete(tmp_path, draft, 4, "fleet", fall)
     assert begin(tmp_path) == draft
-    assert complete(tmp_path, draft, 4, "fleet", store_of(tmp_path)).card.slot == 4
+    assert complete(tmp_path, draft, 4, "fleet", store_of(tmp_path)).info.slot == 4
 
 
 # ---- another station of a lost one ----
@@ -102,7 +102,7 @@ def station(tmp_path: Path) -> StationConfig:
 
 
 def again(directory: Path, wall: int = WALL) -> Draft:
-    return prepare_again(directory, None, wall)
+    return prepare_rejoin(directory, None, wall)
 
 
 def test_another_station_is_made_with_everything_but_store_id_and_link_keys(
@@ -112,11 +112,11 @@ def test_another_station_is_made_with_everything_but_store_id_and_link_keys(
     (tmp_path / "logs" / "00000001.rclog").write_text("old")
     draft = again(tmp_path)
     assert again(tmp_path, WALL + 99 * SECOND) == draft, "the same newcomer, and the same folder"
-    assert (draft.id, draft.group, draft.aside, draft.host_key) == ("dale.2", "fleet", ASIDE, station.card.key)
+    assert (draft.id, draft.group, draft.aside, draft.host_key) == ("dale.2", "fleet", ASIDE, station.info.key)
     assert read_station(tmp_path) == station, "nothing has changed yet"
     config = complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
-    assert config.card == replace(
-        station.card,
+    assert config.info == replace(
+        station.info,
         id="dale.2",
         slot=7,
         generation=draft.generation,
@@ -124,9 +124,9 @@ def test_another_station_is_made_with_everything_but_store_id_and_link_keys(
         signing_key=draft.signing_key,
     )
     assert not {draft.generation, draft.key, draft.signing_key} & {
-        station.card.generation,
-        station.card.key,
-        station.card.signing_key,
+        station.info.generation,
+        station.info.key,
+        station.info.signing_key,
     }
     assert keys.read_host_keys(tmp_path) == station.keys
     assert (config.bind_hosts, config.routes) == ("tcp://0.0.0.0:1", {"hill": "tcp://127.0.0.1:5"})
@@ -140,24 +140,24 @@ def test_another_station_is_made_with_everything_but_store_id_and_link_keys(
 
 def test_ids_go_on_and_the_operator_may_give_one(tmp_path: Path, station: StationConfig) -> None:
     assert [next_id(id) for id in ("s2", "s2.2", "s2.9", "a.b", "7")] == ["s2.2", "s2.3", "s2.10", "a.b.2", "7.2"]
-    assert prepare_again(tmp_path, "glen", WALL).id == "glen"
+    assert prepare_rejoin(tmp_path, "glen", WALL).id == "glen"
     with pytest.raises(KeyFileError, match="a name of at most"):
-        prepare_again(tmp_path, "g len", WALL)
+        prepare_rejoin(tmp_path, "g len", WALL)
 
 
 def test_a_store_that_was_destroyed_leaves_nothing_to_move(tmp_path: Path, station: StationConfig) -> None:
     for name in STORE_FILES:
         (tmp_path / name).unlink()
     complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path))
-    assert read_station(tmp_path).card.slot == 7 and (tmp_path / STORE_NAME).exists()
+    assert read_station(tmp_path).info.slot == 7 and (tmp_path / STORE_NAME).exists()
 
 
 def test_a_rotation_that_was_under_way_is_over(tmp_path: Path, station: StationConfig) -> None:
-    record = StationRecord("dale", 4, 1, HOSTS, STATIONS, (station.card.key,), (station.card.signing_key,))
+    record = StationRecord("dale", 4, 1, HOSTS, STATIONS, (station.info.key,), (station.info.signing_key,))
     keys.begin(tmp_path, record)
     draft = again(tmp_path)
     complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
-    assert keys.pending(tmp_path) is None and read_station(tmp_path).card.key == draft.key
+    assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == draft.key
 
 
 STEPS = 14
@@ -193,9 +193,9 @@ def test_wherever_it_falls_the_old_store_is_kept_and_the_command_finishes(
     else:
         assert finish(tmp_path) is None
         assert again(tmp_path, WALL + 60 * SECOND) == draft
-        assert complete(tmp_path, draft, 7, "fleet", store_of(tmp_path)).card.slot == 7
+        assert complete(tmp_path, draft, 7, "fleet", store_of(tmp_path)).info.slot == 7
     assert not has_begun(tmp_path)
-    card = read_station(tmp_path).card
+    card = read_station(tmp_path).info
     assert (card.key, card.signing_key) == (draft.key, draft.signing_key)
     assert read_signing_key(tmp_path).public_key().public_bytes_raw().hex() == draft.signing_key
     assert keys.read_host_keys(tmp_path) == station.keys
@@ -223,7 +223,7 @@ def test_a_station_toml_that_cannot_be_changed_line_by_line_is_left_as_it_is(
         complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path))
     assert path.read_text() == text
     path.write_text(text.replace('"slot" = 4', "slot = 4"))
-    assert complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path)).card.slot == 7
+    assert complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path)).info.slot == 7
 
 
 def test_a_directory_without_a_station_cannot_come_back(tmp_path: Path) -> None:

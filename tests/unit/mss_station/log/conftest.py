@@ -26,16 +26,16 @@ def home(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Path:
     ends = ["--hosts", "tcp://10.0.0.1:1", "--stations", "tcp://10.0.0.1:2"]
     assert main(["init", str(path), "--id", "s1", "--group", "g", *ends]) == 0
     config = read_station(path)
-    signer = Signer(read_signing_key(path), config.card.group)
+    signer = Signer(read_signing_key(path), config.info.group)
     for number in range(3):
         with open_store(path, config) as opened:
-            log = make_log(path, config.card, signer, opened, Clock(), Metrics())
+            log = make_log(path, config.info, signer, opened, Clock(), Metrics())
             opened.store.commit(log.take([Logged(CLOSED, (number, 0, 0))], True))
             log.closed(True, True)
             log.close()
     with stopped_station(path) as station:
         assert log.head is not None
-        card = config.card
+        card = config.info
         station._node.put(log_key("s1"), log_value(LogHead(card.slot, card.generation, *log.head)))
     assert read_heads(read_lan(path).entries)[card.slot].seq == 3
     capsys.readouterr()

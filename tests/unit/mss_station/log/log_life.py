@@ -14,13 +14,13 @@ from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.store import DropTail, PutTail, TailWrite
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.segment.keys import SignedBy
 from roamcast.transport.segment.reader import read_segment
 
 SECRET = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
-CARD = StationCard("north", 3, "g", 77, "tcp://n:1", "tcp://n:2", "k" * 40, "00" * 32)
+CARD = StationInfo("north", 3, "g", 77, "tcp://n:1", "tcp://n:2", "k" * 40, "00" * 32)
 WALL = 1_800_000_000_000_000
 MIDNIGHT = DAY - WALL % DAY
 

@@ -90,7 +90,7 @@ def test_the_public_keys_go_with_the_segments(run: Run, home: Path, tmp_path: Pa
     assert not [each for each in path.parent.iterdir() if each.name.startswith(".")]
     told = read_keys(path.read_bytes())
     config = read_station(home)
-    assert (told.group, told.station, told.stations) == ("g", "s1", (StationKeys("s1", 1, (config.card.signing_key,)),))
+    assert (told.group, told.station, told.stations) == ("g", "s1", (StationKeys("s1", 1, (config.info.signing_key,)),))
     assert main(["logs", "keys", str(home), "--out", str(tmp_path / "pinned.json")]) == 0
     assert read_keys((tmp_path / "pinned.json").read_bytes()).stations == told.stations
     assert main(["logs", "keys", str(home), "--out", str(tmp_path / "pinned.json")]) == 2

@@ -13,7 +13,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.log import writer as writing
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.log.upload import upload
-from roamcast.mss_station.log.verify import Verdict, verify_log
+from roamcast.mss_station.log.verify import SegmentReport, verify_log
 from roamcast.mss_station.log.writer import SEGMENT_AGE
 from roamcast.transport.segment import read_segment, writer
 from roamcast.transport.segment.files import end_of
@@ -29,7 +29,7 @@ def life(tmp_path: Path) -> Life:
     return Life(tmp_path)
 
 
-def verdicts(life: Life) -> list[Verdict]:
+def verdicts(life: Life) -> list[SegmentReport]:
     """What `mss-station logs verify` says now."""
     reach = max((decode_tail(each.events).reach for each in life.tail[:1]), default=(0, 0))
     return list(verify_log(life.directory, CARD, [PUBLIC], life.heads.get(3), reach, lambda _: None))

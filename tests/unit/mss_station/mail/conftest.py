@@ -17,7 +17,7 @@ from roamcast.mss_station.mail.api import Mailbox, Offer
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.store import StationIdentity, Store
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.peer import decode_peer
 
@@ -119,7 +119,7 @@ class Station:
 
     def __init__(self, home: Path, own: int = 1, slots: int = 3) -> None:
         self.own, self.slots = own, slots
-        self.card = StationCard(f"s{own}", own, "g", 7, "tcp://h:1", "tcp://h:2", "k" * 40, "0" * 64)
+        self.info = StationInfo(f"s{own}", own, "g", 7, "tcp://h:1", "tcp://h:2", "k" * 40, "0" * 64)
         self.identity = StationIdentity(f"s{own}", own, 7)
         self.home = home
         home.mkdir()
@@ -138,7 +138,7 @@ class Station:
         self.loop.core.ledger.view = self.view
         directory: Any = self.directory
         server: Any = self.loop
-        self.mail = MailService(self.card, directory, server, self.store, self.door, self.metrics)
+        self.mail = MailService(self.info, directory, server, self.store, self.door, self.metrics)
         self.desk = MailRequestHandler(self.mail, server, self.door)
         self.loop.mail, self.loop.desk = self.mail, self.desk
         self.door.open(lambda: None)

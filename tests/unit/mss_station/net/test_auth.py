@@ -10,7 +10,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.net.auth import HANDSHAKES_BURST, Authenticator
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.pubsub import PUBLISH
@@ -18,7 +18,7 @@ from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.sockets.zap import TRY_LATER
 
 ANN, BOB, DALE, DALES_NEXT, CREEK, TOKEN = (generate().public for _ in range(6))
-OWN = StationCard("hill", 3, "g", 8, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "0" * 64)
+OWN = StationInfo("hill", 3, "g", 8, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "0" * 64)
 
 
 def entry(key: str, value: bytes) -> Entry:

@@ -16,13 +16,13 @@ from roamcast.mss_station.net.dialer import PAUSE, Dialer
 from roamcast.mss_station.net.live import LivePort
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.agent import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
 from tests.unit.mss_station.peer_rig import unpublished
 
-DALE = StationCard("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")
-CREEK = StationCard("creek", 5, "g", 105, "tcp://127.0.0.5:1", "tcp://127.0.0.5:2", "key-c", "")
+DALE = StationInfo("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")
+CREEK = StationInfo("creek", 5, "g", 105, "tcp://127.0.0.5:1", "tcp://127.0.0.5:2", "key-c", "")
 
 
 class Loop:

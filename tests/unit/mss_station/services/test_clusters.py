@@ -19,7 +19,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.services.clusters import ClusterMonitor, lines
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
 
@@ -34,7 +34,7 @@ class Bench:
     def __init__(self, own: int) -> None:
         self.now = 100 * SECOND
         self.view = View(tuple(NAMES))
-        card = StationCard(NAMES[own], own, "g", 1, "tcp://x:1", "tcp://x:2", KEYS[own], "ab" * 32)
+        card = StationInfo(NAMES[own], own, "g", 1, "tcp://x:1", "tcp://x:2", KEYS[own], "ab" * 32)
         self.directory = ConfigRegistry(card, {})
         for slot, id in NAMES.items():
             record = StationRecord(id, slot, slot, "tcp://x:1", "tcp://x:2", (KEYS[slot],), ("ab" * 32,))

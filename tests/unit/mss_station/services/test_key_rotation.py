@@ -43,7 +43,7 @@ class Rotating:
         self.config: StationConfig = create_station(
             path, id="hill", slot=3, group="g", hosts="tcp://10.0.0.3:1", stations="tcp://10.0.0.3:2"
         )
-        self.directory = ConfigRegistry(self.config.card, {})
+        self.directory = ConfigRegistry(self.config.info, {})
         self.due = False
         self.taken_over = 0
         self.metrics = Metrics()
@@ -70,7 +70,7 @@ class Rotating:
 
     def publish(self) -> None:
         """As OwnRecord does, and it is durable."""
-        record = wanted_record(self.path, self.config.card, self.directory.own_record())
+        record = wanted_record(self.path, self.config.info, self.directory.own_record())
         key = schema.station_key("hill")
         self.directory.apply(Entry(key, Version(1, 0, "hill", 1), schema.station_value(record)))
         self.due = False
@@ -88,7 +88,7 @@ def test_peers_are_asked_once_they_can_know_the_key_and_the_switch_waits_for_all
     with pytest.raises(UsageError):
         rotating.rotation.begin()
     rotating.publish()
-    old = rotating.config.card.key
+    old = rotating.config.info.key
     assert rotating.rotation.waits_for() is None
     rotating.rotation.begin()
     assert rotating.due and rotating.rotation.waits_for() == ["dale", "glen"]
@@ -103,9 +103,9 @@ def test_peers_are_asked_once_they_can_know_the_key_and_the_switch_waits_for_all
     rotating.probes.missing = []
     rotating.rotation.look(3)
     assert rotating.taken_over == 1 and rotating.due and rotating.probes.closed
-    assert rotating.rotation.waits_for() is None and rotating.config.card.key == rotating.known()[0] != old
+    assert rotating.rotation.waits_for() is None and rotating.config.info.key == rotating.known()[0] != old
     rotating.publish()
-    assert rotating.known() == (rotating.config.card.key,)
+    assert rotating.known() == (rotating.config.info.key,)
     rotating.rotation.look(4)
     assert rotating.taken_over == 1
 

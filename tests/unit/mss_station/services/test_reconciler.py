@@ -12,13 +12,13 @@ from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.middleware.model.topics import Topics
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
-from roamcast.mss_station.config.topic_schema import TopicCard, right_key, topic_key
+from roamcast.mss_station.config.topic_schema import TopicRecord, permission_key, topic_key
 from roamcast.mss_station.services.reconciler import Reconciler
-from roamcast.mss_station.system.files import StationCard
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
 
-OWN = StationCard("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
+OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
 
 
 def entry(key: str, value: bytes | None) -> Entry:
@@ -26,7 +26,7 @@ def entry(key: str, value: bytes | None) -> Entry:
 
 
 def topic(name: str, number: int) -> Entry:
-    return entry(topic_key(name), topic_schema.topic_value(TopicCard(name, number)))
+    return entry(topic_key(name), topic_schema.topic_value(TopicRecord(name, number)))
 
 
 class Bench:
@@ -103,7 +103,7 @@ def test_a_core_that_is_made_anew_is_greeted_instead(bench: Bench) -> None:
 
 def test_a_list_that_came_before_its_hosts_is_not_told_at_once(bench: Bench) -> None:
     """Entries come in any order; what is still at fault a moment later is."""
-    early = entry(right_key("t", "send"), topic_schema.who_value(["ann"]))
+    early = entry(permission_key("t", "send"), topic_schema.names_value(["ann"]))
     bench.tick(early)
     bench.tick(topic("t", 1))
     assert bench.faults() == 0
@@ -113,6 +113,6 @@ def test_a_list_that_came_before_its_hosts_is_not_told_at_once(bench: Bench) -> 
     bench.tick(topic("u", 2))
     bench.follower.look()
     assert bench.faults() == 1
-    bench.tick(entry(right_key("u", "send"), topic_schema.who_value(["bob"])))
+    bench.tick(entry(permission_key("u", "send"), topic_schema.names_value(["bob"])))
     bench.follower.look()
     assert bench.faults() == 2

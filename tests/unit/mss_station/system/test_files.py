@@ -41,7 +41,7 @@ def edit(path: Path, old: str, new: str) -> None:
 def test_a_new_station_can_be_read(tmp_path: Path) -> None:
     config = create(tmp_path / "a" / "hill")
     assert read_station(tmp_path / "a" / "hill") == config
-    card = config.card
+    card = config.info
     assert (card.id, card.slot, card.group, card.hosts, card.stations) == ("hill", 3, "fleet", HOSTS, STATIONS)
     assert card.key == config.keys.public
     assert read_signing_key(tmp_path / "a" / "hill").public_key().public_bytes_raw().hex() == card.signing_key
@@ -50,7 +50,7 @@ def test_a_new_station_can_be_read(tmp_path: Path) -> None:
 
 
 def test_every_directory_is_a_generation_of_its_own(tmp_path: Path) -> None:
-    one, other = create(tmp_path / "one").card, create(tmp_path / "other").card
+    one, other = create(tmp_path / "one").info, create(tmp_path / "other").info
     assert one.generation != other.generation and one.key != other.key and one.signing_key != other.signing_key
 
 
@@ -96,7 +96,7 @@ def test_an_endpoint_that_nobody_can_reach_is_refused(tmp_path: Path, endpoint: 
 def test_what_only_looks_like_a_wildcard_is_taken(tmp_path: Path) -> None:
     for i, host in enumerate(("10.0.0.0", "0.0.0.1", "[::1]", "0.example", "zero")):
         ends = {"hosts": f"tcp://{host}:1", "stations": f"tcp://{host}:2"}
-        assert create_station(tmp_path / str(i), id="hill", slot=3, group="fleet", **ends).card.hosts == ends["hosts"]
+        assert create_station(tmp_path / str(i), id="hill", slot=3, group="fleet", **ends).info.hosts == ends["hosts"]
 
 
 def test_a_station_is_not_made_twice_in_one_place(tmp_path: Path) -> None:
@@ -138,7 +138,7 @@ def test_what_the_operator_may_add_to_station_toml(tmp_path: Path) -> None:
     routes = {"dale": "tcp://127.0.0.1:7999"}
     upload = LogUpload("s3://logs/all", 1_800_000_000)
     assert read_station(tmp_path) == StationConfig(
-        config.card, config.keys, "tcp://0.0.0.0:1", "tcp://*:2", "process", 0, routes, upload, 7_003
+        config.info, config.keys, "tcp://0.0.0.0:1", "tcp://*:2", "process", 0, routes, upload, 7_003
     )
 
 

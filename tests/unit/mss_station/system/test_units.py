@@ -7,7 +7,7 @@ import random
 import pytest
 
 from roamcast.middleware.model.settings import DAY, MIB, SECOND
-from roamcast.mss_station.system.units import DURATIONS, SIZES, read_number, show_number
+from roamcast.mss_station.system.units import DURATIONS, SIZES, format_number, read_number
 
 
 @pytest.mark.parametrize(
@@ -33,10 +33,10 @@ def test_what_is_shown_can_be_read(units: dict[str, int], seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(1_000):
         number = rng.choice([rng.randrange(100), rng.randrange(1 << 40)]) * rng.choice(list(units.values()))
-        assert read_number(show_number(number, units), units) == number
+        assert read_number(format_number(number, units), units) == number
 
 
 def test_the_largest_whole_unit_is_shown() -> None:
-    assert [show_number(number, DURATIONS) for number in (0, 1, 90 * SECOND, 60 * SECOND, DAY)] == [
+    assert [format_number(number, DURATIONS) for number in (0, 1, 90 * SECOND, 60 * SECOND, DAY)] == [
         "0us", "1us", "90s", "1min", "1d",
     ]  # fmt: skip
