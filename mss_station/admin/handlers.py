@@ -55,6 +55,7 @@ class CommandHandlers:
             "hosts revoke": self._revoke,
             "config set": self._set,
             "config delete": self._delete,
+            "declare-fresh": self._declare_fresh,
             **dict.fromkeys(self._updates.topics.commands, self._change_topics),
             "topics": lambda client, _: client.answer(
                 {"ok": True, "topics": seen(directory.topic_registry, server.core)}
@@ -108,6 +109,12 @@ class CommandHandlers:
     def _delete(self, client: Client, request: Json) -> None:
         version = self._updates.delete(str(request["key"]))
         self._answer_when_durable(client, {"version": list(version)})
+
+    def _declare_fresh(self, client: Client, request: Json) -> None:
+        if self._server.guard.state == "closed":
+            raise Error(f"nothing can be changed now: {self._server.guard.reason}")
+        self._server.open_tick()
+        self._answer_when_durable(client, {"was_stale": self._server.lan.declare_fresh()})
 
     def _change_topics(self, client: Client, request: Json) -> None:
         self._answer_when_durable(client, self._updates.topics.perform(request))

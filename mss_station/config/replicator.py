@@ -128,6 +128,12 @@ class ConfigReplicator:
         """Write an entry here; None deletes. Raises LanRefused: not taken, nothing has changed."""
         return self._node.put(key, value)
 
+    def declare_fresh(self) -> bool:
+        """Accept local updates without waiting for a fresh peer. Return whether this station was stale."""
+        was_stale = bool(self._node.status()["stale"])
+        self._node.declare_fresh()
+        return was_stale
+
     def flush(self) -> tuple[list[LanWrite], list[Change]]:
         """Close the tick: what is to be made durable, and what the directory has learned. `sent` after the commit."""
         self._sent_to = {peer: slot for peer, slot in self._sent_to.items() if self._in_transit(slot)}
