@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""One door to everything that is run in this repository: demo, tests, benchmark, checks.
+"""Run the examples, tests, benchmarks and checks of this repository.
 
-``python3 dev.py COMMAND [OPTIONS]`` makes a virtual environment ``.venv`` beside this file when there is none (or when
-setup.cfg or the Python changed), installs the project into it, and becomes the command: signals and the exit code are
-the command's own. The standard library is enough to run this file. Options behind COMMAND belong to the command;
-``python3 dev.py COMMAND --help`` tells them.
+`python3 dev.py COMMAND [OPTIONS]` creates the virtual environment `.venv` beside this file, installs only what the
+command needs, and replaces itself with the command, so signals and the exit code are the command's own. This file uses
+the standard library alone. `python3 dev.py COMMAND --help` lists a command's options.
 """
 
 from __future__ import annotations
@@ -19,122 +18,172 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent
 VENV = ROOT / ".venv"
-PYTHON = VENV / "bin" / "python"
-STAMP = VENV / "roamcast-stamp"
 TYPING_ROOT = ROOT / ".typing-root"
-MOSQUITTO = VENV / "mosquitto"
 PYTHON_MIN = (3, 11)
+BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+SYSTEM_PACKAGES_FLAG = "--install-system-packages"
+
+
+@dataclass(frozen=True)
+class Command:
+    """A command of this script."""
+
+    summary: str
+    steps: Sequence[str]
+    """Command lines of programs in `.venv`. The user's options are appended to the last one."""
+    extras: Sequence[str] = ()
+    """Extras of setup.cfg that the command needs."""
+    option_extras: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """Further extras that an option needs."""
+
+    def extras_for(self, options: Sequence[str]) -> set[str]:
+        """Return the extras to install for a call with `options`."""
+        extras = set(self.extras)
+        for option, more in self.option_extras.items():
+            if has_option(options, option):
+                extras.update(more)
+        return extras
+
 
 COMMANDS = {
-    "demo": (
-        "stations, roaming hosts, cut links and a crash, with a verdict; --network lan|lte|3g|edge|satellite",
-        [["python", "examples/demo"]],
+    "demo": Command(
+        "run stations and roaming hosts through link failures and crashes, then check every delivery",
+        ["python examples/demo"],
+        ["station"],
+        {"--audit": ["audit"]},
     ),
-    "chat": ("rooms, presence and roaming in one terminal; --join: from one more", [["python", "examples/chat"]]),
-    "positions": ("live positions of moving hosts, on a page in your browser", [["python", "examples/positions"]]),
-    "test": ("all that CI runs, through tox (one part: -e lint|types|agent59|tests|integration)", [["tox", "run"]]),
-    "bench": (
-        "costs, beside bare pyzmq; instead: --links, --lan, --log, --audit, --topics, --live, --clusters",
-        [["python", "-m", "benchmarks"]],
+    "chat": Command("chat in the terminal, with rooms, presence and roaming", ["python examples/chat"], ["station"]),
+    "positions": Command("show live positions of vehicles in a browser", ["python examples/positions"], ["station"]),
+    "test": Command(
+        f"run everything that CI runs; -e unit runs the unit tests; {SYSTEM_PACKAGES_FLAG} permits apt-get",
+        ["tox run"],
+        ["tox"],
     ),
-    "fuzz": ("random and mutated frames against the decoders", [["python", "-m", "tests.fuzz"]]),
-    "soak": ("the simulator on fresh seeds for --minutes; --tests: the seeded tests", [["python", "-m", "tests.soak"]]),
-    "simulate": (
-        "the simulator: --scenario mixed|few|long|group|lan --seed N --count M; study NAME",
-        [["roamcast-simulate"]],
+    "lint": Command(
+        "check style, format and import layers",
+        ["ruff check .", "ruff format --check .", "lint-imports --no-cache"],
+        ["lint"],
     ),
-    "lint": ("ruff: rules and format", [["ruff", "check", "."], ["ruff", "format", "--check", "."]]),
-    "types": ("mypy --strict", [["mypy"]]),
-    "vectors": ("what a change does to the golden vectors; --rewrite", [["python", "-m", "tests.vectors.examples"]]),
+    "types": Command("check types with mypy", ["mypy"], ["station", "audit", "types"]),
+    "docs": Command(
+        "regenerate the reference pages and build the manual into site/",
+        ["python -m docs.generate_reference", "mkdocs build --strict"],
+        ["station", "docs"],
+    ),
+    "bench": Command(
+        "run the benchmarks",
+        ["python -m benchmarks"],
+        ["station", "bench"],
+        {"--audit": ["audit"]},
+    ),
+    "simulate": Command("run the protocol simulator or one of its studies", ["roamcast-simulate"]),
+    "soak": Command(
+        "run the simulator on fresh seeds; --tests runs the seeded tests instead",
+        ["python -m tests.soak"],
+        ["station"],
+        {"--tests": ["audit", "test"]},
+    ),
+    "fuzz": Command("feed random and mutated frames to the decoders", ["python -m tests.fuzz"], ["station"]),
+    "vectors": Command(
+        "compare the codec with the golden vectors; --rewrite updates them",
+        ["python -m tests.vectors.examples"],
+        ["station"],
+    ),
 }
-"""Name -> (one line of help, steps). A step is a program of the environment and its arguments."""
 
 
 class SetUpError(Exception):
-    """The environment could not be made; the text says what to do."""
+    """The environment could not be prepared. The message names the remedy."""
 
 
-def say(text: str) -> None:
-    """Print one progress line, on stderr so that a command's own output stays clean."""
+def report(text: str) -> None:
+    """Print a progress line on stderr, so that the command's own output stays clean."""
     print("dev: " + text, file=sys.stderr, flush=True)
 
 
-def wanted_stamp() -> str:
-    """Return what the environment depends on, as a digest: place of the checkout, packages, requirements."""
+def has_option(options: Sequence[str], name: str) -> bool:
+    """Return whether `options` contain the long option `name`, or an abbreviation that argparse would accept."""
+    return any(len(option) > 2 and name.startswith(option.partition("=")[0]) for option in options)
+
+
+def program(name: str) -> str:
+    """Return the path of a program in `.venv`."""
+    return str(VENV / "bin" / name)
+
+
+def requirements_digest() -> str:
+    """Return a digest of everything that an installation depends on: the checkout's path and the requirements."""
     digest = hashlib.sha256(str(ROOT).encode())
     for name in ("setup.cfg", "pyproject.toml", "constraints.txt"):
         digest.update((ROOT / name).read_bytes())
     return digest.hexdigest()
 
 
-def version(parts: Sequence[object]) -> str:
-    """Return major.minor of a version tuple."""
-    return f"{parts[0]}.{parts[1]}"
-
-
 def check_python() -> None:
-    """Raise SetUpError unless this Python can make the environment."""
+    """Raise SetUpError unless this Python can create the environment."""
     if sys.version_info < PYTHON_MIN:
         raise SetUpError(
-            f"Python {version(PYTHON_MIN)} or newer is needed, this is {version(sys.version_info)} ({sys.executable}). "
+            f"Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer is needed, "
+            f"this is {sys.version_info[0]}.{sys.version_info[1]} ({sys.executable}). "
             "Run this file with a newer one, for example: python3.12 dev.py ..."
         )
     if os.name != "posix":
-        raise SetUpError("Linux, macOS or another POSIX system is needed (on Windows: inside WSL).")
+        raise SetUpError("Linux, macOS or another POSIX system is needed. On Windows, use WSL.")
     for name in ("venv", "ensurepip"):
         if importlib.util.find_spec(name) is None:
             raise SetUpError(f"This Python has no module {name!r}. On Debian and Ubuntu: apt install python3-venv")
 
 
-def run(argv: list[str | Path], hint: str) -> None:
-    """Run one step of the set-up quietly. Raise SetUpError with the end of its output and `hint` when it fails."""
+def run_quietly(argv: Sequence[str], hint: str) -> None:
+    """Run a set-up step. If it fails, raise SetUpError with the end of its output and `hint`."""
     done = subprocess.run(argv, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     if done.returncode:
         tail = "\n".join("    " + line for line in done.stdout.splitlines()[-15:])
-        raise SetUpError(f"{' '.join(map(str, argv))}\n{tail}\n{hint}")
+        raise SetUpError(f"{' '.join(argv)}\n{tail}\n{hint}")
 
 
 def venv_works() -> bool:
-    """Tell whether .venv has a Python that starts (it does not after its own Python was removed)."""
-    return PYTHON.exists() and subprocess.run([PYTHON, "-c", ""], capture_output=True).returncode == 0
+    """Return whether the Python in `.venv` starts. It does not after its base installation was removed."""
+    python = program("python")
+    return os.path.exists(python) and subprocess.run([python, "-c", ""], capture_output=True).returncode == 0
 
 
-def set_up() -> None:
-    """Make or renew .venv, unless its stamp says that nothing changed; then the links for type checkers."""
-    stamp = wanted_stamp()
-    if not (STAMP.exists() and STAMP.read_text() == stamp and venv_works()):
+def install(extras: set[str]) -> None:
+    """Install the project with `extras` into `.venv`, unless the stamp file shows that they are installed."""
+    stamp = VENV / "roamcast-stamp"
+    if not venv_works():
         check_python()
-        begin = time.monotonic()
-        STAMP.unlink(missing_ok=True)
-        if not venv_works():
-            say(f"making .venv with Python {version(sys.version_info)}")
-            run([sys.executable, "-m", "venv", "--clear", VENV], "The virtual environment could not be made.")
-        say("installing roamcast and its tools into .venv (once; some 20 seconds)")
-        run(
-            [PYTHON, "-m", "pip", "install", "--quiet", "-c", "constraints.txt", "-e", ".[dev]"],
-            "The install failed. It needs a package registry (PyPI or a mirror set in pip's configuration).",
-        )
-        STAMP.write_text(stamp)
-        say(f"ready after {time.monotonic() - begin:.0f} s")
-    link_typing_root()
-
-
-def package_folders() -> dict[str, str]:
-    """Return the folders of the namespace from setup.cfg, as {import name: folder}."""
-    config = configparser.ConfigParser(interpolation=None)
-    config.read(ROOT / "setup.cfg")
-    pairs = (line.split("=") for line in config["options"]["package_dir"].splitlines() if line.strip())
-    return {name.strip(): folder.strip() for name, folder in pairs}
+        report("creating .venv")
+        run_quietly([sys.executable, "-m", "venv", "--clear", str(VENV)], "Cannot create the virtual environment.")
+    digest = requirements_digest()
+    recorded = stamp.read_text().split() if stamp.exists() else []
+    is_current = recorded[:1] == [digest]
+    installed = set(recorded[1:]) if is_current else set()
+    if is_current and extras <= installed:
+        return
+    target = f".[{','.join(sorted(extras))}]" if extras else "."
+    report(f"installing {target} into .venv")
+    start = time.monotonic()
+    run_quietly(
+        [program("python"), "-m", "pip", "install", "--quiet", "-c", "constraints.txt", "-e", target],
+        "The installation failed. It needs a package registry: PyPI, or a mirror in pip's configuration.",
+    )
+    stamp.write_text("\n".join([digest, *sorted(installed | extras)]))
+    report(f"ready after {time.monotonic() - start:.0f} s")
 
 
 def link_typing_root() -> None:
-    """Make .typing-root/roamcast/<folder> as links, so that type checkers find the namespace (see CONTRIBUTING.md)."""
-    for name, folder in package_folders().items():
+    """Link each package folder into `.typing-root/roamcast/`. Static tools cannot follow setup.cfg's mapping."""
+    config = configparser.ConfigParser(interpolation=None)
+    config.read(ROOT / "setup.cfg")
+    for line in config["options"]["package_dir"].strip().splitlines():
+        name, folder = (part.strip() for part in line.split("="))
         link = TYPING_ROOT.joinpath(*name.split("."))
         if not link.exists():
             link.parent.mkdir(parents=True, exist_ok=True)
@@ -142,29 +191,17 @@ def link_typing_root() -> None:
             link.symlink_to(os.path.relpath(ROOT / folder, link.parent))
 
 
-BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+def has_mosquitto() -> bool:
+    """Return whether the system or `.venv` has the MQTT broker that the link benchmark compares with."""
+    search_path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", str(VENV / "mosquitto/usr/sbin")])
+    return shutil.which("mosquitto", path=search_path) is not None
 
 
-def provide_browser() -> None:
-    """Install the browser that one of the tests needs, where apt-get can; else that test is skipped."""
-    if any(map(shutil.which, BROWSERS)) or os.geteuid() != 0 or shutil.which("apt-get") is None:
+def unpack_mosquitto() -> None:
+    """Unpack Debian's mosquitto into `.venv`. This leaves the system alone; installing it would start a service."""
+    if has_mosquitto() or shutil.which("apt-get") is None:
         return
-    say("installing chromium with apt-get, for the test of a page")
-    for words in (["update"], ["install", "-y", "--no-install-recommends", "chromium"]):
-        environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-        if subprocess.call(["apt-get", "-qq", *words], env=environment, stdout=subprocess.DEVNULL):
-            say("chromium could not be installed")
-            return
-
-
-def provide_mosquitto() -> None:
-    """Unpack the system's mosquitto package into .venv, where apt-get can. Installing it would start a service."""
-    search_path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", str(MOSQUITTO / "usr/sbin")])
-    if shutil.which("mosquitto", path=search_path) or shutil.which("apt-get") is None:
-        return
-    say("unpacking mosquitto into .venv with apt-get, for the link benchmark")
-    if os.geteuid() == 0:
-        subprocess.call(["apt-get", "-qq", "update"])
+    report("unpacking mosquitto into .venv")
     with tempfile.TemporaryDirectory(dir=VENV) as scratch:
 
         def output_of(*argv: str) -> str:
@@ -177,64 +214,83 @@ def provide_mosquitto() -> None:
             for package in Path(scratch).glob("*.deb"):
                 output_of("dpkg-deb", "--extract", package.name, "unpacked")
         except subprocess.CalledProcessError as error:
-            say(f"mosquitto could not be fetched; run `apt-get update` as root, or install it.\n{error.stderr}")
+            report(f"cannot download mosquitto; run `apt-get update` as root, or install it.\n{error.stderr}")
             return
-        shutil.rmtree(MOSQUITTO, ignore_errors=True)
-        Path(scratch, "unpacked").rename(MOSQUITTO)
+        shutil.rmtree(VENV / "mosquitto", ignore_errors=True)
+        Path(scratch, "unpacked").rename(VENV / "mosquitto")
 
 
-def program(name: str) -> str:
-    """Return the path of a program of the environment."""
-    return str(VENV / "bin" / name)
+def install_system_packages() -> None:
+    """Provide Chromium and mosquitto with apt-get. Tests that need a missing program are skipped, except in CI."""
+    has_browser = any(map(shutil.which, BROWSERS))
+    if has_browser and has_mosquitto():
+        return
+    if shutil.which("apt-get") is None or os.geteuid() != 0:
+        report("installing Chromium and mosquitto needs apt-get and root; install them with your package manager")
+        return
+    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
+    subprocess.call(["apt-get", "-qq", "update"], env=environment)
+    if not has_browser:
+        report("installing chromium with apt-get")
+        command = ["apt-get", "-qq", "install", "-y", "--no-install-recommends", "chromium"]
+        if subprocess.call(command, env=environment, stdout=subprocess.DEVNULL):
+            report("cannot install chromium")
+    unpack_mosquitto()
 
 
-def become(steps: list[list[str]], options: list[str]) -> None:
-    """Run all steps but the last, stop at the first that fails, and turn into the last one."""
-    for step in steps[:-1]:
-        code = subprocess.call([program(step[0]), *step[1:]], cwd=ROOT)
-        if code:
-            sys.exit(code)
-    last = steps[-1]
+def prepare(name: str, options: list[str]) -> list[str]:
+    """Install what the command needs, and return the options to pass on to it."""
+    install(COMMANDS[name].extras_for(options))
+    link_typing_root()
+    if name == "bench" and has_option(options, "--links"):
+        unpack_mosquitto()
+    if name == "test":
+        shutil.rmtree(ROOT / "build", ignore_errors=True)  # setuptools would put its stale files into the wheel
+        if SYSTEM_PACKAGES_FLAG in options or os.environ.get("CI", "").lower() in ("true", "1"):
+            install_system_packages()
+        return [option for option in options if option != SYSTEM_PACKAGES_FLAG]
+    return options
+
+
+def execute(steps: Sequence[str], options: list[str]) -> int:
+    """Run the steps until one fails, and return its exit code. The last step replaces this process."""
     os.chdir(ROOT)
+    *first, last = ([program(name), *arguments] for name, *arguments in map(str.split, steps))
+    for argv in first:
+        if code := subprocess.call(argv):
+            return code
     sys.stdout.flush()
-    os.execv(program(last[0]), [program(last[0]), *last[1:], *options])
+    os.execv(last[0], [*last, *options])
 
 
 def usage() -> str:
     """Return the help text."""
-    rows = [f"  {name:<10}{help_line}" for name, (help_line, _) in COMMANDS.items()]
+    rows = [f"  {name:<11}{command.summary}" for name, command in COMMANDS.items()]
     return "\n".join(["usage: python3 dev.py COMMAND [OPTIONS of the command]", "", *rows])
 
 
 def main(argv: list[str]) -> int:
-    """Run one command. Return an exit code only when it was not started: 2 wrong use, 3 no environment."""
+    """Run one command. Exit codes of this script: 2 usage error, 3 the environment could not be prepared."""
     if not argv or argv[0] in ("-h", "--help", "help"):
         print(usage())
         return 0 if argv else 2
-    name, options = argv[0], argv[1:]
+    name, *options = argv
     if name not in COMMANDS:
-        print(f"dev: no command {name!r}\n\n{usage()}", file=sys.stderr)
+        print(f"dev: unknown command {name!r}\n\n{usage()}", file=sys.stderr)
         return 2
     signal.signal(signal.SIGTERM, lambda signum, _frame: sys.exit(128 + signum))
     try:
-        set_up()
+        options = prepare(name, options)
     except SetUpError as error:
-        say(f"cannot set up the environment.\n{error}")
+        report(f"cannot set up the environment.\n{error}")
         return 3
     except KeyboardInterrupt:
-        say("interrupted during set-up; the next call starts it again")
+        report("interrupted during set-up; the next call starts it again")
         return 130
-    if name == "test":
-        shutil.rmtree(ROOT / "build", ignore_errors=True)  # setuptools would put its stale files into the wheel
-        if "-e" not in options or any("integration" in option for option in options):
-            provide_browser()
-        if "-e" not in options or any("tests" in option.split(",") for option in options):
-            provide_mosquitto()
-    if name == "bench" and any(option.startswith("--links") for option in options):
-        provide_mosquitto()
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    become(COMMANDS[name][1], options)
-    return 0
+    if name in ("lint", "docs"):
+        os.environ["PYTHONPATH"] = str(TYPING_ROOT)
+    return execute(COMMANDS[name].steps, options)
 
 
 if __name__ == "__main__":

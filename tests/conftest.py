@@ -19,7 +19,7 @@ import hypothesis
 import pytest
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    # A shell that puts us in the background has us ignore Ctrl-C, and what tests start would inherit that.
+    # A shell makes background jobs ignore SIGINT, and the processes that tests start would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
@@ -58,8 +58,8 @@ def seed(request: pytest.FixtureRequest) -> int:
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Where the wheel is to be judged, refuse to judge the folders of the checkout."""
-    if os.environ.get("ROAMCAST_JUDGE") == "wheel":
+    """Under tox, refuse to test the checkout in place of the installed wheel."""
+    if os.environ.get("ROAMCAST_UNDER_TEST") == "wheel":
         found = Path(importlib.import_module("roamcast.middleware").__file__ or "")
         if not found.is_relative_to(sysconfig.get_path("purelib")):
             raise pytest.UsageError(f"the installed wheel is to be tested, but roamcast comes from {found}")

@@ -1,4 +1,4 @@
-"""The wheel as a user gets it: complete, free of what does not belong, and a good guest in other people's projects."""
+"""The wheel is complete, contains nothing else, and works with exactly the dependencies that it declares."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ assert roamcast.middleware.rows.__name__ == "roamcast.middleware.model.rows"
 
 
 def environment() -> dict[str, str]:
-    """Return this process's environment without what could lend it our checkout or another environment's packages."""
+    """Return this process's environment without variables that expose the checkout or other packages."""
     return {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL_ENV"))}
 
 
@@ -62,34 +62,34 @@ def contents(wheel) -> set[str]:
     return set(zipfile.ZipFile(wheel).namelist())
 
 
+def install(python: Path, requirement: str) -> Path:
+    pip = [sys.executable, "-m", "pip", "--python", python]
+    check(*pip, "install", "--quiet", "--no-compile", requirement, cwd=python.parent)
+    return python
+
+
 @pytest.fixture(scope="module")
 def bare_python(wheel, tmp_path_factory) -> Path:
-    """A clean environment with the base install, what an agent needs."""
+    """A clean environment with the base install, which is all that an agent needs."""
     folder = tmp_path_factory.mktemp("bare")
-    venv.create(folder, with_pip=True)
-    check(folder / "bin/python", "-m", "pip", "install", "--quiet", wheel, cwd=folder)
-    return folder / "bin/python"
+    venv.create(folder, symlinks=True)
+    return install(folder / "bin/python", str(wheel))
 
 
 @pytest.fixture(scope="module")
 def station_python(wheel, bare_python) -> Path:
-    """The same environment once more was installed into it: the extra `station`."""
-    check(
-        bare_python, "-m", "pip", "install", "--quiet", f"roamcast[station] @ {wheel.as_uri()}", cwd=bare_python.parent
-    )
-    return bare_python
+    """The same environment with the extra `station` added."""
+    return install(bare_python, f"roamcast[station] @ {wheel.as_uri()}")
 
 
 @pytest.fixture(scope="module")
 def audit_python(wheel, station_python) -> Path:
-    """And once more the extra `audit`."""
-    what = f"roamcast[station,audit] @ {wheel.as_uri()}"
-    check(station_python, "-m", "pip", "install", "--quiet", what, cwd=station_python.parent)
-    return station_python
+    """The same environment with the extra `audit` added."""
+    return install(station_python, f"roamcast[station,audit] @ {wheel.as_uri()}")
 
 
 def our_files() -> set[str]:
-    """Return what the folders hold and the wheel must: modules and data."""
+    """Return the modules and data files that the wheel must contain."""
     return {
         path.relative_to(ROOT).as_posix()
         for folder in FOLDERS
@@ -110,7 +110,7 @@ def test_holds_no_tests_and_no_keys(wheel, contents):
     assert not [name for name, text in texts.items() if b"PRIVATE KEY-----" in text]
 
 
-def test_says_its_licence_and_what_it_needs(wheel, contents):
+def test_declares_its_licence_and_dependencies(wheel, contents):
     with zipfile.ZipFile(wheel) as archive:
         name = next(name for name in contents if name.endswith(".dist-info/METADATA"))
         metadata = archive.read(name).decode()

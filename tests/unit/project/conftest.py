@@ -1,4 +1,4 @@
-"""The project's files as the tidy tests see them: the checkout, tracked or about to be."""
+"""Fixtures that list the project's files: everything in the checkout that git does not ignore."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class SourceFile:
 
     @property
     def module(self) -> str:
-        """Import name, for files of the five folders: middleware/rows.py is roamcast.middleware.rows."""
+        """Import name, for files of the five folders: transport/codec.py is roamcast.transport.codec."""
         return "roamcast." + self.path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
     @property

@@ -1,4 +1,4 @@
-"""What an application pays for `from roamcast.mh_agent import Agent` (overview section 11)."""
+"""Importing the agent loads no station code and no heavy library."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ print(json.dumps({"new": sorted(set(sys.modules) - before), "files": files}))
 
 @pytest.fixture(scope="module")
 def loaded() -> dict:
-    """What one import of the agent did in a fresh process. (How long it takes: `dev.py bench`.)"""
+    """The modules that importing the agent loads in a fresh process."""
     done = subprocess.run([sys.executable, "-c", PROBE], capture_output=True, text=True, check=True)
     return json.loads(done.stdout)
 

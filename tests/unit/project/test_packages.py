@@ -1,12 +1,13 @@
-"""setup.cfg and dev.py say what is there: under a mapped namespace a forgotten package is missing from the wheel."""
+"""setup.cfg lists every package, and dev.py installs only what a command needs."""
 
 from __future__ import annotations
 
 import configparser
-import importlib.util
 from pathlib import Path, PurePosixPath
 
 import pytest
+
+import dev
 
 
 @pytest.fixture(scope="module")
@@ -14,14 +15,6 @@ def setup_cfg(root: Path) -> configparser.ConfigParser:
     config = configparser.ConfigParser(interpolation=None)
     config.read(root / "setup.cfg")
     return config
-
-
-@pytest.fixture(scope="module")
-def dev(root: Path):
-    spec = importlib.util.spec_from_file_location("roamcast_dev", root / "dev.py")
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
 
 
 def test_packages_are_the_folders(setup_cfg, package_sources):
@@ -41,7 +34,7 @@ def test_every_folder_is_typed(setup_cfg, root):
         assert (root / line.split("=")[1].strip() / "py.typed").exists(), line
 
 
-def test_console_scripts_lead_somewhere(setup_cfg, package_sources):
+def test_console_scripts_exist(setup_cfg, package_sources):
     modules = {s.module: s for s in package_sources}
     for line in setup_cfg["options.entry_points"]["console_scripts"].split("\n")[1:]:
         module, function = line.split("=")[1].strip().split(":")
@@ -49,11 +42,12 @@ def test_console_scripts_lead_somewhere(setup_cfg, package_sources):
         assert f"def {function}(" in modules[module].text, line
 
 
-def test_every_command_of_dev_has_its_target(dev, setup_cfg, project_files):
-    tools = {"tox", "ruff", "mypy"}
+def test_every_command_of_dev_has_its_target(setup_cfg, project_files):
+    tools = {"tox", "ruff", "mypy", "lint-imports", "mkdocs"}
     scripts = {line.split("=")[0].strip() for line in setup_cfg["options.entry_points"]["console_scripts"].split("\n")}
-    for name, (_, steps) in dev.COMMANDS.items():
-        for program, *arguments in steps:
+    for name, command in dev.COMMANDS.items():
+        assert command.extras_for(list(command.option_extras)) <= set(setup_cfg["options.extras_require"]), name
+        for program, *arguments in map(str.split, command.steps):
             if program == "python":
                 target = arguments[1].replace(".", "/") if arguments[0] == "-m" else arguments[0]
                 assert {target, f"{target}.py", f"{target}/__main__.py"} & set(project_files), name
@@ -61,39 +55,79 @@ def test_every_command_of_dev_has_its_target(dev, setup_cfg, project_files):
                 assert program in tools | scripts, name
 
 
-def test_dev_links_the_folders_for_type_checkers(dev, tmp_path, monkeypatch):
+def test_dev_links_the_folders_for_type_checkers(tmp_path, monkeypatch):
     monkeypatch.setattr(dev, "TYPING_ROOT", tmp_path / ".typing-root")
     dev.link_typing_root()
     dev.link_typing_root()
     assert (tmp_path / ".typing-root/roamcast/middleware/errors.py").read_bytes()
 
 
-def test_dev_renews_the_environment_when_its_inputs_change(dev, root, tmp_path, monkeypatch):
+def test_dev_renews_the_environment_when_its_inputs_change(root, tmp_path, monkeypatch):
     for name in ("setup.cfg", "pyproject.toml", "constraints.txt"):
         (tmp_path / name).write_bytes((root / name).read_bytes())
     monkeypatch.setattr(dev, "ROOT", tmp_path)
-    stamps = {dev.wanted_stamp()}
+    stamps = {dev.requirements_digest()}
     for name in ("setup.cfg", "pyproject.toml", "constraints.txt"):
         (tmp_path / name).write_text((tmp_path / name).read_text() + "\n# changed\n")
-        stamps.add(dev.wanted_stamp())
+        stamps.add(dev.requirements_digest())
     assert len(stamps) == 4
 
 
-def test_dev_refuses_an_old_python_with_a_clear_text(dev, monkeypatch):
+def test_dev_refuses_an_old_python_with_a_clear_text(monkeypatch):
     monkeypatch.setattr(dev.sys, "version_info", (3, 10, 4))
     with pytest.raises(dev.SetUpError, match=r"Python 3\.11 or newer is needed, this is 3\.10"):
         dev.check_python()
 
 
-def test_dev_names_a_missing_venv_module(dev, monkeypatch):
+def test_dev_names_a_missing_venv_module(monkeypatch):
     monkeypatch.setattr(dev.importlib.util, "find_spec", lambda name: None)
     with pytest.raises(dev.SetUpError, match="python3-venv"):
         dev.check_python()
 
 
-def test_dev_help_and_wrong_use(dev, capsys):
+def test_dev_help_and_unknown_command(capsys):
     assert dev.main(["--help"]) == 0
     assert dev.main(["nonsense"]) == 2
     printed = capsys.readouterr()
     assert all(name in printed.out for name in dev.COMMANDS)
     assert "nonsense" in printed.err
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "extras"),
+    [
+        ("demo", [], {"station"}),
+        ("demo", ["--seed", "3", "--"], {"station"}),
+        ("demo", ["--audit"], {"station", "audit"}),
+        ("demo", ["--aud"], {"station", "audit"}),
+        ("chat", [], {"station"}),
+        ("simulate", [], set()),
+    ],
+)
+def test_commands_install_only_what_they_need(name, options, extras):
+    assert dev.COMMANDS[name].extras_for(options) == extras
+
+
+def test_dev_installs_an_extra_once(tmp_path, monkeypatch):
+    targets = []
+    monkeypatch.setattr(dev, "VENV", tmp_path)
+    monkeypatch.setattr(dev, "venv_works", lambda: True)
+    monkeypatch.setattr(dev, "run_quietly", lambda argv, hint: targets.append(argv[-1]))
+    for extras in (set(), set(), {"station"}, {"tox"}, {"station"}, {"station", "tox"}):
+        dev.install(extras)
+    assert targets == [".", ".[station]", ".[tox]"]
+
+
+@pytest.mark.parametrize(
+    ("ci", "options", "installs"),
+    [("", [], False), ("false", [], False), ("true", [], True), ("", [dev.SYSTEM_PACKAGES_FLAG], True)],
+)
+def test_system_packages_are_installed_only_in_ci_or_on_request(ci, options, installs, tmp_path, monkeypatch):
+    calls = []
+    monkeypatch.setenv("CI", ci)
+    monkeypatch.setattr(dev, "ROOT", tmp_path)
+    monkeypatch.setattr(dev, "install", lambda extras: None)
+    monkeypatch.setattr(dev, "link_typing_root", lambda: None)
+    monkeypatch.setattr(dev, "install_system_packages", lambda: calls.append("apt-get"))
+    assert dev.prepare("test", ["-e", "unit", *options]) == ["-e", "unit"]
+    assert bool(calls) == installs
