@@ -1,0 +1,108 @@
+# Build with `python3 dev.py docs`.
+site_name: Roamcast
+site_description: Exactly-once, causally ordered messaging for mobile clients
+strict: true
+use_directory_urls: false  # site/index.html opens without a web server
+exclude_docs: |
+  *.py
+  __pycache__/
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false
+  features: [content.code.copy, navigation.tabs, navigation.footer]
+
+markdown_extensions:
+  - tables
+  - toc:
+      permalink: true
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.typing-root]
+          options:
+            docstring_style: google
+            docstring_options:
+              warn_missing_types: false
+            filters: ["!^_"]
+            heading_level: 3
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_bases: true
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+
+nav:
+  - Start:
+      - index.md
+      - tutorial.md
+      - concepts.md
+      - guarantees.md
+  - Applications:
+      - applications/messaging.md
+      - applications/topics.md
+      - applications/live.md
+      - applications/mobile-networks.md
+      - applications/concurrency.md
+      - applications/state.md
+      - applications/station-mail.md
+  - Operations:
+      - operations/deployment.md
+      - operations/addresses.md
+      - operations/stations.md
+      - operations/recovery.md
+      - operations/keys.md
+      - operations/topics.md
+      - operations/configuration.md
+      - operations/clusters.md
+      - operations/monitoring.md
+      - operations/upgrades.md
+      - operations/audit.md
+      - operations/troubleshooting.md
+  - Reference:
+      - reference/api.md
+      - reference/commands.md
+      - reference/settings.md
+      - reference/station-toml.md
+      - reference/host-link.md
+      - reference/station-link.md
+      - reference/delivery-log.md
+      - reference/glossary.md
+  - Internals:
+      - internals/architecture.md
+      - internals/station-runtime.md
+      - Protocols:
+          - internals/fifo-broadcast.md
+          - internals/causal-broadcast.md
+          - internals/custody.md
+          - internals/subscriptions.md
+          - internals/membership.md
+          - internals/clusters.md
+          - internals/delta-causal.md
+          - internals/causal-unicast.md
+          - internals/lan-update.md
+      - internals/audit.md
+      - internals/simulator.md
+      - internals/mutation-tests.md
+      - internals/benchmarks.md
+      - internals/link-benchmark.md
+      - internals/bibliography.md
