@@ -28,7 +28,7 @@ FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 
 
 class Audit:
-    """One call of the command: the days that are opened again, and the day that is meant."""
+    """One run of the command. Holds the lock of the output directory and the engine."""
 
     def __init__(
         self, options: argparse.Namespace, held: ExitStack, progress: Progress, tell: Callable[[str], None]
@@ -65,11 +65,11 @@ class Audit:
                 break  # nothing has come since, and so it is with the days behind it
             publish(self._out, night, about)
             opened.append(each)
-            self._progress.done()
+            self._progress.close()
             self._tell(f"{each} again: {night.report.verdict}")
         night, about = self._judged(day)
         folder = publish(self._out, night, about, opened)
-        self._progress.done()
+        self._progress.close()
         self._tell(text(json.loads((folder / JSON).read_text()), [str(folder / HTML)]))
         return EXIT_CODES[night.report.verdict]
 

@@ -1,36 +1,38 @@
-"""What a person sees while an audit runs: on a terminal one line that changes, else a line now and then."""
+"""Progress output of an audit: one updating line on a terminal, otherwise an occasional log line."""
 
 from __future__ import annotations
 
 import sys
 import time
-from typing import TextIO
+from typing import NoReturn, TextIO
 
-EVERY_S = 10.0
-"""Between two lines in a file."""
+from tqdm import tqdm
+
+LOG_INTERVAL_S = 10.0
+"""Minimum time between two lines when the stream is not a terminal."""
 
 
 class Progress:
-    """A `Say` on stderr."""
+    """A progress callback for engines that writes to `stream` (default: stderr)."""
 
-    def __init__(self, stream: TextIO = sys.stderr) -> None:
-        self._stream = stream
-        self._live = stream.isatty()
-        self._told_at = time.monotonic()
-        self._width = 0
+    def __init__(self, stream: TextIO | None = None) -> None:
+        self._stream = stream or sys.stderr
+        self._line: tqdm[NoReturn] | None = None
+        self._logged_at = time.monotonic()
 
     def __call__(self, text: str) -> None:
-        """Say how far it is."""
-        if self._live:
-            self._stream.write("\r" + text.ljust(self._width))
-            self._width = len(text)
-        elif time.monotonic() >= self._told_at + EVERY_S:
-            self._told_at = time.monotonic()
+        """Show `text` as the current step."""
+        if self._line is not None:
+            self._line.set_description_str(text)
+        elif self._stream.isatty():
+            self._line = tqdm(desc=text, file=self._stream, leave=False, bar_format="[{elapsed}] {desc}")
+        elif time.monotonic() >= self._logged_at + LOG_INTERVAL_S:
+            self._logged_at = time.monotonic()
             self._stream.write(f"roamcast-audit: {text}\n")
-        self._stream.flush()
-
-    def done(self) -> None:
-        """Take the changing line away."""
-        if self._live and self._width:
-            self._stream.write("\r" + " " * self._width + "\r")
             self._stream.flush()
+
+    def close(self) -> None:
+        """Erase the updating line. A later call starts a new one."""
+        if self._line is not None:
+            self._line.close()
+            self._line = None

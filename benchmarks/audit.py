@@ -17,7 +17,7 @@ import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.parquet as pq  # type: ignore[import-untyped]
 
-from benchmarks import audit_sql
+from benchmarks import audit_sql, synthetic_logs
 from benchmarks.child import Json
 from benchmarks.cpu import Cost, measured, peak_mib
 from benchmarks.plan import Plan
@@ -28,7 +28,6 @@ from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.ingest.merge import ingest
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.nights import everything
-from tests.unit.analytics import made_logs
 
 STATIONS, HOSTS, MOVES = 50, 200, 6
 COLUMNS = ("client", "place", "slot", "n", "station", "wall")
@@ -56,8 +55,8 @@ class Scene:
     def __init__(self, home: Path, messages: int, plan: Plan) -> None:
         self.logs, self.deliveries = home / "logs", home / "deliveries.parquet"
         self.logs.mkdir(parents=True)
-        segments = made_logs.logs(messages, STATIONS, HOSTS, MOVES, 7)
-        self.events = made_logs.write(segments, self.logs)
+        segments = synthetic_logs.logs(messages, STATIONS, HOSTS, MOVES, 7)
+        self.events = synthetic_logs.write(segments, self.logs)
         plan.say(f"{self.events:,} events of {STATIONS} stations written")
         self.made, self.differences = ingest(LocalEngine().read(str(self.logs), everything, None))
         case = Case(self.made, self.made["orders"], Options())
@@ -154,7 +153,7 @@ def alone(work: Callable[..., Any], *arguments: Any) -> Any:
 def make(logs: Path, about: tuple[Any, ...], size: int) -> None:
     """Write the files of one shape."""
     logs.mkdir()
-    made_logs.write(made_logs.logs(*about), logs, size)
+    synthetic_logs.write(synthetic_logs.logs(*about), logs, size)
 
 
 def hard(logs: Path) -> Json:

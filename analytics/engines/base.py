@@ -24,7 +24,7 @@ from roamcast.analytics.model.tables import Tables
 ROWS_MAX = 2_000_000
 """Deliveries of a bucket: some 200 bytes each while it is judged. One host is never cut."""
 
-REPAIRING = "a clock does not extend what happened before: repairing it"
+REPAIRING = "message clocks contradict happened-before: repairing them"
 """Said then, by every engine."""
 
 NOTHING, EVENTS, HEADER = 0, 1, 2

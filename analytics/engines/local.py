@@ -51,7 +51,7 @@ class LocalEngine:
         """Read and verify what is wanted below a directory."""
         directory = Path(logs)
         if not directory.is_dir():
-            raise EngineError(f"{logs}: no directory here. The local engine reads local ones, Spark also URLs")
+            raise EngineError(f"{logs}: no such directory (only the Spark engine reads URLs)")
         there = files(directory)
         made = []
         first: dict[tuple[Any, ...], tuple[int, Path]] = {}
@@ -101,7 +101,7 @@ def _passed(case: Case, buckets: Sequence[tuple[int, int]], say: Say, folder: De
         if folder is not None:
             folder.write(case, place - 1, found)
         outcome.add(case.of_clients(begin, end, found))
-        say(f"judging {place} of {len(buckets)} buckets of hosts")
+        say(f"checking {place} of {len(buckets)} buckets of hosts")
     for part in case.live_parts:
         outcome.add(case.of_live(part))
     return outcome

@@ -112,7 +112,7 @@ class Staging:
             if local is not None:
                 os.chmod(path, 0o700)  # pickles are read from it
         except (OSError, ValueError, pa.ArrowException) as error:
-            raise EngineError(f"{where}: no staging folder can be made here ({error})") from None
+            raise EngineError(f"{where}: cannot create the staging directory ({error})") from None
         self.local: Path | None = Path(local, name) if local is not None else None
         """Where it is, on a file system of this machine."""
 

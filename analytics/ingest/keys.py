@@ -26,7 +26,7 @@ Station = tuple[str, str, int]
 
 @dataclass(slots=True)
 class Keys:
-    """An `analytics.reading.Keys`; plain data, so that it can be sent to where segments are read."""
+    """An `reading.Keys`; plain data, so that it can be sent to where segments are read."""
 
     known: dict[Station, tuple[str, ...]] = field(default_factory=dict)
     """Ed25519 public keys, hexadecimal."""
@@ -72,7 +72,7 @@ def from_file(path: Path) -> Keys:
     try:
         file = read_keys(path.read_bytes())
     except DecodeError as error:
-        raise ValueError(f"{path} is no file of `mss-station logs keys`: {error.reason}") from None
+        raise ValueError(f"{path} is not a key file from `mss-station logs keys`: {error.reason}") from None
     return Keys({(file.group, each.id, each.slot): each.keys for each in file.stations})
 
 

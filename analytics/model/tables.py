@@ -113,7 +113,7 @@ ENDED = _schema(
     ("client", _i32), ("topic", _i64), ("slot", _i32), ("n", _i64), ("e", _i64), ("c", _i64), ("last", _i64),
     ("station", _i32), ("wall", _i64),
 )  # fmt: skip
-"""SUBs that others than the host have ended: as in middleware/model/delivery_log.py. Sorted by (client, e, c, slot, n)."""
+"""SUBs that a station cancelled, as in middleware/model/delivery_log.py. Sorted by (client, e, c, slot, n)."""
 
 POSTS = _schema(
     ("slot", _i32), ("n", _i64), ("to", _i32), ("after", _i64), ("size", _i32), ("vector", pa.list_(_i64)),

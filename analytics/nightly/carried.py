@@ -98,7 +98,7 @@ class Carried:
         """Read `text`. Raises ValueError if it is no state of this schema."""
         plain = json.loads(text)
         if not isinstance(plain, dict) or plain.get("schema") != SCHEMA:
-            raise ValueError("no carried state of a kind that this version knows")
+            raise ValueError("unknown state format")
         return cls(
             plain["day"],
             plain["provisional"],
@@ -160,7 +160,7 @@ def load(directory: Path, day: str) -> Carried:
     try:
         found = Carried.parsed(path.read_text())
         if found.day != day or Carried.parsed(found.text()) != found:
-            raise ValueError("it is of another day" if found.day != day else "its values are of other kinds")
+            raise ValueError("it belongs to another day" if found.day != day else "its values have the wrong types")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"{path} cannot be used ({error}): audit that day again") from None
     return found

@@ -113,7 +113,7 @@ def group_of(segments: Sequence[Segment]) -> str:
     groups = sorted({str(each.header["group"]) for each in segments if each.is_station and each.status == OK})
     if len(groups) > 1:
         names = " and ".join(map(ascii, groups))
-        raise EngineError(f"there are logs of the groups {names}: say of which one (--group)")
+        raise EngineError(f"found logs of the groups {names}: choose one with --group")
     return groups[0] if groups else ""
 
 

@@ -53,14 +53,15 @@ WORDS = (
 def page(summary: Mapping[str, Any]) -> str:
     """The page of a summary (see summary.py)."""
     made = ""
+    charts = _day_in_plots(summary)
     for examples, rows in STEPS:
-        made = _page(summary, examples, rows)
+        made = _page(summary, charts, examples, rows)
         if len(made.encode()) < BYTES_MAX:
             break
     return made
 
 
-def _page(summary: Mapping[str, Any], examples: int, rows: int) -> str:
+def _page(summary: Mapping[str, Any], charts: str, examples: int, rows: int) -> str:
     run = summary["run"]
     day = _day(summary)
     css = (files(__package__) / "page.css").read_text("utf-8")
@@ -72,7 +73,7 @@ def _page(summary: Mapping[str, Any], examples: int, rows: int) -> str:
         f"<title>{day}: {summary['verdict']} – Roamcast audit</title>\n<style>\n{css}</style>\n</head>\n"
         f'<body>\n<main>\n<div class="top"><span>Roamcast delivery audit · group {name(run["group"])}</span>'
         f"<span>{day}, UTC</span></div>\n"
-        f"{_verdict(summary)}{_facts(summary)}{_findings(summary, examples)}{_day_in_plots(summary)}"
+        f"{_verdict(summary)}{_facts(summary)}{_findings(summary, examples)}{charts}"
         f"{_stations(summary, rows)}{_live(summary, rows)}{_hosts(summary, rows)}{_run(summary)}"
         f"{_words()}</main>\n</body>\n</html>\n"
     )

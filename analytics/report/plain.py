@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from tabulate import tabulate
+
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report.kinds import kind_of
 from roamcast.analytics.report.words import counted, duration, share, shown
@@ -102,12 +104,7 @@ def _hosts(rows: Sequence[Mapping[str, Any]]) -> list[str]:
 
 
 def _columns(rows: Sequence[Sequence[str]], left: int = 1) -> list[str]:
-    """Aligned: the first `left` columns to the left, numbers to the right."""
-    widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]))]
-    return [
-        "  ".join(
-            cell.ljust(width) if i < left else cell.rjust(width)
-            for i, (cell, width) in enumerate(zip(row, widths, strict=True))
-        ).rstrip()
-        for row in rows
-    ]
+    """Return a table whose first row is the header. The first `left` columns are left-aligned."""
+    header, *body = rows
+    alignment = ["left"] * left + ["right"] * (len(header) - left)
+    return tabulate(body, header, tablefmt="plain", colalign=alignment, disable_numparse=True).split("\n")

@@ -1,198 +1,231 @@
-"""Plots as inline SVG: columns and lines over a day, histograms on a logarithmic axis, bars with names.
+"""The report's charts, drawn by matplotlib as inline SVG.
 
-No script, no style of their own: colours come from page.css, so they follow the page, also in the dark. Whoever cannot
-see them has the same numbers in the tables; each mark says its number when pointed at.
+The SVG has no scripts, links, ids or colours of its own. Marks carry CSS classes, so page.css styles them for light and
+dark mode, and each mark has a tooltip with its value. Equal input gives equal output. matplotlib is imported when
+the first chart is drawn.
 """
 
 from __future__ import annotations
 
+import io
 import math
-from collections.abc import Callable, Sequence
-from html import escape
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+from xml.etree import ElementTree
 
 from roamcast.analytics.report.words import duration, shown
 
-WIDTH, HEIGHT = 460, 190
-LEFT, RIGHT, TOP, BOTTOM = 50, 20, 12, 26
-BAR, STEP = 14, 24
-"""Height of a bar with a name, and from one to the next."""
-NAME_MAX = 18
+if TYPE_CHECKING:
+    from matplotlib.artist import Artist
+    from matplotlib.axes import Axes
 
-TICKS = (
-    *(10**i for i in range(8)), *(60_000_000 * each for each in (1, 10, 60, 600, 1_440, 14_400, 144_000)),
-)  # fmt: skip
-"""us; steps of a logarithmic axis of time: 1 us to 10 s, 1 min, 10 min, 1 h, 10 h, 1 d, 10 d, 100 d."""
+WIDTH = 460
+HEIGHT = 190
+ROW_HEIGHT = 24
+"""Height of one labelled bar with its spacing. All sizes are in SVG user units."""
 
-Number = float | None
-Words = Callable[[float], str]
+LABEL_MAX = 18
+"""Characters of a bar's label that are shown; the tooltip shows more."""
 
+VISIBLE_SHARE = 0.01
+"""Smallest length of a bar as a share of its axis, so that small values stay visible."""
 
-def hourly(values: Sequence[float], words: Words, what: str) -> str:
-    """24 columns. words: how a value is written; what: what is counted, for the title of a mark."""
-    top = _nice(max(values))
-    width = (WIDTH - LEFT - RIGHT) / len(values)
-    marks = []
-    for hour, value in enumerate(values):
-        if value:
-            height = max(1.5, (HEIGHT - TOP - BOTTOM) * value / top)
-            title = _title(f"{_hour(hour)}: {words(value)} {what}")
-            marks.append(
-                f'<rect class="bar" x="{LEFT + hour * width + 1:.1f}" y="{HEIGHT - BOTTOM - height:.1f}" '
-                f'width="{width - 2:.1f}" height="{height:.1f}" rx="1.5">{title}</rect>'
-            )
-    ticks = [(share * top, words(share * top)) for share in (0, 0.5, 1) if share != 0.5 or top % 2 == 0 or top < 1]
-    grid = "".join(_rule(_height(value / top), text) for value, text in ticks)
-    return _svg(HEIGHT, grid + "".join(marks) + _hours())
+TIME_TICKS = {
+    1: "1 µs",
+    10: "10 µs",
+    100: "100 µs",
+    1_000: "1 ms",
+    10_000: "10 ms",
+    100_000: "100 ms",
+    1_000_000: "1 s",
+    10_000_000: "10 s",
+    60_000_000: "1 min",
+    600_000_000: "10 min",
+    3_600_000_000: "1 h",
+    36_000_000_000: "10 h",
+    86_400_000_000: "1 d",
+    864_000_000_000: "10 d",
+    8_640_000_000_000: "100 d",
+}
+"""Labels of a logarithmic time axis, by microseconds."""
 
+SVG_NAMESPACE = "http://www.w3.org/2000/svg"
 
-def lines(series: Sequence[tuple[str, str, Sequence[Number]]], words: Words) -> str:
-    """Lines over 24 hours on a logarithmic axis. series: (name, class, value of each hour)."""
-    ticks = _ticks([value for _, _, values in series for value in values if value is not None])
-
-    def y(value: float) -> float:
-        return _height(_share(value, ticks))
-
-    grid = "".join(_rule(y(tick), _unit(tick)) for tick in ticks)
-    return _svg(HEIGHT, grid + "".join(_line(*each, y, words) for each in series) + _hours())
+Formatter = Callable[[float], str]
 
 
-def _line(name: str, style: str, values: Sequence[Number], y: Callable[[float], float], words: Words) -> str:
-    points = [
-        None if value is None else (LEFT + (hour + 0.5) * (WIDTH - LEFT - RIGHT) / len(values), y(value))
-        for hour, value in enumerate(values)
-    ]
-    parts, run = [], []
-    for point in [*points, None]:
-        if point is not None:
-            run.append(f"{point[0]:.1f},{point[1]:.1f}")
-        elif run:
-            parts.append(f'<polyline class="{style}" points="{" ".join(run)}"/>')
-            run = []
-    for hour, (point, value) in enumerate(zip(points, values, strict=True)):
-        if point is not None and value is not None:
-            title = _title(f"{_hour(hour)}: {name} {words(value)}")
-            parts.append(f'<circle class="{style}" cx="{point[0]:.1f}" cy="{point[1]:.1f}" r="2.5">{title}</circle>')
-    return "".join(parts)
+def hourly(values: Sequence[float], formatter: Formatter, unit: str) -> str:
+    """Draw one column per hour of the day. `unit` names the counted things in the tooltips."""
+    with _chart() as chart:
+        shortest = _count_axis(chart.axes, max(values), formatter) * VISIBLE_SHARE
+        _hour_axis(chart.axes)
+        for hour, value in enumerate(values):
+            if value:
+                chart.bar(hour + 0.06, 0, 0.88, max(value, shortest), f"{_hour(hour)}: {formatter(value)} {unit}")
+        return chart.svg()
 
 
-def histogram(bars: Sequence[Sequence[int]], words: Words, what: str) -> str:
-    """Counts over a logarithmic axis of us. bars: [from, to, count]."""
-    ticks = _ticks([edge for begin, end, _ in bars for edge in (begin, end)])
-    top = _nice(max(count for _, _, count in bars))
-
-    def x(us: float) -> float:
-        return LEFT + (WIDTH - LEFT - RIGHT) * _share(us, ticks)
-
-    marks = []
-    for begin, end, count in bars:
-        height = max(1.5, (HEIGHT - TOP - BOTTOM) * count / top)
-        title = _title(f"{duration(begin)} to {duration(end)}: {words(count)} {what}")
-        marks.append(
-            f'<rect class="bar" x="{x(begin) + 0.5:.1f}" y="{HEIGHT - BOTTOM - height:.1f}" '
-            f'width="{max(1.0, x(end) - x(begin) - 1):.1f}" height="{height:.1f}" rx="1.5">{title}</rect>'
-        )
-    grid = "".join(_rule(_height(share), words(share * top)) for share in (0, 1))
-    axis = "".join(_tick(x(tick), _unit(tick)) for tick in ticks[:: math.ceil(len(ticks) / 7)])
-    return _svg(HEIGHT, grid + "".join(marks) + axis)
-
-
-def named(rows: Sequence[tuple[str, float, str]], mark: tuple[float, str] | None = None) -> str:
-    """A bar for each (name, value, value in words); mark: a line across all at a value, and what it is."""
-    top = max([value for _, value, _ in rows] + [mark[0] if mark else 0]) or 1
-    left, right = 130, 136
-    room = WIDTH - left - right
-    parts = []
-    for i, (name, value, text) in enumerate(rows):
-        y = TOP + i * STEP
-        width = max(1.5, room * value / top)
-        parts.append(
-            f'<text class="name" x="{left - 8}" y="{y + 11}" text-anchor="end" direction="ltr">'
-            f"{escape(shown(name, NAME_MAX))}</text>"
-            f'<rect class="bar" x="{left}" y="{y}" width="{width:.1f}" height="{BAR}" rx="2">'
-            f"{_title(f'{shown(name, 64)}: {text}')}</rect>"
-            f'<text x="{WIDTH - 2}" y="{y + 11}" text-anchor="end">{escape(text)}</text>'
-        )
-    height = TOP + len(rows) * STEP + (16 if mark else 0)
-    if mark:
-        x = left + room * mark[0] / top
-        parts.append(
-            f'<line class="mark" x1="{x:.1f}" x2="{x:.1f}" y1="{TOP - 6}" y2="{height - 18}"/>'
-            f'<text class="note" x="{x:.1f}" y="{height - 5}" text-anchor="middle">{escape(mark[1])}</text>'
-        )
-    return _svg(height, "".join(parts))
+def lines(series: Sequence[tuple[str, str, Sequence[float | None]]], formatter: Formatter) -> str:
+    """Draw durations over the day on a logarithmic axis. Each series is (name, CSS class, microseconds per hour)."""
+    with _chart() as chart:
+        axes = chart.axes
+        ticks = _time_ticks([value for _, _, values in series for value in values if value is not None])
+        axes.set_yticks([math.log10(tick) for tick in ticks], [TIME_TICKS[tick] for tick in ticks])
+        axes.set_ylim(math.log10(ticks[0]), math.log10(ticks[-1]))
+        axes.grid(axis="y")
+        _hour_axis(axes)
+        for name, css_class, values in series:
+            xs = [hour + 0.5 for hour in range(len(values))]
+            ys = [math.nan if value is None else _log_position(value, ticks) for value in values]
+            chart.mark(axes.plot(xs, ys)[0], css_class)
+            for hour, value in enumerate(values):
+                if value is not None:
+                    # A line of length zero with round caps is a dot. A marker would need an id and a link.
+                    (dot,) = axes.plot([xs[hour]] * 2, [ys[hour]] * 2)
+                    chart.mark(dot, f"{css_class} dot", f"{_hour(hour)}: {name} {formatter(value)}")
+        return chart.svg()
 
 
-# ---- parts ----
+def histogram(bars: Sequence[Sequence[int]], formatter: Formatter, unit: str) -> str:
+    """Draw counts over a logarithmic time axis. Each bar is [from, to, count], in microseconds."""
+    with _chart() as chart:
+        axes = chart.axes
+        shortest = _count_axis(axes, max(count for _, _, count in bars), formatter) * VISIBLE_SHARE
+        ticks = _time_ticks([edge for begin, end, _ in bars for edge in (begin, end)])
+        labelled = ticks[:: math.ceil(len(ticks) / 7)]
+        axes.set_xticks([math.log10(tick) for tick in labelled], [TIME_TICKS[tick] for tick in labelled])
+        axes.set_xlim(math.log10(ticks[0]), math.log10(ticks[-1]))
+        for begin, end, count in bars:
+            left = _log_position(begin, ticks)
+            width = max(0.9 * (_log_position(end, ticks) - left), 0.01)
+            tooltip = f"{duration(begin)} to {duration(end)}: {formatter(count)} {unit}"
+            chart.bar(left, 0, width, max(count, shortest), tooltip)
+        return chart.svg()
 
 
-def _svg(height: int, inside: str) -> str:
-    return f'<svg viewBox="0 0 {WIDTH} {height}" role="img" xmlns="http://www.w3.org/2000/svg">{inside}</svg>'
+def named(rows: Sequence[tuple[str, float, str]], reference: tuple[float, str] | None = None) -> str:
+    """Draw a horizontal bar for each (name, value, formatted value), and a dashed line at (value, label)."""
+    longest = max([value for _, value, _ in rows] + [reference[0] if reference else 0]) or 1
+    with _chart(height=len(rows) * ROW_HEIGHT + 38, left=138, right=128) as chart:
+        axes = chart.axes
+        axes.set(xticks=[], yticks=[], xlim=(0, longest), ylim=(len(rows) - 0.5, -0.5))
+        for row, (name, value, text) in enumerate(rows):
+            chart.bar(0, row - 0.3, max(value, longest * VISIBLE_SHARE), 0.6, f"{shown(name, 64)}: {text}")
+            chart.mark(axes.text(-0.04 * longest, row, shown(name, LABEL_MAX), ha="right", va="center"), "name")
+            axes.text(1.65 * longest, row, text, ha="right", va="center")
+        if reference:
+            value, label = reference
+            chart.mark(axes.axvline(value), "mark")
+            axes.set_xticks([value], [label])
+        return chart.svg()
 
 
-def _title(text: str) -> str:
-    return f"<title>{escape(text)}</title>"
+class _Chart:
+    """One matplotlib figure, with the CSS classes and tooltips of its marks."""
+
+    def __init__(self, height: int, left: int, right: int) -> None:
+        from matplotlib.figure import Figure
+
+        bottom = 26
+        top = 12
+        self._figure = Figure(figsize=(WIDTH / 72, height / 72), frameon=False)  # SVG has 72 units per inch
+        box = (left / WIDTH, bottom / height, (WIDTH - left - right) / WIDTH, (height - bottom - top) / height)
+        self.axes = self._figure.add_axes(box, frameon=False)
+        self._marks: dict[str, tuple[str, str]] = {}
+
+    def bar(self, x: float, y: float, width: float, height: float, tooltip: str) -> None:
+        """Add a rectangle in data coordinates."""
+        from matplotlib.patches import Rectangle
+
+        self.mark(self.axes.add_artist(Rectangle((x, y), width, height)), "bar", tooltip)
+
+    def mark(self, artist: Artist, css_class: str, tooltip: str = "") -> None:
+        """Attach a CSS class and a tooltip to `artist`."""
+        group_id = f"mark{len(self._marks)}"
+        artist.set_gid(group_id)
+        self._marks[group_id] = (css_class, tooltip)
+
+    def svg(self) -> str:
+        """Return the figure as an `<svg>` element for an HTML page."""
+        for line in self.axes.get_ygridlines():
+            self.mark(line, "rule")
+        for artist in self._figure.findobj():
+            artist.set_clip_on(False)  # a clip path needs an id, which must be unique in the page
+        document = io.StringIO()
+        self._figure.savefig(document, format="svg")
+        drawn = ElementTree.fromstring(document.getvalue())
+        root = ElementTree.Element("svg", viewBox=drawn.attrib["viewBox"], role="img", xmlns=SVG_NAMESPACE)
+        for group in drawn.iterfind(".//{*}g"):
+            css_class, tooltip = self._marks.get(group.get("id", ""), ("", ""))
+            for element in [*group.iterfind("{*}path[@d]"), *group.iterfind("{*}text")]:
+                copy = _without_style(element)
+                if css_class:
+                    copy.set("class", css_class)
+                if tooltip:
+                    ElementTree.SubElement(copy, "title").text = tooltip
+                root.append(copy)
+        return ElementTree.tostring(root, encoding="unicode")
 
 
-def _height(share: float) -> float:
-    return HEIGHT - BOTTOM - (HEIGHT - TOP - BOTTOM) * share
+@contextmanager
+def _chart(height: int = HEIGHT, left: int = 54, right: int = 22) -> Iterator[_Chart]:
+    """Yield an empty chart with the given margins, independent of the user's matplotlibrc."""
+    import matplotlib
+
+    with matplotlib.rc_context(), warnings.catch_warnings():
+        matplotlib.rcdefaults()
+        matplotlib.rc("svg", fonttype="none")  # text stays text, in the page's font
+        matplotlib.rc("text", parse_math=False)  # a host's name may contain dollar signs
+        matplotlib.rc("font", size=12)
+        matplotlib.rc("axes", axisbelow=True)
+        matplotlib.rc("xtick", bottom=False)
+        matplotlib.rc("ytick", left=False)
+        warnings.filterwarnings("ignore", "Glyph .* missing|Matplotlib currently does not support")
+        yield _Chart(height, left, right)
 
 
-def _rule(y: float, text: str) -> str:
-    return (
-        f'<line class="rule" x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{y:.1f}" y2="{y:.1f}"/>'
-        f'<text x="{LEFT - 7}" y="{y + 4:.1f}" text-anchor="end">{escape(text)}</text>'
-    )
+def _without_style(element: ElementTree.Element) -> ElementTree.Element:
+    """Copy the geometry and the text of a `<path>` or `<text>`."""
+    if "d" in element.attrib:
+        steps = [step if step.isalpha() else f"{float(step):.1f}" for step in element.attrib["d"].split()]
+        return ElementTree.Element("path", d=" ".join(steps))
+    copy = ElementTree.Element("text", {name: f"{float(element.attrib[name]):.1f}" for name in ("x", "y")})
+    copy.set("text-anchor", "middle" if "middle" in element.attrib["style"] else "end")
+    copy.text = element.text
+    return copy
 
 
-def _tick(x: float, text: str) -> str:
-    y = HEIGHT - BOTTOM
-    return (
-        f'<line class="rule" x1="{x:.1f}" x2="{x:.1f}" y1="{y}" y2="{y + 4}"/>'
-        f'<text x="{x:.1f}" y="{y + 17}" text-anchor="middle">{escape(text)}</text>'
-    )
+def _count_axis(axes: Axes, largest: float, formatter: Formatter) -> float:
+    """Set up the y axis for counts up to `largest`, and return its upper limit."""
+    from matplotlib.ticker import MaxNLocator
+
+    ticks = list(MaxNLocator(nbins=3, steps=[1, 2, 5, 10], integer=True).tick_values(0, max(largest, 1)))
+    axes.set_yticks(ticks, [formatter(tick) for tick in ticks])
+    axes.set_ylim(0, ticks[-1])
+    axes.grid(axis="y")
+    return float(ticks[-1])
 
 
-def _hours() -> str:
-    room = WIDTH - LEFT - RIGHT
-    return "".join(
-        _tick(LEFT + room * hour / 24, f"{hour:02}:00" if hour < 24 else "24:00") for hour in range(0, 25, 6)
-    )
+def _hour_axis(axes: Axes) -> None:
+    hours = range(0, 25, 6)
+    axes.set_xticks(hours, [f"{hour:02}:00" for hour in hours])
+    axes.set_xlim(0, 24)
 
 
 def _hour(hour: int) -> str:
     return f"{hour:02}:00 to {hour + 1:02}:00"
 
 
-def _nice(most: float) -> float:
-    """The next 1, 2 or 5 times a power of ten."""
-    if most <= 1:
-        return 1
-    power = 10.0 ** math.floor(math.log10(most))
-    return next(step * power for step in (1, 2, 5, 10) if step * power >= most)
+def _time_ticks(values: Sequence[float]) -> list[int]:
+    """Return the ticks that enclose all `values`; at least two."""
+    ticks = list(TIME_TICKS)
+    low = max([i for i, tick in enumerate(ticks[:-1]) if tick <= min(values)], default=0)
+    high = min([i for i, tick in enumerate(ticks) if tick >= max(values)], default=len(ticks) - 1)
+    return ticks[low : max(high, low + 1) + 1]
 
 
-def _ticks(values: Sequence[float]) -> list[int]:
-    """The ticks that have all values between them; two at least."""
-    low = max([i for i, tick in enumerate(TICKS) if tick <= min(values)], default=0)
-    high = min([i for i, tick in enumerate(TICKS) if tick >= max(values)], default=len(TICKS) - 1)
-    low = min(low, len(TICKS) - 2)
-    return list(TICKS[low : max(high, low + 1) + 1])
-
-
-def _share(value: float, ticks: Sequence[int]) -> float:
-    """Where a value is between the first and the last tick, 0 to 1."""
-    low, high = math.log10(ticks[0]), math.log10(ticks[-1])
-    return min(1.0, max(0.0, (math.log10(max(value, 1)) - low) / (high - low)))
-
-
-def _unit(us: int) -> str:
-    for unit, name in (
-        (86_400_000_000, "d"),
-        (3_600_000_000, "h"),
-        (60_000_000, "min"),
-        (1_000_000, "s"),
-        (1_000, "ms"),
-    ):
-        if us >= unit:
-            return f"{us // unit} {name}"
-    return f"{us} µs"
+def _log_position(microseconds: float, ticks: Sequence[int]) -> float:
+    """Return the position on a logarithmic axis, clamped to the range of `ticks`."""
+    return math.log10(min(max(microseconds, ticks[0]), ticks[-1]))

@@ -53,11 +53,11 @@ def locked(out: Path) -> Iterator[None]:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise PublishError(f"{out}: another audit is running on this folder") from None
+            raise PublishError(f"{out}: another audit is running in this directory") from None
         try:
             _remove_stale(out)
         except OSError as error:
-            raise PublishError(f"{out}: what an earlier run has left cannot be removed ({error})") from None
+            raise PublishError(f"{out}: cannot remove the leftovers of an earlier run ({error})") from None
         yield
 
 
@@ -70,7 +70,7 @@ def publish(out: Path, night: Night, about: About, reopened: Sequence[str] = ())
         PublishError: it could not be written; an older report of the day is as it was.
     """
     if not (_NAME.fullmatch(about.day) and _NAME.fullmatch(about.run)):
-        raise ValueError(f"day {about.day!r} or run {about.run!r} is no name of a folder")
+        raise ValueError(f"day {about.day!r} or run {about.run!r} is not a valid directory name")
     target, part = out / about.day, out / f".{about.day}.{about.run}{PART}"
     try:
         try:

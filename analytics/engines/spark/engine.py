@@ -120,17 +120,17 @@ class SparkEngine:
             parts = self._parts(files, task, say) if files.names else []
             found = read_parts(folder, [part["part"] for part in parts])
             if len(found) != sum(part["files"] for part in parts):
-                raise EngineError(f"{logs}: Spark has read {len(found)} files and tells of others")
+                raise EngineError(f"{logs}: {len(found)} files were staged, but Spark's tasks report another count")
             made = [found[name] if name in found else files.read(name, wanted, keys) for name in files.names]
         kept = [segment for segment in made if segment is not None]
-        say(f"read {len(made)} of {len(files.names)} files: {len(kept)} are of this run")
+        say(f"read {len(made)} of {len(files.names)} files: {len(kept)} belong to this run")
         return kept
 
     def _check_apart(self, logs: str) -> None:
         """Staged files below the logs would be taken for logs."""
         local, staging = local_path(logs), self._staging.local
         if local is not None and staging is not None and staging.is_relative_to(os.path.abspath(local)):
-            raise EngineError(f"the staging folder must not be below the logs ({staging.parent})")
+            raise EngineError(f"the staging directory must be outside the logs ({staging.parent})")
 
     def _parts(self, files: LogFiles, task: ReadFiles, say: Say) -> list[dict[str, Any]]:
         reader = self.session.read.format("binaryFile").options(recursiveFileLookup="true", __globPaths__="false")
@@ -155,7 +155,7 @@ class SparkEngine:
         rounds = max(BUCKETS_PER_CORE, -(-expected // (self._rows_max * cores)))
         fair = max(ROWS_MIN, expected // (rounds * cores))
         buckets = case.buckets(min(self._rows_max, fair))
-        with failing("judging failed"), published(self._deliveries, options.since) as folder:
+        with failing("checking failed"), published(self._deliveries, options.since) as folder:
             outcome = self._passed(case, buckets, folder, say)
             if any(row["kind"] == NOT_EXTENDED for row in outcome.findings):
                 say(REPAIRING)
@@ -176,10 +176,10 @@ class SparkEngine:
         task = JudgeBuckets(folder, tuple(buckets), deliveries)
         numbers = self.session.range(0, count, 1, count)
         judged = numbers.mapInArrow(task, JUDGED)
-        text = "judging: {} of {} buckets of hosts"
+        text = "checking: {} of {} buckets of hosts"
         rows, outcome = self._collected(judged, say, text, case.of_the_whole)
         if sorted(row["bucket"] for row in rows) != list(range(count)):
-            raise EngineError("not every bucket of hosts was judged")
+            raise EngineError("Spark did not return a result for every bucket of hosts")
         for row in sorted(rows, key=lambda row: int(row["bucket"])):
             outcome.add(folder.get(row["outcome"]))
         return outcome

@@ -159,7 +159,7 @@ def read_parts(folder: Folder, parts: Sequence[str]) -> dict[str, Segment | None
             _read(event, by_day, events)
         for (path, segment, counts), found in zip(segments, events, strict=True):
             if {event: rows(columns) for event, columns in found.items()} != counts:
-                raise ValueError(f"of {path} not all rows were staged")
+                raise ValueError(f"{path}: not all rows were staged")
             made[path] = replace(segment, events=found)
     return made
 

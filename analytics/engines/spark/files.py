@@ -53,7 +53,7 @@ def log_files(session: SparkSession, logs: str) -> LogFiles:
         return _elsewhere(session, logs)
     directory = Path(local)
     if not directory.is_dir():
-        raise EngineError(f"{logs}: no directory here")
+        raise EngineError(f"{logs}: no such directory")
     root = os.path.abspath(directory)
     shown = Shown(os.path.join(root, ""), os.path.join(str(directory), "") if str(directory) != "." else "")
     return LogFiles("file:" + root, shown, [str(path) for path in reading.files(directory)], None)
@@ -71,7 +71,7 @@ def _elsewhere(session: SparkSession, logs: str, keys: bool = False) -> LogFiles
     root = jvm.org.apache.hadoop.fs.Path(logs)
     system = root.getFileSystem(session._jsc.hadoopConfiguration())
     if not system.exists(root) or not system.getFileStatus(root).isDirectory():
-        raise EngineError(f"{logs}: no directory here")
+        raise EngineError(f"{logs}: no such directory")
     names = []
     each = system.listFiles(root, True)
     while each.hasNext():

@@ -58,7 +58,9 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str | None, log:
         from pyspark import SparkConf, SparkContext
         from pyspark.sql import SparkSession
     except ImportError as error:
-        raise EngineError(f"the Spark engine needs more ({error}): pip install 'roamcast[audit]'") from None
+        raise EngineError(
+            f"a dependency of the Spark engine is missing ({error}): pip install 'roamcast[audit]'"
+        ) from None
     active = SparkContext._active_spark_context
     if active is not None:
         return SparkSession(active), False

@@ -1,4 +1,4 @@
-"""The command `roamcast-audit`: exit codes, what it writes and says; wrongly used, run twice. BL-73, BL-74."""
+"""The command `roamcast-audit`: exit codes, what it writes and says; wrongly used, run twice."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ import pytest
 from roamcast.analytics import cli, command
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.test_files import DAY, write
+
+pytestmark = pytest.mark.usefixtures("without_charts")
 
 NEXT = "2027-01-16"
 
@@ -127,7 +129,7 @@ def test_wrong_use(logs: Path, options: list[str], said: str, capsys: pytest.Cap
 
 def test_what_cannot_be_run(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert audit(logs / "nowhere", "--date", DAY) == 3
-    assert "no directory" in capsys.readouterr().err
+    assert "no such directory" in capsys.readouterr().err
     (logs.parent / "file").write_text("")
     out = str(logs.parent / "file" / "out")
     assert cli.main(["--logs", str(logs), "--out", out, "--engine", "local", "--date", DAY]) == 3

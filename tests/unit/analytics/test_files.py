@@ -101,7 +101,6 @@ def test_a_file_cut_or_changed_anywhere_is_never_clean(tmp_path: Path, seed: int
 
 
 def test_bad_files_are_listed_and_the_others_judged(tmp_path: Path) -> None:
-    """BL-73."""
     write(story(), tmp_path)
     (tmp_path / "empty.rclog").write_bytes(b"")
     (tmp_path / "noise.rclog").write_bytes(bytes(range(256)) * 9)

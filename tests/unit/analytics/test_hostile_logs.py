@@ -19,6 +19,7 @@ from roamcast.transport.limits import SLOT_MAX
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, story
 from tests.unit.analytics.live_world import LiveWorld, lively
+from tests.unit.analytics.sampling import sample_size
 from tests.unit.analytics.topic_world import TOPIC, TopicWorld, topics
 
 POWERS = [sign * 2**power + more for power in (31, 32, 39, 40, 44, 62) for sign in (1, -1) for more in (0, -1)]
@@ -60,7 +61,7 @@ def live() -> LiveWorld:
 
 def test_no_number_ends_a_run(seed: int) -> None:
     rng = random.Random(seed)
-    for _ in range(150):
+    for _ in range(sample_size(40, 150)):
         world = rng.choice([story, ended_topics, live])()
         segments = world.segments(journals=rng.choice([(), (A, B, C)]))
         print(*(spoil(segments, rng) for _ in range(rng.randint(1, 3))))

@@ -137,7 +137,7 @@ def test_with_pinned_keys_nothing_else_counts(logs: Path, tmp_path_factory: pyte
     pinned.write_text(keys_text(KeysFile("g", "s1", 5, both[:1])))
     assert kinds(audited(logs, pinned))["keys_missing"] == {2}
     pinned.write_text("{}")
-    with pytest.raises(ValueError, match="no file of `mss-station logs keys`"):
+    with pytest.raises(ValueError, match="not a key file from `mss-station logs keys`"):
         keys.load(logs, pinned)
 
 
@@ -188,7 +188,6 @@ def test_what_a_header_gets(logs: Path) -> None:
 
 
 def test_other_files_beside_the_segments_are_looked_at(logs: Path) -> None:
-    """BL-73"""
     (folder(logs, 1) / "keys.json.old").write_text("x")
     assert kinds(audited(logs)).keys() >= {"segment_damaged"}
 

@@ -15,6 +15,7 @@ from roamcast.analytics.nightly.carried import Carried, load_before, path_of, pr
 from roamcast.analytics.nightly.nights import Night, key_of, run_night, span
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, A, B, C, story
+from tests.unit.analytics.sampling import sample_size
 
 FIRST = date(2027, 1, 16)
 DAYS = 4
@@ -74,7 +75,8 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
     """Whole runs of the simulator, stretched over days; every second one with one thing changed."""
     rng = random.Random(seed)
     moved = found = 0
-    for i in range(30):
+    runs = sample_size(8, 30)
+    for i in range(runs):
         chosen = rng.randrange(1_000_000)
         print(f"simulator seed {chosen}")
         simulation, _ = simulated.run("mixed", chosen, skew=0)
@@ -99,8 +101,8 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         assert len({key_of(row) for row in told}) == len(told), "told twice"
         moved += any(first > 1 for first in separate[-1].state.floor.values())
         found += bool(whole)
-    print(f"the cut moved in {moved} of 30 runs; {found} had findings")
-    assert moved > 10 and found > 3
+    print(f"the cut moved in {moved} of {runs} runs; {found} had findings")
+    assert moved > runs / 3 and found > runs / 10
 
 
 def nights_of_world(world, count):
@@ -262,7 +264,7 @@ def of_later_days(line: list[Segment], days_later: int = 1, status: str = "close
 
 @pytest.mark.parametrize("status", ["closed", "open", "torn"])
 def test_a_log_that_goes_on_on_a_later_day_reaches_midnight(status: str) -> None:
-    """BL-71: also while that segment is written; its events do not count."""
+    """Also while that segment is written; its events do not count."""
     line = story().segments()
     whole = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried())
     assert whole.report.verdict == "clean" and not whole.state.provisional
@@ -287,7 +289,7 @@ def test_a_later_segment_that_does_not_continue_the_log_proves_nothing(what: str
 @pytest.mark.parametrize("gone", [1, 10, 1000])
 @pytest.mark.parametrize("goes_on", [False, True])
 def test_the_end_of_a_log_that_is_not_there_is_named(gone: int, goes_on: bool) -> None:
-    """BL-69: the last 1, 10, all segments (of one event each) of a station that was stopped, or went on next day."""
+    """The last 1, 10, all segments (of one event each) of a station that was stopped, or went on next day."""
     line = story().segments(size=1)
     lost = [segment for segment in line if segment.station == 2][-gone:]
     later = of_later_days(line)
@@ -341,7 +343,7 @@ def test_a_state_survives_its_file(tmp_path: Path) -> None:
     night = run_night(simulated.stretched(simulation, 1), days(1)[0], Carried(), margin=MARGIN, grace=GRACE)
     assert night.state.events and night.state.floor and night.state.heads
     assert Carried.parsed(night.state.text()).text() == night.state.text()
-    with pytest.raises(ValueError, match="no carried state"):
+    with pytest.raises(ValueError, match="unknown state format"):
         Carried.parsed('{"schema": 99}')
     assert A
 

@@ -1,8 +1,7 @@
 """Random histories against happened-before as a transitive closure, computed by brute force from what hosts did.
 
 Some of it is sent on topics, to hosts that have subscribed at the beginning. Per host: the audit finds a violation of
-order if and only if the closure has one, and every causal pair that it names is in the closure. Source: audit.md 3.2,
-'Verified'.
+order if and only if the closure has one, and every causal pair that it names is in the closure.
 """
 
 from __future__ import annotations
@@ -20,6 +19,7 @@ from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events
+from tests.unit.analytics.sampling import sample_size
 
 BEGIN = 1_800_000_000_000_000
 ORDER_KINDS = ("causal", "fifo_sender")
@@ -164,30 +164,32 @@ def compare(wild: Wild, report: Report) -> tuple[int, int]:
 def test_the_closure_and_the_audit_agree(seed: int) -> None:
     rng = random.Random(seed)
     wrong = pairs = clean = 0
-    for _ in range(300):
+    histories = sample_size(60, 300)
+    for _ in range(histories):
         wild = Wild(rng)
         found = compare(wild, audit(wild.segments(), rows_max=20))
         wrong, pairs = wrong + found[0], pairs + found[1]
         clean += len(wild.hosts) - found[0]
     print(f"{wrong} hosts out of order, {clean} in order, {pairs} pairs named")
-    assert wrong > 100 and clean > 100
+    assert wrong > histories / 3 and clean > histories / 3
 
 
 def test_a_wrong_clock_is_told_and_hides_nothing(seed: int) -> None:
     rng = random.Random(seed)
     told = wrong = 0
-    for _ in range(150):
+    histories = sample_size(30, 150)
+    for _ in range(histories):
         wild = Wild(rng, clock_is_right=False)
         report = audit(wild.segments())
         told += "clock_not_extension" in report.findings.column("kind").to_pylist()
         wrong += compare(wild, report)[0]
-    assert told > 50 and wrong > 50
+    assert told > histories / 3 and wrong > histories / 3
 
 
 def test_far_late_rows_need_only_the_last_of_each_sender(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """With no row tried one by one the same hosts are out of order."""
     monkeypatch.setattr(causal, "LAG_MAX", 1)
     rng = random.Random(seed)
-    for _ in range(150):
+    for _ in range(sample_size(30, 150)):
         wild = Wild(rng)
         compare(wild, local.audit(wild.segments()))

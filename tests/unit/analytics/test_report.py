@@ -239,7 +239,6 @@ def test_two_runs_differ_in_run_alone() -> None:
 
 @pytest.mark.parametrize("zone", ["America/New_York", "Asia/Kolkata"])
 def test_the_time_zone_of_the_machine_does_not_matter(zone: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """BL-75."""
     here = json.dumps(told(skipped(story()))), text(told(whole=False))
     monkeypatch.setenv("TZ", zone)
     time.tzset()

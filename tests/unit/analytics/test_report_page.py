@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from benchmarks import synthetic_logs
 from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import Carried
@@ -17,7 +18,7 @@ from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.page import BYTES_MAX, page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
-from tests.unit.analytics import audit_world, made_logs
+from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.reports import DAY, about, night, skipped, told
 
@@ -43,6 +44,7 @@ class Whole(HTMLParser):
 
     def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         self.seen.add(tag)
+        self.attributes |= {name for name, _ in attrs}
 
     def handle_endtag(self, tag: str) -> None:
         assert self.open and self.open.pop() == tag, (tag, self.getpos())
@@ -107,7 +109,7 @@ def test_an_empty_night_has_no_broken_plots() -> None:
 
 
 def test_a_busy_night_has_all_plots() -> None:
-    made = page(summary(Night(audit(made_logs.logs(300, 3, 10, 2, 1)), Carried(WHOLE)), about(WHOLE)))
+    made = page(summary(Night(audit(synthetic_logs.logs(300, 3, 10, 2, 1)), Carried(WHOLE)), about(WHOLE)))
     checked(made)
     assert len(SVG.findall(made)) == 9
 
@@ -118,13 +120,18 @@ HOSTILE = [
 ]  # fmt: skip
 
 
+@pytest.fixture(scope="module")
+def ordinary_tags() -> set[str]:
+    return checked(page(told(skipped(story())))).seen
+
+
 @pytest.mark.parametrize("name", HOSTILE)
-def test_names_are_only_names(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_names_are_only_names(name: str, ordinary_tags: set[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(audit_world.NAMES, A, name)
     made = summary(night(skipped(story())), about(group=name, logs=name))
     html = page(made)
     parser = checked(html)
-    assert parser.seen == checked(page(told(skipped(story())))).seen
+    assert parser.seen == ordinary_tags
     assert "\u202e" not in html and "\x1b" not in html
     assert len(html) < 60_000
     lines = text(made)
@@ -155,6 +162,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
 
 def test_the_page_is_small_whatever_happens() -> None:
     made = grown(told(skipped(story())))
-    checked(page(made))
-    assert "Lost" in page(made)
+    html = page(made)
+    checked(html)
+    assert "Lost" in html
     text(made)

@@ -1,4 +1,4 @@
-"""A report is there as a whole or not at all, whatever stops the one who writes it. BL-74."""
+"""A report is there as a whole or not at all, whatever stops the one who writes it."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ from roamcast.analytics.report import publish as publishing
 from roamcast.analytics.report.publish import PublishError, locked, publish
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.reports import DAY, about, night, skipped
+
+pytestmark = pytest.mark.usefixtures("without_charts")
 
 FILES = {"report.json", "report.html", "state.json", "tables"}
 
@@ -105,14 +107,20 @@ def stopped(out: Path, what: str, fatal: int, how: BaseException, made: Night) -
 @pytest.mark.parametrize("old", [False, True])
 @pytest.mark.parametrize("what", ["os.fsync", "os.rename", "pq.write_table"])
 @pytest.mark.parametrize("how", [OSError(28, "No space left on device"), Killed()], ids=["full", "killed"])
-def test_stopped_anywhere_there_is_no_half_report(tmp_path: Path, old: bool, what: str, how: BaseException) -> None:
-    """The first call fails, then the second, and so on. A killed one removes nothing."""
+def test_stopped_anywhere_there_is_no_half_report(
+    tmp_path: Path, old: bool, what: str, how: BaseException, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first call fails, then the second, and so on. A killed run cannot clean up."""
+    # The order of the steps matters here; table contents and real disk syncs do not.
+    monkeypatch.setattr(pq, "write_table", lambda table, path, **options: Path(path).touch())
+    monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     before, after = night(skipped(story())), night(story())
+    start = tmp_path / "start"
+    with locked(start):
+        if old:
+            publish(start, before, about(run="old"))
     for fatal in range(1, 40):
-        out = tmp_path / str(fatal)
-        with locked(out):
-            if old:
-                publish(out, before, about(run="old"))
+        out = shutil.copytree(start, tmp_path / str(fatal), copy_function=os.link)
         ended = not stopped(out, what, fatal, how, after)
         if isinstance(how, OSError):
             assert not hidden(out)
@@ -152,6 +160,6 @@ def test_where_nothing_can_be_written(tmp_path: Path) -> None:
     (tmp_path / "out").write_text("a file")
     with pytest.raises(PublishError, match="reports cannot be written here"):
         put(tmp_path / "out")
-    with pytest.raises(ValueError, match="no name of a folder"):
+    with pytest.raises(ValueError, match="not a valid directory name"):
         put(tmp_path / "other", run="../x")
     assert os.listdir(tmp_path / "other") == [".lock"]

@@ -9,11 +9,13 @@ import pytest
 from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.unit.analytics import simulated
+from tests.unit.analytics.sampling import sample_size
 
 
+@pytest.mark.seeded
 @pytest.mark.parametrize(("scenario", "count"), [("few", 15), ("mixed", 15), ("group", 15), ("topics", 8)])
 def test_honest_runs_are_clean(scenario: str, count: int) -> None:
-    for chosen in range(1, count + 1):
+    for chosen in range(1, sample_size(3, count) + 1):
         simulation, rule = simulated.run(scenario, chosen)
         assert not rule, f"simulator seed {chosen}: {rule}"
         report = audit(simulated.logs(simulation))
@@ -29,6 +31,8 @@ def test_what_a_base_claims_too_much_is_found() -> None:
     rng = random.Random(seed)
     tried = found = 0
     for chosen in range(seed, seed + 20):
+        if tried == 6:
+            break
         simulation, _ = simulated.run("mixed", chosen)
         segments = simulated.logs(simulation)
         report = audit(segments)

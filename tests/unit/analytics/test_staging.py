@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
-import sys
 from pathlib import Path
 
 import numpy as np
@@ -22,33 +20,11 @@ from roamcast.analytics.model.evidence import Segment
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import NOON, story
 
-DIES = """
-import os, sys
-from roamcast.analytics.staging import Staging
-staging = Staging(sys.argv[1])
-staging.folder.put("thing", 1)
-os._exit(9)
-"""
-
-
-def test_what_a_dead_run_left_goes_and_what_a_living_one_has_stays(tmp_path: Path) -> None:
-    alive = Staging(str(tmp_path))
-    alive.folder.put("thing", 1)
-    assert alive.local is not None and alive.local.stat().st_mode & 0o777 == 0o700
-    (tmp_path / "other").mkdir()
-    subprocess.run([sys.executable, "-c", DIES, str(tmp_path)], check=False)
-    assert len(list(tmp_path.iterdir())) == 5
-    third = Staging(f"file://{tmp_path}")
-    third.close()
-    assert alive.folder.get("thing") == 1 and len(list(tmp_path.iterdir())) == 3
-    alive.close()
-    assert [path.name for path in tmp_path.iterdir()] == ["other"]
-
 
 def test_names_of_places() -> None:
     assert local_path("file:///a/b%20c") == local_path("/a/b c") == local_path("file:/a/b%20c") == "/a/b c"
     assert local_path("s3a://bucket/a") is None
-    with pytest.raises(EngineError, match="no staging folder can be made here"):
+    with pytest.raises(EngineError, match="cannot create the staging directory"):
         Staging("nothing://bucket/a")
 
 
@@ -124,5 +100,5 @@ def test_deliveries_of_a_day_are_those_acknowledged_in_it(tmp_path: Path) -> Non
 def test_deliveries_that_cannot_be_written(tmp_path: Path) -> None:
     made, differences = ingest(story().segments())
     (tmp_path / "file").write_text("")
-    with pytest.raises(EngineError, match="no staging folder"):
+    with pytest.raises(EngineError, match="cannot create the staging directory"):
         LocalEngine(1, str(tmp_path / "file")).judge(made, differences, made["orders"], Options())

@@ -1,4 +1,4 @@
-"""`roamcast-audit` as a process that is ended at any time, and under spark-submit. BL-74."""
+"""`roamcast-audit` as a process: interrupted by signals, and started by spark-submit."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ import pytest
 
 from roamcast.analytics import cli
 from roamcast.analytics.engines.spark.java import java_home
+from tests.integration.analytics.jvm import FAST_JAVA
 
 DAY = "2026-01-01"
 
@@ -41,9 +42,9 @@ def test_a_run_that_is_ended_leaves_nothing_that_is_taken_for_a_report(tmp_path:
     while not lock.exists() and time.monotonic() < end:
         time.sleep(0.01)
     running.send_signal(number)
-    _, said = running.communicate(timeout=30)
-    assert running.returncode in (-number, 128 + number), said
-    assert b"Traceback" not in said
+    _, errors = running.communicate(timeout=30)
+    assert running.returncode in (-number, 128 + number), errors
+    assert b"Traceback" not in errors
     assert [path.name for path in out.iterdir() if not path.name.startswith(".")] == [DAY]
     assert (out / DAY / "report.json").read_bytes() == before
     assert audit(logs, out, "all").wait(60) == 4
@@ -54,7 +55,8 @@ def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "notes.txt").write_text("no segment")
     submit = Path(sys.executable).with_name("spark-submit")
-    command = [submit, "--master", "local[1]", cli.__file__, "--logs", tmp_path / "logs", "--out", tmp_path / "out"]
+    command = [submit, "--master", "local[1]", "--driver-java-options", FAST_JAVA, cli.__file__]
+    command += ["--logs", tmp_path / "logs", "--out", tmp_path / "out"]
     home = java_home(os.environ, tmp_path)
     environment = {**os.environ, "PATH": f"{submit.parent}:{os.environ['PATH']}"}
     environment |= {"JAVA_HOME": home} if home else {}
@@ -65,3 +67,8 @@ def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
     assert "notes.txt" in done.stdout
     report = json.loads((tmp_path / "out" / DAY / "report.json").read_text())
     assert report["verdict"] == "undecided" and report["run"]["engine"].startswith("spark")
+
+
+def test_matplotlib_is_not_imported_until_a_page_is_drawn() -> None:
+    probe = "import sys, roamcast.analytics.command; sys.exit('matplotlib' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", probe]).returncode == 0

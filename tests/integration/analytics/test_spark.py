@@ -1,4 +1,4 @@
-"""The Spark engine finds what the local one finds, over rows and over files. No other file starts Spark."""
+"""The Spark engine reaches the same results as the local one, from tables and from files. Tests share one session."""
 
 from __future__ import annotations
 
@@ -25,15 +25,17 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import load_before, save
 from roamcast.analytics.nightly.nights import Source, audit_night, run_night, span
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
+from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics import simulated, simulated_journals, simulated_mails, test_mails
 from tests.unit.analytics.audit_world import A, B, story
+from tests.unit.analytics.sampling import sample_size
 from tests.unit.analytics.stored import store
 from tests.unit.analytics.test_files import DAY, write
 from tests.unit.analytics.test_nights import GRACE, MARGIN, broken, days
 from tests.unit.analytics.test_simulated_topics import with_another
 
 FAST = {
-    "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+    "spark.driver.extraJavaOptions": FAST_JAVA,
     "spark.sql.shuffle.partitions": "2",
 }
 
@@ -127,14 +129,15 @@ def test_a_clock_is_repaired(spark: SparkEngine) -> None:
 def test_runs_of_the_simulator(spark: SparkEngine, seed: int) -> None:
     rng = random.Random(seed)
     found = 0
-    for i in range(6):
+    runs = sample_size(3, 6)
+    for i in range(runs):
         chosen = rng.randrange(1_000_000)
         print(f"simulator seed {chosen}")
         simulation, _ = simulated.run("mixed", chosen)
         segments = simulated.logs(simulation)
         print("changed:", broken(segments, rng) if i % 3 else "")
         found += judged(spark, segments).verdict == "violated"
-    print(f"{found} of 6 violated")
+    print(f"{found} of {runs} violated")
 
 
 def test_topics(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,7 +171,6 @@ def test_nothing_at_all(spark: SparkEngine, tmp_path: Path) -> None:
 
 
 def test_bad_files_are_read_as_the_local_engine_reads_them(spark: SparkEngine, tmp_path: Path) -> None:
-    """BL-73."""
     logs = tmp_path / "lo gs [1] %41 {a}"
     (logs / "more").mkdir(parents=True)
     paths = write(story(), logs)
@@ -219,7 +221,6 @@ def test_only_what_is_wanted_comes_back(spark: SparkEngine, tmp_path: Path) -> N
 
 
 def test_names_and_copies_do_not_matter(spark: SparkEngine, tmp_path: Path, seed: int) -> None:
-    """BL-74."""
     rng = random.Random(seed)
     simulation, _ = simulated.run("mixed", rng.randrange(1_000_000))
     paths = store(simulated.logs(simulation), tmp_path / "one")
@@ -231,7 +232,6 @@ def test_names_and_copies_do_not_matter(spark: SparkEngine, tmp_path: Path, seed
 
 
 def test_many_small_files_are_few_tasks(spark: SparkEngine, tmp_path: Path) -> None:
-    """BL-77."""
     for i in range(400):
         (tmp_path / f"{i}.rclog").write_bytes(b"RCLOG1\n")
     assert len(spark.read(str(tmp_path), everything, None)) == 400
@@ -298,7 +298,6 @@ class DiesOnce:
 
 
 def test_a_worker_that_dies_costs_nothing_but_time(spark: SparkEngine, tmp_path: Path) -> None:
-    """BL-74."""
     logs = tmp_path / "logs"
     logs.mkdir()
     write(story(), logs)
@@ -319,14 +318,14 @@ def test_a_task_that_fails_is_one_line(spark: SparkEngine, tmp_path: Path) -> No
 
 
 def test_places_that_cannot_be(spark: SparkEngine, tmp_path: Path) -> None:
-    with pytest.raises(EngineError, match="no directory here"):
+    with pytest.raises(EngineError, match="no such directory"):
         spark.read(str(tmp_path / "none"), everything, None)
     with pytest.raises(EngineError, match="nowhere"):
         spark.read("nowhere://host/logs", everything, None)
     with SparkEngine(str(tmp_path / "logs" / "staging")) as engine:
-        with pytest.raises(EngineError, match="must not be below the logs"):
+        with pytest.raises(EngineError, match="must be outside the logs"):
             engine.read(str(tmp_path / "logs"), everything, None)
-    with pytest.raises(EngineError, match="no staging folder"):
+    with pytest.raises(EngineError, match="cannot create the staging directory"):
         SparkEngine("/proc/none")
 
 
@@ -340,14 +339,14 @@ try:
 except EngineError as error:
     print("EngineError:", error)
 """
-TIERED = "spark.driver.extraJavaOptions=-XX:TieredStopAtLevel=1"
 
 
 def alone(tmp_path: Path, master: str = "", **variables: str) -> str:
     """Read logs in a process of its own; nothing but stdout may be written to."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("JAVA", "SPARK", "PYSPARK"))}
+    java_options = f"spark.driver.extraJavaOptions={FAST_JAVA}"
     done = subprocess.run(
-        [sys.executable, "-c", ALONE, str(tmp_path / "staging"), str(tmp_path / "logs"), master, TIERED],
+        [sys.executable, "-c", ALONE, str(tmp_path / "staging"), str(tmp_path / "logs"), master, java_options],
         env={**kept, **variables}, capture_output=True, text=True,
     )  # fmt: skip
     assert done.returncode == 0 and done.stderr == "", done.stderr
@@ -356,7 +355,7 @@ def alone(tmp_path: Path, master: str = "", **variables: str) -> str:
 
 
 def test_with_the_packaged_java_and_another_python_first(tmp_path: Path) -> None:
-    """BL-76. No java on the path; `python3` there is another one."""
+    """No java on the path; `python3` there is another one."""
     programs = tmp_path / "bin"
     programs.mkdir()
     for folder in ("/bin", "/usr/bin"):

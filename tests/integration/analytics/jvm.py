@@ -1,0 +1,4 @@
+"""JVM options for short Spark runs."""
+
+FAST_JAVA = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+"""The optimising compiler and a parallel collector cost more CPU than they save in a short run."""
