@@ -6,9 +6,11 @@ and then writes to Bob alone; Bob is given both in that order, from another stat
 
 from __future__ import annotations
 
+import sys
 import tempfile
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message
 

@@ -8,12 +8,14 @@ body, so that no station can pass one host's words off as another's. Who talks t
 from __future__ import annotations
 
 import os
+import sys
 import tempfile
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from examples.demo.crew import WorkerFailed
 from examples.demo.run import Options, Run
 from examples.demo.sites import STATIONS_MIN
+from examples.demo.worker_process import WorkerFailed
 from examples.support import interrupts
 from examples.support.cluster import CommandFailed
 from examples.support.link_profiles import PROFILES

@@ -34,9 +34,9 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from examples.demo.counting import Count
 from examples.demo.history import History, load
-from examples.demo.last_values import LastValues
 from examples.demo.ordering import Order
 from examples.demo.presence import Presence
+from examples.demo.retained import LastValues
 from examples.demo.subscriptions import Subscriptions
 from examples.demo.verdict import Case, Message, Verdict
 
@@ -44,7 +44,7 @@ FATES = {"unknown": "doubt", "refused": "refused", "lost": "lost"}
 """What a receipt makes of a message; any other outcome: it was sent."""
 
 
-def judge(history: History, members: Sequence[str] | None = None) -> Verdict:
+def check(history: History, members: Sequence[str] | None = None) -> Verdict:
     """Judge a history.
 
     Args:
@@ -128,7 +128,7 @@ class _Trial:
                 mine[host] = message.index
                 message.clock = list(mine)
                 ready.extend(waiting.pop(event.uid, ()))
-            elif message is not None and event.kind in ("given", "value"):
+            elif message is not None and event.kind in ("delivered", "retained"):
                 if not message.clock:
                     waiting.setdefault(event.uid, []).append(host)
                     return
@@ -146,7 +146,7 @@ class _Trial:
     def walk(self, host: str) -> None:
         """Count this host's deliveries and compare each with what had to come before it."""
         events = self.events.get(host, [])
-        given = [self.messages.get(event.uid) for event in events if event.kind == "given"]
+        given = [self.messages.get(event.uid) for event in events if event.kind == "delivered"]
         order = Order(self.sent_by, [message for message in given if message is not None and self.owed(message, host)])
         count = Count()
         strangers: dict[str, None] = {}
@@ -161,11 +161,11 @@ class _Trial:
                 self.verdict.gaps += 1
             elif event.kind == "lost":
                 reborn = True
-            elif event.kind not in ("given", "value"):
+            elif event.kind not in ("delivered", "retained"):
                 continue
             elif message is None or not self.owed(message, host) or message.topic != event.topic:
                 strangers[event.uid] = None
-            elif event.kind == "value":
+            elif event.kind == "retained":
                 if not message.retain:
                     strangers[event.uid] = None
                 self._in_order(host, message, order.missing_before(message, but_on=message.topic))
@@ -255,7 +255,7 @@ class _Trial:
         steps = [f"{self.hosts[last.sender]} sent {last.uid}"]
         while first.sender != last.sender:
             sender = self.hosts[last.sender]
-            events = (event for event in self.events[sender] if event.kind in ("given", "value"))
+            events = (event for event in self.events[sender] if event.kind in ("delivered", "retained"))
             given = (self.messages[event.uid] for event in events if event.uid in self.messages)
             last = next(m for m in given if m.clock and m.clock[first.sender] >= first.index)
             steps += [f"{sender} was given {last.uid}", f"{self.hosts[last.sender]} sent {last.uid}"]
@@ -269,7 +269,7 @@ def main(arguments: Sequence[str]) -> int:
     if not arguments:
         print("usage: checker.py LOG...", file=sys.stderr)
         return 2
-    verdict = judge(load(Path(argument) for argument in arguments))
+    verdict = check(load(Path(argument) for argument in arguments))
     for story in verdict.witnesses:
         print(story)
     print(f"messages {verdict.messages}, deliveries {verdict.deliveries}: {verdict.line()}")

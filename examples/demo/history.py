@@ -29,8 +29,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-KINDS = frozenset({"start", "end", "call", "sent", "failed", "receipt", "given", "acking", "acked", "gap", "lost"})
-KINDS |= {"asking", "value", "change", "changed", "presence"}
+KINDS = frozenset({"start", "end", "call", "sent", "failed", "receipt", "delivered", "acking", "acked", "gap", "lost"})
+KINDS |= {"request", "retained", "change", "change_acked", "presence"}
 
 
 @dataclass(slots=True, frozen=True)

@@ -1,53 +1,58 @@
-"""What a host does at random, from its own seed: send, on topics too, subscribe, unsubscribe, and roam."""
+"""The random workload of one host: sending, publishing, changing subscriptions and roaming."""
 
 from __future__ import annotations
 
+import math
 import random
 import time
-from typing import Any, Final
-
-PATIENCE_S: Final = 0.02
-"""How long a host waits for a message before it looks for commands."""
+from typing import Any
 
 
 class Load:
-    """The command `load` of worker.py, as it goes on."""
+    """The schedule of a `load` command (see worker.py). Each kind of action is a Poisson process."""
 
     def __init__(self, command: dict[str, Any], rng: random.Random) -> None:
-        self._rng = rng
-        self._rate, self._mail, self._to = command["rate"], command["mail"], command["to"]
-        self._topics, self._topical = command.get("topics", []), command.get("topical", 0)
-        self._tunes = command.get("tunes", [])
         self.stations = command["stations"]
+        self._rng = rng
+        self._rate = command["rate"]
+        self._direct = command["direct"]
+        self._recipients = command["to"]
+        self._topics = command.get("topics", [])
+        self._on_topics = command.get("on_topics", 0)
+        self._toggled = command.get("toggled", [])
         now = time.monotonic()
-        self.until = now + command["until"]
-        self._every = {"move": command["roam_s"], "tune": command.get("tune_s", 0)}
-        self._at = {what: now + self._pause(what) for what in self._every}
-        self._send_at = now + rng.expovariate(self._rate) if self._rate else self.until
+        self._end = now + command["duration_s"]
+        self._mean_interval_s = {"move": command["roam_s"], "toggle": command.get("toggle_s", 0)}
+        self._next_at = {action: now + self._draw_interval(action) for action in self._mean_interval_s}
+        self._send_at = now + rng.expovariate(self._rate) if self._rate else self._end
 
-    def due(self, now: float) -> tuple[str, str | None] | None:
-        """("send", addressee or None), ("publish" or "tune", topic), ("move", None), or None: nothing yet."""
-        if now >= self.until:
+    def pop_due(self, now: float) -> tuple[str, str | None] | None:
+        """Return the next action that is due, or None.
+
+        An action is ("send", recipient or None), ("publish", topic), ("toggle", topic) or ("move", None).
+        """
+        if now >= self._end:
             return None
-        for what, at in self._at.items():
-            if now >= at:
-                self._at[what] = now + self._pause(what)
-                return what, self._rng.choice(self._tunes) if what == "tune" else None
+        for action, due in self._next_at.items():
+            if now >= due:
+                self._next_at[action] = now + self._draw_interval(action)
+                return action, self._rng.choice(self._toggled) if action == "toggle" else None
         if now < self._send_at:
             return None
         self._send_at += self._rng.expovariate(self._rate)
-        kind = self._rng.random()
-        if kind < self._mail:
-            return "send", self._rng.choice(self._to)
-        if kind < self._mail + self._topical:
+        draw = self._rng.random()
+        if draw < self._direct:
+            return "send", self._rng.choice(self._recipients)
+        if draw < self._direct + self._on_topics:
             return "publish", self._rng.choice(self._topics)
         return "send", None
 
-    def patience(self, now: float) -> float:
-        """Seconds until something is due, at most PATIENCE_S."""
-        next_at = min(self._send_at, *self._at.values()) if now < self.until else float("inf")
-        return min(PATIENCE_S, max(0.0, next_at - now))
+    def idle_s(self, now: float) -> float:
+        """Return the seconds until the next action is due."""
+        if now >= self._end:
+            return math.inf
+        return max(0.0, min(self._send_at, *self._next_at.values()) - now)
 
-    def _pause(self, what: str) -> float:
-        every: float = self._every[what]
-        return self._rng.expovariate(1 / every) if every else float("inf")
+    def _draw_interval(self, action: str) -> float:
+        mean_s: float = self._mean_interval_s[action]
+        return self._rng.expovariate(1 / mean_s) if mean_s else math.inf

@@ -36,7 +36,7 @@ class Presence:
                 if word < self._last.get(event.of, word):
                     self._complain(f"was told something old of {event.of}: attempt {event.attempt}")
                 self._last[event.of] = word
-            elif event.kind == "given" and message is not None:
+            elif event.kind == "delivered" and message is not None:
                 sender = self._case.hosts[message.sender]
                 if self._last.get(sender, (0, False))[1]:
                     self._complain(f"was given {message.uid} of {sender}, which it had been told is away")

@@ -53,7 +53,7 @@ def table(verdict: Verdict, history: History, faults: dict[str, int], asleep: It
         "messages": f"{verdict.messages:,}",
         "deliveries": f"{verdict.deliveries:,}",
         "on topics": f"{verdict.on_topics:,}",
-        "last values": f"{count(history, 'value'):,}",
+        "last values": f"{count(history, 'retained'):,}",
         "subscriptions": f"{count(history, 'change', 'subscribed'):,}",
         "handoffs": f"{len(moves):,}",
         **{name: f"{count:,}" for name, count in faults.items()},

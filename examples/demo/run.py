@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from examples.demo.auditing import audit, upload
-from examples.demo.checker import judge
-from examples.demo.crew import Worker, WorkerFailed
+from examples.demo.checker import check
 from examples.demo.history import load
-from examples.demo.operating import CREW, OPEN_TOPICS, Operator
+from examples.demo.operations import CREW, OPEN_TOPICS, Operator
 from examples.demo.progress import Progress
 from examples.demo.report import table
 from examples.demo.sites import Sites
+from examples.demo.worker_process import Worker, WorkerFailed
 from examples.support import interrupts
 from examples.support.cluster import Cluster, Station
 from examples.support.link_profiles import PROFILES, LinkProfile
@@ -158,7 +158,7 @@ class Run:
         for worker in self.workers:
             worker.close()
         history = load((self.home / "logs").glob("*.jsonl"))
-        verdict = judge(history, self.names)
+        verdict = check(history, self.names)
         done = self.faults.rows() | {"stations joined": self.operator.joined, "stations retired": self.operator.retired}
         self.say("")
         self.say(table(verdict, history, done, [self.sleeper] if self.slept else []))
@@ -264,18 +264,18 @@ class Run:
     def _take_right(self) -> None:
         if self.outcast != self.sleeper:
             worker = self._worker(self.names.index(self.outcast))
-            self.operator.take_right(self.outcast, lambda: worker.tell("subscribe", self.outcast, topic=CREW))
+            self.operator.take_right(self.outcast, lambda: worker.post("subscribe", self.outcast, topic=CREW))
 
     def _send_and_roam(self, workers: list[Worker]) -> None:
         left = self.options.seconds
         roam_s = ROAM_S + ROAM_ROUND_TRIPS * self._network.round_trip_s
-        talk = {"topics": [*OPEN_TOPICS, CREW], "topical": TOPICAL, "tunes": OPEN_TOPICS, "tune_s": TUNE_S}
+        talk = {"topics": [*OPEN_TOPICS, CREW], "on_topics": TOPICAL, "toggled": OPEN_TOPICS, "toggle_s": TUNE_S}
         for worker in workers:
             for name in worker.hosts:
                 others = [other for other in self.names if other != name]
                 worker.ask(
-                    "load", name, rate=RATE, mail=MAIL if others else 0, to=others, roam_s=roam_s, stations=None,
-                    until=left, **talk,
+                    "load", name, rate=RATE, direct=MAIL if others else 0, to=others, roam_s=roam_s, stations=None,
+                    duration_s=left, **talk,
                 )  # fmt: skip
 
     def _heal(self) -> None:
@@ -286,7 +286,7 @@ class Run:
         self.operator.end_load()
         for worker in self.workers:
             for name in worker.hosts:
-                worker.tell("quiet", name)
+                worker.post("quiet", name)
         self._wake_up()
         for i, name in enumerate(
             self.names
@@ -424,8 +424,8 @@ class Run:
             return
         self.slept = True
         worker = self._worker(len(self.names) - 1)
-        worker.tell("quiet", self.sleeper)
-        worker.tell("suspend", self.sleeper)
+        worker.post("quiet", self.sleeper)
+        worker.post("suspend", self.sleeper)
         self._tell(f"{self.sleeper} falls asleep; what it is owed waits in its station's spool")
         self.operator.follow_sleep(self.sleeper)
 

@@ -83,23 +83,23 @@ class Subscriptions:
 
     def walk(self, events: Sequence[Event]) -> None:
         """Follow the changes and what is given; complain of what is given while not subscribed."""
-        last = {event.uid: i for i, event in enumerate(events) if event.kind == "given"}
+        last = {event.uid: i for i, event in enumerate(events) if event.kind == "delivered"}
         for i, event in enumerate(events):
             match event.kind:
                 case "start" | "end":
                     self._end_life()
                 case "call" | "sent" if event.uid in self._case.messages:
                     self._own = max(self._own, self._case.messages[event.uid].index)
-                case "asking" if event.state == "in":
+                case "request" if event.state == "in":
                     self._asked[event.topic] = self._own
                 case "change":
                     self._change(event)
-                case "changed":
+                case "change_acked":
                     self._acknowledge(event)
                 case "lost":
                     self._begin_anew()
-                case "given" | "value" if event.uid in self._case.messages:
-                    counts = event.kind == "given" and last[event.uid] == i and event.uid in self._counted
+                case "delivered" | "retained" if event.uid in self._case.messages:
+                    counts = event.kind == "delivered" and last[event.uid] == i and event.uid in self._counted
                     self._give(event, self._case.messages[event.uid], counts)
         for interval in self._open():
             self._cut(interval, events[-1].t)

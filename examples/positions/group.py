@@ -120,7 +120,7 @@ class Group:
             raise Refused(f"{mast.id} is {mast.state}")
         station_command("stations", "retire", self._living(), mast.id, "--lost", "--force")
         mast.state = "lost"
-        mast.station.over = True
+        mast.station.retired = True
         self._say(f"{mast.id} is given up: its hosts go on elsewhere")
 
     def _replace(self, mast: Mast) -> None:
@@ -149,7 +149,7 @@ class Group:
             self._say(f"nobody could join in the place of {mast.id} (exit {code}); see {mast.station.log}")
             return
         mast.station.id = f"s{mast.number}.{mast.lives}"
-        mast.station.over = False
+        mast.station.retired = False
         mast.station.start()
         mast.state = "starting"
         self._say(f"{mast.id} has joined")

@@ -1,9 +1,14 @@
-"""Stations as real processes on loopback, made and run by the same commands that an operator types.
+"""Run a group of stations as local processes, using the commands that an operator would use.
 
-A `Cluster` lives in one directory: ``s1/ s2/ ...`` are the stations' own directories, ``s1.log ...`` what they print,
-``hosts/NAME.toml`` the credentials. With a relay every link has a gate of its own: `host_gates[host, station]` and
-`station_proxies[from, to]`; the credentials name the gates, and so do the routes in each station.toml and, for what a
-station tells its hosts later, in ``hosts/NAME.routes`` (worker.py). Stations that join later have their gates already.
+A `Cluster` keeps everything in one directory:
+
+    s1/, s2/, ...       the stations' data directories
+    s1.log, ...         the stations' output
+    hosts/NAME.toml     the hosts' credentials
+    hosts/NAME.routes   with a relay: the proxy in front of each station, for `RoutedAgent`
+
+With a relay, every link has its own proxy: `host_proxies[host, station]` and `station_proxies[source, target]`. The
+credentials and the routes in each station.toml point to these proxies, also for stations that join later.
 """
 
 from __future__ import annotations
@@ -18,41 +23,45 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from examples.support.founding import found_group
 from examples.support.interrupts import shielded
 from examples.support.relay import Proxy, Relay, free_port
 from roamcast.mss_station.cli import main as mss_station_main
-from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ControlError, ask
 
 GROUP = "demo"
-READY_S_MAX = 20.0
+READY_S_MAX = 60.0
+"""Time limit for each step of the set-up."""
+POLL_S = 0.05
+
+Launcher = Callable[..., "subprocess.Popen[Any]"]
+"""A function that starts a process, with the interface of `subprocess.Popen`."""
 
 
 class CommandFailed(Exception):
-    """A command of the set-up failed, or a station did not come up; the text holds what it said."""
+    """A set-up command failed or a station did not start. The message includes its output."""
 
 
 def program(name: str) -> str:
-    """Path of a console script of this installation."""
+    """Return the path of a console script of this Python installation."""
     beside = Path(sys.executable).with_name(name)
     found = str(beside) if beside.exists() else shutil.which(name)
     if found is None:
-        raise CommandFailed(f"{name} is not installed beside {sys.executable}")
+        raise CommandFailed(f"{name} is not installed for {sys.executable}; run `pip install '.[station]'`")
     return found
 
 
 def run_command(name: str, *arguments: object) -> subprocess.CompletedProcess[str]:
-    """Run a console script to its end; its exit code and what it printed are in the result."""
+    """Run a console script in a new process, and return its exit code and output."""
     return subprocess.run([program(name), *map(str, arguments)], capture_output=True, text=True, timeout=60)
 
 
 def check_command(name: str, *arguments: object) -> str:
-    """Run a console script that has to succeed; returns what it printed. Raises CommandFailed."""
+    """Run a console script in a new process, and return its standard output. Raises CommandFailed if it fails."""
     done = run_command(name, *arguments)
     if done.returncode:
         raise CommandFailed(
@@ -62,58 +71,72 @@ def check_command(name: str, *arguments: object) -> str:
 
 
 def station_command(*arguments: object) -> str:
-    """The command ``mss-station``, by its entry point: the dozens of commands of a run cost no process each.
+    """Run ``mss-station`` inside this process, which is much faster, and return its standard output.
 
-    Returns what it printed. Raises CommandFailed unless it succeeds.
+    Raises:
+        CommandFailed: the exit code is not 0.
     """
-    said = io.StringIO()
-    with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said):
-        code = mss_station_main([*map(str, arguments)])
+    output = io.StringIO()
+    errors = io.StringIO()
+    words = [str(argument) for argument in arguments]
+    with contextlib.redirect_stdout(output), contextlib.redirect_stderr(errors):
+        code = mss_station_main(words)
     if code:
-        raise CommandFailed(f"mss-station {' '.join(map(str, arguments))}: exit {code}\n{said.getvalue()}")
-    return said.getvalue()
+        raise CommandFailed(f"mss-station {' '.join(words)}: exit {code}\n{output.getvalue()}{errors.getvalue()}")
+    return output.getvalue()
+
+
+def wait_for(condition: Callable[[], object], what: str) -> None:
+    """Poll until `condition` is true. Raises CommandFailed, naming `what`, after READY_S_MAX seconds."""
+    deadline = time.monotonic() + READY_S_MAX
+    while not condition():
+        if time.monotonic() > deadline:
+            raise CommandFailed(f"timed out after {READY_S_MAX:g} s waiting for {what}")
+        time.sleep(POLL_S)
 
 
 class Station:
-    """One station: its directory, its two endpoints and, while it runs, its process."""
+    """One station: its data directory, its two endpoints and, while it runs, its process."""
 
-    def __init__(self, home: Path, slot: int) -> None:
-        """`home` is the cluster's directory. Nothing is made yet; see `init`."""
+    def __init__(self, home: Path, slot: int, launch: Launcher = subprocess.Popen) -> None:
+        """Choose a directory below `home` and two free ports. `init` or `join` creates the directory."""
         self.id = f"s{slot}"
         self.slot = slot
         self.directory = home / self.id
         self.log = home / f"{self.id}.log"
-        self.hosts, self.stations = (f"tcp://127.0.0.1:{free_port()}" for _ in range(2))
+        self.hosts = f"tcp://127.0.0.1:{free_port()}"
+        self.stations = f"tcp://127.0.0.1:{free_port()}"
         self.routes: dict[str, str] = {}
-        """By the id of another station: where this one is to reach it."""
+        """Peer id -> the endpoint to connect to in place of the advertised one."""
         self.process: subprocess.Popen[bytes] | None = None
-        self.over = False
-        """The group has ended its membership: it is not started any more."""
+        self.retired = False
+        """Whether the station has left the group, so that `Cluster.start` skips it."""
+        self._launch = launch
         self._joining: subprocess.Popen[bytes] | None = None
 
     def init(self) -> None:
-        """Make keys, settings and an empty store."""
-        where = ("--hosts", self.hosts, "--stations", self.stations)
-        station_command("init", self.directory, "--id", self.id, "--slot", self.slot, "--group", GROUP, *where)
+        """Create the keys, the settings and an empty store."""
+        endpoints = ("--hosts", self.hosts, "--stations", self.stations)
+        station_command("init", self.directory, "--id", self.id, "--slot", self.slot, "--group", GROUP, *endpoints)
         self._write_routes()
 
     def join(self, token: str) -> None:
-        """Begin to join the group of the token, in a process of its own; see `is_made`."""
-        names = ("--id", self.id, "--hosts", self.hosts, "--stations", self.stations)
+        """Start ``mss-station join`` with an invitation token. `has_joined` reports when it has finished."""
+        options = ("--id", self.id, "--hosts", self.hosts, "--stations", self.stations)
         with self.log.open("ab") as log, shielded():
-            self._joining = subprocess.Popen(
-                [program("mss-station"), "join", str(self.directory), "-", *names],
+            self._joining = self._launch(
+                [program("mss-station"), "join", str(self.directory), "-", *options],
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
             )
         assert self._joining.stdin is not None
-        with self._joining.stdin as asking:
-            asking.write(token.encode())
+        with self._joining.stdin as pipe:
+            pipe.write(token.encode())
 
-    def is_made(self, wait_s: float = 0.0) -> bool:
-        """Whether its `join` is done, within `wait_s`; true of one that was not joined. Raises CommandFailed."""
+    def has_joined(self, wait_s: float = 0.0) -> bool:
+        """Wait up to `wait_s` and return whether no `join` is running. Raises CommandFailed if the join failed."""
         if self._joining is None:
             return True
         try:
@@ -121,7 +144,7 @@ class Station:
         except subprocess.TimeoutExpired:
             return False
         if code:
-            raise CommandFailed(f"{self.id} could not join: exit {code}\n{self.text()[-4000:]}")
+            raise CommandFailed(f"{self.id} could not join: exit {code}\n{self.output()[-4000:]}")
         self._joining = None
         self._write_routes()
         return True
@@ -134,16 +157,21 @@ class Station:
 
     @property
     def running(self) -> bool:
-        """Whether the process is there (stopped by a signal counts as there)."""
+        """Whether the process exists. A frozen process counts as running."""
         return self.process is not None and self.process.poll() is None
 
     def start(self, *options: str, kill_point: str = "") -> None:
-        """Start the process; `kill_point` as in the station's own test hook. Does not wait; see `wait_ready`."""
+        """Start ``mss-station run`` without waiting for it; see `wait_ready`.
+
+        Args:
+            options: further command-line options.
+            kill_point: a value for ROAMCAST_KILL_POINT, such as ``after-commit:3``.
+        """
         environment = dict(os.environ)
         if kill_point:
             environment["ROAMCAST_KILL_POINT"] = kill_point
         with self.log.open("ab") as log, shielded():
-            self.process = subprocess.Popen(
+            self.process = self._launch(
                 [program("mss-station"), "run", str(self.directory), *options],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -153,15 +181,15 @@ class Station:
             )
 
     def wait_ready(self) -> None:
-        """Wait until it answers. Raises CommandFailed with its log when it ends, or does not come up in time."""
-        end = time.monotonic() + READY_S_MAX
+        """Wait until the control socket answers. Raises CommandFailed if the process exits or takes too long."""
+        deadline = time.monotonic() + READY_S_MAX
         while self.status() is None:
-            if not self.running or time.monotonic() > end:
-                raise CommandFailed(f"{self.id} did not come up:\n{self.text()[-4000:]}")
-            time.sleep(0.02)
+            if not self.running or time.monotonic() > deadline:
+                raise CommandFailed(f"{self.id} did not start:\n{self.output()[-4000:]}")
+            time.sleep(POLL_S)
 
     def status(self) -> dict[str, Any] | None:
-        """What ``mss-station status --json`` tells, without a process for it; None when it does not run."""
+        """Return what ``mss-station status --json`` prints, or None if the station is not running."""
         try:
             status: dict[str, Any] = ask(self.directory, {"command": "status"})["status"]
             return status
@@ -169,71 +197,86 @@ class Station:
             return None
 
     def serves(self) -> bool:
-        """Whether it runs and takes hosts."""
+        """Return whether the station is running and accepts hosts."""
         status = self.status()
         return status is not None and bool(status["group"]["serving"])
 
-    def text(self) -> str:
-        """All that it has printed in all its lives."""
+    def names(self, registry: str) -> set[str]:
+        """Return the names in the station's registry of "hosts" (revoked ones included) or "topics"."""
+        return {entry["name"] for entry in json.loads(station_command(registry, "list", self.directory, "--json"))}
+
+    def output(self) -> str:
+        """Return everything that the station has printed, over all restarts."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
     def signal(self, number: int) -> None:
-        """Send a signal to the process, if there is one."""
+        """Send a signal to the process, if it is running."""
         if self.process is not None and self.running:
             self.process.send_signal(number)
 
     def kill(self) -> None:
-        """SIGKILL, and wait for the end."""
+        """Send SIGKILL and wait for the process to exit."""
         self.signal(signal.SIGKILL)
         self.wait_end()
 
     def stop(self) -> int:
-        """SIGTERM, and wait for the end; returns the exit code."""
+        """Send SIGTERM, wait for the process to exit, and return its exit code."""
         self.signal(signal.SIGTERM)
         return self.wait_end()
 
-    def wait_end(self, timeout_s: float = 20.0) -> int:
-        """Wait until the process has ended; returns the exit code (negative: the signal)."""
+    def wait_end(self, timeout_s: float = READY_S_MAX) -> int:
+        """Wait for the process to exit. Return its exit code, or the negated number of the signal that killed it."""
         if self.process is None:
             return 0
         return self.process.wait(timeout_s)
 
     def close(self) -> None:
-        """End its processes, whatever state they are in, and wait for them."""
+        """End the station's processes, whatever their state, and wait for them."""
         self.thaw()
         self.signal(signal.SIGTERM)
         if self._joining is not None:
             self._joining.kill()
             self._joining.wait()
         try:
-            self.wait_end(5)
+            self.wait_end(10)
         except subprocess.TimeoutExpired:
             self.kill()
 
     def freeze(self) -> None:
-        """SIGSTOP: it stands still and says nothing."""
+        """Suspend the process with SIGSTOP."""
         self.signal(signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """SIGCONT."""
+        """Resume the process with SIGCONT."""
         self.signal(signal.SIGCONT)
 
 
 class Cluster:
-    """Stations that know each other, those that may join them, and the credentials of their hosts."""
+    """A group of local stations and the credentials of its hosts. As a context manager it ends the stations on exit.
 
-    def __init__(self, home: Path, count: int, relay: Relay | None = None, later: int = 0) -> None:
-        """Make the directories of `count` stations that know each other; `later` more may `join`. Nothing runs yet."""
+    Args:
+        home: the directory for all files.
+        count: the number of founding stations. Their directories are created at once; `start` runs them.
+        relay: puts a proxy on every link, if given.
+        later: the number of stations that can be added with `join`.
+        launch: starts the stations' processes.
+    """
+
+    def __init__(
+        self, home: Path, count: int, relay: Relay | None = None, later: int = 0, launch: Launcher = subprocess.Popen
+    ) -> None:
         self.home = home
         self.relay = relay
         self.host_proxies: dict[tuple[str, str], Proxy] = {}
         self.station_proxies: dict[tuple[str, str], Proxy] = {}
         self.credentials: dict[str, Path] = {}
         (home / "hosts").mkdir(parents=True, exist_ok=True)
-        everyone = [Station(home, slot) for slot in range(1, count + later + 1)]
-        self.stations, self.newcomers = everyone[:count], everyone[count:]
+        stations = [Station(home, slot, launch) for slot in range(1, count + later + 1)]
+        self.stations = stations[:count]
+        self.spares = stations[count:]
+        """The stations that have not joined yet."""
         if relay is not None:
-            for source, target in itertools.permutations(everyone, 2):
+            for source, target in itertools.permutations(stations, 2):
                 proxy = self.station_proxies[source.id, target.id] = relay.proxy(target.stations)
                 source.routes[target.id] = proxy.endpoint
         for station in self.stations:
@@ -241,81 +284,85 @@ class Cluster:
         if count > 1:
             found_group([station.directory for station in self.stations])
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def members(self) -> list[Station]:
+        """The stations that are not retired, including those that are joining or down."""
+        return [station for station in self.stations if not station.retired]
+
     def station(self, name: str) -> Station:
-        """The station with this id."""
+        """Return the station with this id."""
         return next(station for station in self.stations if station.id == name)
 
     def join(self, sponsor: Station) -> Station:
-        """Let the next newcomer begin to join by a token of `sponsor`. It is started by `start`, or when it is made."""
-        newcomer = self.newcomers.pop(0)
-        self.stations.append(newcomer)
-        newcomer.join(station_command("invite", sponsor.directory))
-        return newcomer
+        """Invite the next spare station at `sponsor`, start its join, and return it. `start` runs it afterwards."""
+        station = self.spares.pop(0)
+        self.stations.append(station)
+        station.join(station_command("invite", sponsor.directory))
+        return station
 
     def enrol(self, names: Sequence[str]) -> None:
-        """Enrol hosts, round the stations. `credentials` has their files afterwards; all that run know them."""
+        """Enrol hosts at the stations in turn, fill in `credentials`, and wait until running stations know them."""
         for i, name in enumerate(names):
             self._enrol(self.stations[i % len(self.stations)], name)
-        self._wait_known()
+        self._wait_hosts_replicated()
 
-    def _enrol(self, station: Station, name: str) -> None:
+    def _enrol(self, enrolling: Station, name: str) -> None:
         file = self.home / "hosts" / f"{name}.toml"
-        station_command("hosts", "enrol", station.directory, name, "--out", file)
+        station_command("hosts", "enrol", enrolling.directory, name, "--out", file)
         self.credentials[name] = file
         if self.relay is None:
             return
-        text, routes = file.read_text(), {}
-        for each in (*self.stations, *self.newcomers):
-            proxy = self.host_proxies[name, each.id] = self.relay.proxy(each.hosts)
-            if each in self.stations:
-                text = replace_endpoint(text, each.hosts, proxy.endpoint)
-            routes[each.hosts] = proxy.endpoint
+        text = file.read_text()
+        routes = {}
+        for station in (*self.stations, *self.spares):
+            proxy = self.host_proxies[name, station.id] = self.relay.proxy(station.hosts)
+            if station in self.stations:
+                text = replace_endpoint(text, station.hosts, proxy.endpoint)
+            routes[station.hosts] = proxy.endpoint
         file.write_text(text)
         file.with_suffix(".routes").write_text(json.dumps(routes))
 
-    def _wait_known(self) -> None:
-        """Wait until every station that runs knows all hosts that were enrolled at one that runs."""
+    def _wait_hosts_replicated(self) -> None:
+        """Wait until every running station knows the hosts that any running station knows."""
         running = [station for station in self.stations if station.running]
-        end = time.monotonic() + READY_S_MAX
-        while True:
-            known = [host_names(station) for station in running]
-            missing = [set().union(*known) - names for names in known]
-            if not any(missing):
-                return
-            if time.monotonic() > end:
-                raise CommandFailed(f"not all stations learn of all hosts: {missing}")
-            time.sleep(0.02)
+        if len(running) > 1:
+            known = [station.names("hosts") for station in running]
+            everyone = set().union(*known)
+            lagging = [station for station, names in zip(running, known, strict=True) if names != everyone]
+            self._wait_names(lagging, "hosts", everyone)
 
     def wait_topics(self, names: Iterable[str]) -> None:
-        """Wait until all stations know these topics. Raises CommandFailed when they do not in time."""
-        end = time.monotonic() + READY_S_MAX
-        wanted = set(names)
-        for station in self.stations:
-            while wanted - set(read_configuration(station.directory)[2].topic_registry.names()):
-                if time.monotonic() > end:
-                    raise CommandFailed(f"{station.id} does not learn of the topics")
-                time.sleep(0.02)
+        """Wait until all stations know these topics. Raises CommandFailed on timeout."""
+        self._wait_names(self.stations, "topics", set(names))
+
+    @staticmethod
+    def _wait_names(stations: Iterable[Station], registry: str, wanted: set[str]) -> None:
+        for station in stations:
+            wait_for(lambda at=station: wanted <= at.names(registry), f"the {registry} to replicate to {station.id}")
 
     def start(self) -> None:
-        """Start all members that do not run and wait until they answer, and know each other's hosts."""
-        members = [station for station in self.stations if not station.over]
-        for station in members:
-            if station.is_made(READY_S_MAX) and not station.running:
-                station.start()
-        for station in members:
+        """Start all members that are not running, and wait until they answer and know each other's hosts."""
+        started = [station for station in self.members if station.has_joined(READY_S_MAX) and not station.running]
+        for station in started:
+            station.start()
+        for station in self.members:
             station.wait_ready()
-        self._wait_known()
+        if started:
+            self._wait_hosts_replicated()
 
     def wait_serving(self) -> None:
-        """Wait until all members take hosts. Raises CommandFailed when they do not in time."""
-        end = time.monotonic() + READY_S_MAX
-        while waiting := [station.id for station in self.stations if not (station.over or station.serves())]:
-            if time.monotonic() > end:
-                raise CommandFailed(f"these stations take no hosts: {', '.join(waiting)}")
-            time.sleep(0.02)
+        """Wait until all members accept hosts. Raises CommandFailed on timeout."""
+        for station in self.members:
+            wait_for(station.serves, f"{station.id} to accept hosts")
 
     def close(self) -> None:
-        """End all processes, the frozen ones too, and wait for them."""
+        """End all processes, including frozen ones, and wait for them."""
         for station in self.stations:
             station.signal(signal.SIGCONT)
             station.signal(signal.SIGTERM)
@@ -323,14 +370,8 @@ class Cluster:
             station.close()
 
 
-def host_names(station: Station) -> set[str]:
-    """Names of all hosts that the station knows, the revoked ones too."""
-    directory = read_configuration(station.directory)[2]
-    return {card.name for card in (*directory.hosts(), *directory.revoked())}
-
-
-def replace_endpoint(text: str, endpoint: str, proxy: str) -> str:
-    """`text` with one endpoint put in another's place. Raises CommandFailed if it does not name it."""
-    if f'"{endpoint}"' not in text:
-        raise CommandFailed(f"expected {endpoint} in:\n{text}")
-    return text.replace(f'"{endpoint}"', f'"{proxy}"')
+def replace_endpoint(text: str, old: str, new: str) -> str:
+    """Return TOML `text` with the endpoint `old` replaced by `new`. Raises CommandFailed if `old` is not in it."""
+    if f'"{old}"' not in text:
+        raise CommandFailed(f"expected {old} in:\n{text}")
+    return text.replace(f'"{old}"', f'"{new}"')

@@ -1,4 +1,8 @@
-"""A group that is founded by several stations at once: each knows the records of all before its first start."""
+"""Found a group with several stations at once, which is faster than inviting and joining them one by one.
+
+This is a shortcut for examples and tests. It writes to the stores through internal modules; operators use
+``mss-station invite`` and ``mss-station join``.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +19,10 @@ from roamcast.mss_station.system.files import read_station
 
 
 def found_group(directories: Sequence[Path]) -> None:
-    """Put into the store of each station what the others say of themselves. `mss-station init` has made all of them."""
+    """Copy each station's record into the stores of all others. The stations are initialised and not running."""
     wall = time.time_ns() // 1_000
-    told = [read_lan(directory).entries[STATIONS + read_station(directory).info.id] for directory in directories]
+    records = [read_lan(directory).entries[STATIONS + read_station(directory).card.id] for directory in directories]
     for directory in directories:
         with DirectoryLock(directory), open_store(directory, read_station(directory)) as opened:
-            news = [entry for entry in told if entry.key not in opened.image.lan.entries]
-            opened.store.commit([write for entry in news for write in (PutEntry(entry), PutHistory(entry, wall))])
+            missing = [entry for entry in records if entry.key not in opened.image.lan.entries]
+            opened.store.commit([write for entry in missing for write in (PutEntry(entry), PutHistory(entry, wall))])

@@ -1,6 +1,6 @@
-"""SIGINT and SIGTERM unwind the program like an exception, once, so that it ends the processes that it has started.
+"""Turn the first SIGINT or SIGTERM into SystemExit, so that a program can end its child processes as it unwinds.
 
-While a process is being started a signal waits: a process that nobody holds yet would stay behind.
+The exception is deferred while a child is being started; otherwise the child could be left running with no owner.
 """
 
 from __future__ import annotations
@@ -11,39 +11,39 @@ from contextlib import contextmanager
 from types import FrameType
 
 _caught: list[int] = []
-"""The signals that came."""
+"""The numbers of the signals received so far."""
 
 _shields: list[None] = []
-"""One for each `shielded` block that runs now."""
+"""One entry for each active `shielded` block."""
 
 
 def catch() -> None:
-    """From now on the first of the signals raises SystemExit in the main thread; more of them change nothing."""
+    """Make the next SIGINT or SIGTERM raise SystemExit in the main thread. Further signals are only recorded."""
     _caught.clear()
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, _take)
+        signal.signal(number, _handle)
 
 
 def ignore() -> None:
-    """All is ended: a signal that comes now must not change the exit code."""
+    """Ignore both signals. Call this after cleaning up, so that a late signal does not change the exit code."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
 
 
 def caught() -> bool:
-    """Whether a signal came."""
+    """Return whether a signal has arrived."""
     return bool(_caught)
 
 
 def check() -> None:
-    """Raise SystemExit if a signal came: what was raised then is lost if it fell, say, into a destructor."""
+    """Raise SystemExit if a signal has arrived. The handler's own exception is lost if it interrupts a destructor."""
     if _caught:
         raise SystemExit(128 + _caught[0])
 
 
 @contextmanager
 def shielded() -> Iterator[None]:
-    """Let a signal wait until the block has ended; in the main thread."""
+    """Defer signals until the block ends. For the main thread only."""
     _shields.append(None)
     try:
         yield
@@ -52,7 +52,7 @@ def shielded() -> Iterator[None]:
         check()
 
 
-def _take(number: int, _frame: FrameType | None) -> None:
+def _handle(number: int, _frame: FrameType | None) -> None:
     _caught.append(number)
     if len(_caught) == 1 and not _shields:
         check()

@@ -1,17 +1,17 @@
 """A TCP relay that shapes links like real networks and injects faults into them.
 
 `Relay` is a thread with an event loop; each `Proxy` is one listening port in front of one target. Give every pair of
-processes its own gate to control each link separately:
+processes its own proxy to control each link separately:
 
     relay = Relay()
-    gate = relay.gate("tcp://127.0.0.1:7001")     # peers connect to gate.endpoint
-    gate.shape(PROFILES["3g"])                    # delay, rates, jitter and stalls; stays until `shape(None)`
-    gate.cut()                                    # all present connections end at once with a reset
-    gate.swallow()                                # a black hole: nothing is forwarded, no FIN, no RST
-    gate.slow(delay_s=0.05, bytes_per_s=20_000)
-    gate.refuse()                                 # new connections are refused
-    gate.drop_idle(45)                            # a NAT that silently forgets idle connections
-    gate.heal()                                   # the faults end; what a black hole held back goes on, as TCP would
+    proxy = relay.proxy("tcp://127.0.0.1:7001")    # clients connect to proxy.endpoint
+    proxy.shape(PROFILES["3g"])                    # delay, rates, jitter and stalls, until `shape(None)`
+    proxy.cut()                                    # reset all open connections
+    proxy.blackhole()                              # forward nothing, and send no FIN or RST
+    proxy.slow(delay_s=0.05, bytes_per_s=20_000)
+    proxy.refuse()                                 # refuse new connections
+    proxy.drop_idle(45)                            # act as a NAT that silently forgets idle connections
+    proxy.heal()                                   # end the faults; held data is delivered, as TCP would do
 
 All methods may be called from any thread and return when they have taken effect.
 """
@@ -29,36 +29,36 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from examples.demo.forwarding import CHUNK_BYTES, Conditions, Connection
+from examples.support.forwarding import CHUNK_BYTES, Conditions, Connection
 from examples.support.link_profiles import PROFILES, LinkProfile
 from examples.support.shaper import Shaper
 
 __all__ = ["PROFILES", "Proxy", "LinkProfile", "Relay", "free_port"]
 
 PORTS = range(20_000, 32_000)
-"""Below those from which systems choose the ports of outgoing connections: one that is free now stays free."""
+"""Ports below the ephemeral range, so that no outgoing connection takes one between choosing and binding it."""
 
-KEPT_MAX = 200
+RESERVED_MAX = 200
 
-_kept: deque[int] = deque()
-"""UDP sockets on the ports that were handed out last: whoever looks for a free one, in whatever process, sees them."""
+_reserved: deque[int] = deque()
+"""UDP sockets bound to the ports returned most recently. They keep other processes from choosing the same ports."""
 
 
 def free_port() -> int:
-    """A port of 127.0.0.1 that nobody listens on, and that nobody was given lately."""
+    """Return a free TCP port of 127.0.0.1 that this function has not recently returned in any process."""
     while True:
         port = random.choice(PORTS)
         with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as mark:
             mark.bind(("127.0.0.1", port))
             socket.create_server(("127.0.0.1", port)).close()
-            _kept.append(mark.detach())
-            if len(_kept) > KEPT_MAX:
-                os.close(_kept.popleft())
+            _reserved.append(mark.detach())
+            if len(_reserved) > RESERVED_MAX:
+                os.close(_reserved.popleft())
             return port
 
 
 class Relay:
-    """The thread; a context manager. Closing it resets every connection."""
+    """The thread that runs the proxies; a context manager. Closing it resets every connection."""
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
@@ -67,7 +67,7 @@ class Relay:
         self.proxies: list[Proxy] = []
 
     def proxy(self, target: str, host: str = "127.0.0.1") -> Proxy:
-        """Open a gate on a free port of `host` in front of `target`, ``tcp://host:port`` or ``tcp://[ipv6]:port``."""
+        """Open a proxy on a free port of `host` for `target`, ``tcp://host:port`` or ``tcp://[ipv6]:port``."""
         target_host, _, port = target.removeprefix("tcp://").rpartition(":")
         proxy = Proxy(self, target_host.strip("[]"), int(port), listen_host=host.strip("[]"))
         self.call(proxy.listen())
@@ -76,7 +76,7 @@ class Relay:
 
     def call(self, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` in the relay's thread and wait for it."""
-        asyncio.run_coroutine_threadsafe(work, self._loop).result(10)
+        asyncio.run_coroutine_threadsafe(work, self._loop).result(60)
 
     def close(self) -> None:
         """Reset all connections, close all ports, end the thread."""
@@ -102,7 +102,7 @@ class Relay:
 
 
 class Proxy:
-    """One port in front of one target. `accepted` and `cuts` count connections taken and connections reset by `cut`."""
+    """One port in front of one target. `accepted` counts connections, and `cuts` those that `cut` has reset."""
 
     def __init__(self, relay: Relay, host: str, port: int, listen_host: str = "127.0.0.1") -> None:
         self._relay = relay
@@ -117,13 +117,13 @@ class Proxy:
 
     @property
     def endpoint(self) -> str:
-        """Where the peers connect to."""
+        """The endpoint that clients connect to."""
         host = f"[{self._host}]" if ":" in self._host else self._host
         return f"tcp://{host}:{self._port}"
 
     @property
     def connections(self) -> int:
-        """Connections that are up now (in a black hole too)."""
+        """The number of open connections, including black-holed ones."""
         return len(self._links)
 
     @property
@@ -153,29 +153,29 @@ class Proxy:
         self._relay.call(self._drop_idle(seconds))
 
     def cut(self) -> int:
-        """Reset all present connections, both sides, without goodbye. Returns how many; new ones are taken."""
+        """Reset both sides of all open connections, and return their number. New connections are accepted."""
         before = self.cuts
-        self._relay.call(self._soon(self._reset))
+        self._relay.call(self._run_in_loop(self._reset))
         return self.cuts - before
 
     def blackhole(self, up: bool = True, down: bool = True) -> None:
-        """Forward nothing more in these directions, on present and new connections, and tell nobody."""
-        self._relay.call(self._soon(lambda: self._let(not up, not down)))
+        """Silently stop forwarding in these directions, on open and new connections."""
+        self._relay.call(self._run_in_loop(lambda: self._set_open(not up, not down)))
 
     def slow(self, delay_s: float = 0.0, bytes_per_s: int = 0) -> None:
-        """Hold back every chunk for `delay_s` each way; let through at most `bytes_per_s` each way (0: no limit)."""
+        """Delay all data by `delay_s` and limit each connection to `bytes_per_s` (0: no limit), in each direction."""
         self._conditions.extra_delay_s = delay_s
         self._conditions.connection_bytes_per_s = bytes_per_s
 
     def refuse(self) -> None:
-        """Close the port: new connections are refused; present ones stay."""
+        """Close the port, so that new connections are refused. Open connections stay."""
         self._relay.call(self._shut_port())
 
     def heal(self) -> None:
-        """Undo `swallow`, `slow`, `drop_idle` and `refuse`. The shape stays."""
+        """Undo `blackhole`, `slow`, `drop_idle` and `refuse`. The shape stays."""
         self.drop_idle(None)
         self.slow()
-        self._relay.call(self._soon(lambda: self._let(True, True)))
+        self._relay.call(self._run_in_loop(lambda: self._set_open(True, True)))
         self._relay.call(self.listen())
 
     async def listen(self) -> None:
@@ -204,10 +204,10 @@ class Proxy:
             link.expire_if_idle()
         self._conditions.idle_limit_s = seconds
 
-    async def _soon(self, work: Callable[[], None]) -> None:
+    async def _run_in_loop(self, work: Callable[[], None]) -> None:
         work()
 
-    def _let(self, up: bool, down: bool) -> None:
+    def _set_open(self, up: bool, down: bool) -> None:
         for event, opened in ((self._conditions.up.open, up), (self._conditions.down.open, down)):
             event.set() if opened else event.clear()
 

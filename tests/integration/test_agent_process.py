@@ -96,7 +96,7 @@ def test_descriptors_stay_flat(make_bench: Callable[..., Bench]) -> None:
 
 def operators_log(bench: Bench) -> str:
     """Warnings and worse of all stations."""
-    lines = [line for station in bench.cluster.stations for line in station.text().splitlines()]
+    lines = [line for station in bench.cluster.stations for line in station.output().splitlines()]
     return "\n".join(line for line in lines if " INFO " not in line)
 
 
@@ -117,7 +117,7 @@ def test_clone_of_the_state_is_detected_and_named(make_bench: Callable[..., Benc
     clone = bench.worker("w9")
     clone.start()
     clone.open("a", copy / bench.cluster.credentials["a"].name, seed=bench.seed)
-    bench.load(["b", "c"], rate=10, mail=0.0)
+    bench.load(["b", "c"], rate=10, direct=0.0)
     bench.run_for(6)
 
     told = [e for e in bench.history().others if e["event"] in ("ended", "problem") and e["host"] == "a"]
@@ -152,7 +152,7 @@ def test_state_that_went_back_swallows_nothing(make_bench: Callable[..., Bench])
     bench.send("a", 10)
     until(lambda: sum(event.kind == "sent" for event in bench.history().events["a"]) == 23, "a has sent all")
     bench.settle()
-    given = [event.uid for event in bench.history().events["b"] if event.kind == "given"]
+    given = [event.uid for event in bench.history().events["b"] if event.kind == "delivered"]
     assert len(given) == len(set(given)) == 23
     assert any(event.kind == "lost" for event in bench.history().events["a"])
 

@@ -83,7 +83,7 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
     bench.run_for(1.5)
     bench.cluster.start()
     assert bench.settle().messages > 20
-    assert "gateway_changed: clusters=north,south forwards=s3" in bench.station("s1").text()
+    assert "gateway_changed: clusters=north,south forwards=s3" in bench.station("s1").output()
 
 
 def test_clusters_come_and_go_while_messages_flow(make_bench: Callable[..., Bench]) -> None:

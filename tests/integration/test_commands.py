@@ -19,5 +19,5 @@ def test_a_station_starts_although_a_command_is_at_work_there_for_a_moment(make_
     station.wait_ready()
     again = type(station)(bench.home, 1)  # another process on the same directory
     again.start()
-    assert again.wait_end() == 3 and "is in use by process" in again.text()
+    assert again.wait_end() == 3 and "is in use by process" in again.output()
     assert station.running

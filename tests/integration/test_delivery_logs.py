@@ -23,7 +23,7 @@ PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 def uploaded(bench: Bench, to: Path) -> Path:
     """Stop all stations and upload what they have logged."""
     for station in bench.cluster.stations:
-        if not station.over:
+        if not station.retired:
             station.stop()
         told = run_command("mss-station", "logs", "verify", station.directory, "--json")
         assert told.returncode == 0, told.stdout

@@ -66,6 +66,6 @@ def test_headers_wait_for_their_bodies_over_kills_and_cut_links(make_bench: Call
     for proxy in proxies:
         proxy.heal()
     bench.station("s1").start()
-    bench.load(["a", "b", "c"], rate=20, mail=0.8, roam_s=0.5)
+    bench.load(["a", "b", "c"], rate=20, direct=0.8, roam_s=0.5)
     bench.run_for(2)
     bench.settle()

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from examples.demo.worker import RoutedAgent
 from examples.support.cluster import program, run_command, station_command
+from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Live, Message
 from tests.support.harness import Bench, until
 

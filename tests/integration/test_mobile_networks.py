@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from examples.demo.worker import RoutedAgent
 from examples.support.cluster import station_command
 from examples.support.link_profiles import WORST_CASE, LinkProfile
+from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Agent, Presence
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import SECOND

@@ -47,7 +47,7 @@ def seen(bench: Bench, at: str, id: str) -> dict[str, Any]:
 
 def wait_final(bench: Bench, id: str, *living: str, timeout_s: float = 20.0) -> None:
     """Wait until the end of `id` is settled at all stations that live, and close the account with it."""
-    bench.station(id).over = True
+    bench.station(id).retired = True
     until(lambda: all(seen(bench, at, id)["end"] == "final" for at in living), f"the end of {id} is final", timeout_s)
 
 
@@ -58,9 +58,9 @@ def test_a_station_is_retired_in_order_under_load(make_bench: Callable[..., Benc
     begun = time.monotonic()
     told = {"id": "s3", "state": "retiring", "heir": "s1", "linked": True, "parts": False}
     assert retire(bench, "s3") == told
-    assert third.wait_end(RETIRE_S) == 0, third.text()[-2000:]
+    assert third.wait_end(RETIRE_S) == 0, third.output()[-2000:]
     print(f"retired in {time.monotonic() - begun:.1f} s with {len(PLACES)} hosts, one asleep")
-    assert "s3 has been retired; station s1 has taken its place" in third.text()
+    assert "s3 has been retired; station s1 has taken its place" in third.output()
     wait_final(bench, "s3", "s1", "s2")
     for host in AWAKE:
         bench.wait_attached(host)
@@ -84,13 +84,13 @@ def test_kills_during_an_orderly_retirement(make_bench: Callable[..., Bench], vi
     kills = 0
     end = time.monotonic() + RETIRE_S
     while third.running:
-        assert time.monotonic() < end, f"{kills} kills, and not retired:\n{third.text()[-2000:]}"
+        assert time.monotonic() < end, f"{kills} kills, and not retired:\n{third.output()[-2000:]}"
         killed.kill()
         kills += 1
         bench.run_for(bench.rng.uniform(0.0, 0.3))
         killed.start()
         bench.run_for(bench.rng.uniform(0.3, 2.5) + max(0, kills - 8) / 2)  # a busy machine starts it slowly
-    assert third.wait_end() in (0, 3), third.text()[-2000:]
+    assert third.wait_end() in (0, 3), third.output()[-2000:]
     print(f"{kills} kills")
     wait_final(bench, "s3", "s1", "s2")
     bench.ask(SLEEPER, "resume")
@@ -108,11 +108,11 @@ def test_killed_at_a_named_point_of_the_retirement(make_bench: Callable[..., Ben
     count = 0
     while True:
         count += 1
-        assert time.monotonic() < end, f"{count} kills, and not retired:\n{third.text()[-2000:]}"
+        assert time.monotonic() < end, f"{count} kills, and not retired:\n{third.output()[-2000:]}"
         third.start(kill_point=f"{point}:{bench.rng.randint(1, 3 * count)}")
         if third.wait_end(RETIRE_S) != -9:
             break
-    assert third.wait_end() in (0, 3), third.text()[-2000:]
+    assert third.wait_end() in (0, 3), third.output()[-2000:]
     print(f"ended after {count - 1} kills")
     wait_final(bench, "s3", "s1", "s2")
     bench.ask(SLEEPER, "resume")
@@ -135,7 +135,7 @@ def test_an_old_copy_of_a_retired_station_is_told_and_ends(make_bench: Callable[
     copy.rename(third.directory)
     third.start()
     assert third.wait_end() == 3
-    assert "the group has ended the membership of s3" in third.text()
+    assert "the group has ended the membership of s3" in third.output()
     burst = json.loads(
         check_command("mss-station", "config", "list", bench.station("s1").directory, "settings/", "--json")
     )
@@ -157,7 +157,7 @@ def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench])
     bench.run_for(0.5)
     third.kill()
     shutil.rmtree(third.directory)
-    third.over = True
+    third.retired = True
     bench.run_for(1.0)
     done = retire(bench, "s3", "--lost")
     assert (done["state"], done["slot"], done["released"]) == ("lost", 3, False)
@@ -175,7 +175,7 @@ def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench])
     assert verdict.messages > 100 and verdict.gone > 0
     history = bench.history()
     gone = {event.uid for events in history.events.values() for event in events if event.outcome == "lost"}
-    elsewhere = {event.uid for host in ("a", "b") for event in history.events[host] if event.kind == "given"}
+    elsewhere = {event.uid for host in ("a", "b") for event in history.events[host] if event.kind == "delivered"}
     assert not gone & elsewhere
     until(lambda: not seen(bench, "s1", "s3")["guarded"], "the guard is given up")
 
@@ -184,7 +184,7 @@ def test_what_a_killed_agent_had_queued_for_a_lost_station_arrives(make_bench: C
     """It never was on a link: nobody can have it, and it is not given up with what may have been."""
 
     def given() -> int:
-        return sum(event.kind == "given" for event in bench.history().events.get("a", ()))
+        return sum(event.kind == "delivered" for event in bench.history().events.get("a", ()))
 
     bench = make_bench()
     bench.hosts({"a": "s1", "c": "s3"})
@@ -195,7 +195,7 @@ def test_what_a_killed_agent_had_queued_for_a_lost_station_arrives(make_bench: C
     bench.send("c", 5)
     until(lambda: bench.status("c")["outbox"] == 5, "all wait")
     bench.worker("w2").kill()
-    bench.station("s3").over = True
+    bench.station("s3").retired = True
     retire(bench, "s3", "--lost")
     bench.worker("w2").start()
     bench.wait_attached("c", timeout_s=30)

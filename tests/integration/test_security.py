@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 import zmq
 
-from examples.demo.crew import Worker
+from examples.demo.worker_process import Worker
 from examples.support.cluster import check_command
 from roamcast.middleware.model.host_frames import DownFrame, Hello, Refused, Welcome
 from roamcast.mss_station.system.files import read_station
@@ -90,7 +90,7 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
     del worker.hosts["a"]
     counted = json.dumps(bench.station("s1").status())
     assert "reject.name" in counted
-    said = bench.station("s1").text()
+    said = bench.station("s1").output()
     assert "name_refused" in said and "'a' called itself 'b'" in said
     bench.send("b", 5)
     bench.settle()
@@ -99,7 +99,7 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
 def test_revoked_host_is_out_at_once(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
-    bench.load(["b", "c"], rate=10, mail=0.0)
+    bench.load(["b", "c"], rate=10, direct=0.0)
     check_command("mss-station", "hosts", "revoke", bench.station("s3").directory, "a")
     bench.exempt.add("a")
     until(lambda: bench.status("a")["state"] != "open", "a is shut out")
@@ -177,7 +177,7 @@ def test_hostile_bytes_of_enrolled_hosts(make_bench: Callable[..., Bench]) -> No
 
     def refused() -> int:
         status = station.status()
-        assert status is not None, station.text()[-2000:]
+        assert status is not None, station.output()[-2000:]
         counters = status["counters"]
         return sum(count for name, count in counters.items() if name.startswith(("reject.", "frames_")))
 
@@ -341,7 +341,7 @@ def test_keys_that_others_can_read_are_refused(make_bench: Callable[..., Bench])
     key.chmod(0o644)
     station.start()
     assert station.wait_end() == 3
-    assert "chmod 600" in station.text()
+    assert "chmod 600" in station.output()
     key.chmod(0o600)
     begun = time.monotonic()
     station.start()

@@ -25,7 +25,7 @@ def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) ->
         cluster.enrol(["ada", "bob"])
         cluster.start()
         s2 = cluster.join(s1)
-        assert s2.is_made(60)
+        assert s2.has_joined(60)
         with Agent(cluster.credentials["ada"]) as ada:
             send(ada, "bob", random_bodies(1, LARGEST))
         s2.start()

@@ -22,7 +22,7 @@ def test_killed_at_a_named_point(make_bench: Callable[..., Bench], point: str) -
     for count in (bench.rng.randint(2, 9), bench.rng.randint(10, 60)):
         victim.stop()
         victim.start(kill_point=f"{point}:{count}")
-        assert victim.wait_end() == -9, f"{point}:{count} was not reached:\n{victim.text()[-2000:]}"
+        assert victim.wait_end() == -9, f"{point}:{count} was not reached:\n{victim.output()[-2000:]}"
         victim.start()
         victim.wait_ready()
         bench.run_for(0.5)

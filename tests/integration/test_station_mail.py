@@ -144,7 +144,7 @@ def test_stations_that_are_killed_lose_double_and_reorder_nothing(tmp_path: Path
             else:
                 victim.stop()
                 victim.start(kill_point=f"{rng.choice(('before-commit', 'after-commit'))}:{rng.randint(3, 40)}")
-                assert victim.wait_end() == -9, victim.text()[-2_000:]
+                assert victim.wait_end() == -9, victim.output()[-2_000:]
             time.sleep(rng.uniform(0.0, 0.4))
             victim.start()
             victim.wait_ready()

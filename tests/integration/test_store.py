@@ -60,7 +60,7 @@ def test_full_disk_and_resume(make_bench: Callable[..., Bench], small_disk: Path
     station.kill()
     station.start()
     bench.run_for(2)
-    assert station.running, f"a restart on a full disk failed:\\n{station.text()[-2000:]}"
+    assert station.running, f"a restart on a full disk failed:\\n{station.output()[-2000:]}"
     filler.unlink()
     until(lambda: not closed_for_uplinks(bench, "s1"), "s1 goes on by itself", 30)
     bench.settle()
@@ -128,10 +128,10 @@ def test_store_that_went_back_in_time_is_refused(make_bench: Callable[..., Bench
     newer = bench.home / "newer"
     os.rename(station.directory, newer)
     shutil.copytree(old, station.directory)
-    before = len(station.text())
+    before = len(station.output())
     station.start()
     assert station.wait_end() == 3
-    said = station.text()[before:]
+    said = station.output()[before:]
     assert "went back" in said or "older" in said, said
     assert "bring back" in said or "newer" in said, f"no remedy named: {said}"
     shutil.rmtree(station.directory)
@@ -163,7 +163,7 @@ def test_flipped_bit_in_a_stored_message_ends_the_station(make_bench: Callable[.
     station.start()
     bench.ask("b", "resume")
     assert station.wait_end() == 3
-    assert f"stopped: {file}: damaged (the item of message (1, {key & 0xFFFF})" in station.text()
+    assert f"stopped: {file}: damaged (the item of message (1, {key & 0xFFFF})" in station.output()
 
 
 def test_wiped_store_is_refused(make_bench: Callable[..., Bench]) -> None:
@@ -178,10 +178,10 @@ def test_wiped_store_is_refused(make_bench: Callable[..., Bench]) -> None:
     kept.mkdir()
     for file in station.directory.glob("station.db*"):
         os.rename(file, kept / file.name)
-    before = len(station.text())
+    before = len(station.output())
     station.start()
     assert station.wait_end() == 3
-    assert "store" in station.text()[before:]
+    assert "store" in station.output()[before:]
     for file in kept.iterdir():
         os.rename(file, station.directory / file.name)
     bench.settle()

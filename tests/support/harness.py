@@ -1,4 +1,4 @@
-"""The test bench: stations and agent processes as the demo runs them, a relay on every link, and the judge."""
+"""The test bench: station and agent processes as in the demo, a proxy on every link, and the demo's checker."""
 
 from __future__ import annotations
 
@@ -8,29 +8,33 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from examples.demo.checker import judge
-from examples.demo.crew import Worker
+from examples.demo.checker import check
 from examples.demo.history import History, load
 from examples.demo.progress import Progress
 from examples.demo.verdict import Verdict
-from examples.support.cluster import Cluster, Station
+from examples.demo.worker_process import Worker
+from examples.support.cluster import Cluster, Station, station_command
 from examples.support.relay import Proxy, Relay
+from tests.support.forking import ForkedProcess
 
 STEP_S = 0.02
-SETTLE_S = 45.0
+POLL_S_MAX = 0.2
+TIMEOUT_S = 60.0
+"""The limit for a wait that normally takes a second or two. It only decides how soon a broken test fails."""
 
 
-def until(condition: Callable[[], Any], what: str, timeout_s: float = 20.0) -> Any:
-    """Poll until `condition` returns something true, and return it. Fails the test with `what` otherwise."""
-    end = time.monotonic() + timeout_s
+def until(condition: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
+    """Poll, less often as time passes, until `condition` returns a true value; return it. Fail with `what` otherwise."""
+    started = time.monotonic()
     while not (value := condition()):
-        assert time.monotonic() < end, f"not within {timeout_s:g} s: {what}"
-        time.sleep(STEP_S)
+        waited_s = time.monotonic() - started
+        assert waited_s < timeout_s, f"not within {timeout_s:g} s: {what}"
+        time.sleep(min(STEP_S + waited_s / 8, POLL_S_MAX))
     return value
 
 
 class Bench:
-    """One directory with a cluster behind a relay. Stations are made, not started; hosts come by `host`."""
+    """A cluster behind a relay, and agent processes. The stations exist but do not run until `hosts` is called."""
 
     def __init__(self, home: Path, stations: int, seed: int) -> None:
         home.mkdir(parents=True)
@@ -38,30 +42,36 @@ class Bench:
         self.seed = seed
         self.rng = random.Random(seed)
         self.relay = Relay()
-        self.cluster = Cluster(home, stations, self.relay)
+        self.cluster = Cluster(home, stations, self.relay, launch=ForkedProcess)
         self.workers: dict[str, Worker] = {}
-        self._of: dict[str, Worker] = {}
+        self._worker_of: dict[str, Worker] = {}
         self.exempt: set[str] = set()
-        """Hosts whose losses and repeats the test judges itself."""
+        """Hosts whose deliveries the checker ignores, because the test examines them itself."""
 
     # ---- stations and links ----
 
     def station(self, name: str) -> Station:
-        """A station by its id."""
         return self.cluster.station(name)
 
     def host_proxy(self, host: str, station: str) -> Proxy:
-        """The link from a host to a station."""
+        """Return the proxy on the link from a host to a station."""
         return self.cluster.host_proxies[host, station]
 
     def station_proxy(self, source: str, target: str) -> Proxy:
-        """The link on which `source` sends to `target`."""
+        """Return the proxy on the link on which `source` sends to `target`."""
         return self.cluster.station_proxies[source, target]
+
+    def configure(self, setting: str, value: str) -> None:
+        """Set a group setting at the first station, whether it is running or not."""
+        station_command("config", "set", self.cluster.stations[0].directory, f"settings/{setting}", value)
 
     # ---- hosts ----
 
     def hosts(self, placed: dict[str, str], workers: int = 2, **options: Any) -> None:
-        """Enrol hosts, start the stations, open the hosts in `workers` processes attach each where `placed` says."""
+        """Enrol hosts, start the stations, and attach each host at its station in `placed`.
+
+        The agents are dealt out in turn to `workers` processes, named w1, w2, and so on.
+        """
         names = list(placed)
         self.cluster.enrol(names)
         self.cluster.start()
@@ -72,129 +82,170 @@ class Bench:
         for name, station in placed.items():
             self.move(name, station)
         for name, station in placed.items():
-            self.wait_attached(name, station)
+            self.place(name, station)
 
     def worker(self, name: str) -> Worker:
-        """An agent process by name, made at first use, not started."""
-        return self.workers.setdefault(name, Worker(self.home, name))
+        """Return the agent process of this name. A new one is not started."""
+        return self.workers.setdefault(name, Worker(self.home, name, ForkedProcess))
 
     def open(self, host: str, worker: str, **options: Any) -> None:
-        """Open an enrolled host's agent in a running process."""
-        self._of[host] = self.worker(worker)
-        self._of[host].open(host, self.cluster.credentials[host], seed=self.seed, **options)
+        """Open the agent of an enrolled host in a running worker."""
+        self._worker_of[host] = self.worker(worker)
+        self._worker_of[host].open(host, self.cluster.credentials[host], seed=self.seed, **options)
 
     def ask(self, host: str, do: str, **fields: Any) -> dict[str, Any]:
-        """A command to a host; see worker.py."""
-        return self._of[host].ask(do, host, **fields)
+        """Send a command of examples/demo/worker.py to a host, and return the reply."""
+        return self._worker_of[host].ask(do, host, **fields)
 
     def send(self, host: str, count: int = 1, to: str | None = None, size: int = 64) -> None:
-        """Queue messages at the application of `host`."""
+        """Have `host` send `count` messages as fast as its agent accepts them. `to` None broadcasts them."""
         self.ask(host, "send", count=count, to=to, size=size)
 
     def move(self, host: str, *stations: str) -> None:
-        """Move, one call right after the other."""
+        """Call `Agent.move` for each station, without waiting in between."""
         self.ask(host, "move", stations=list(stations))
+
+    def place(self, host: str, station: str) -> None:
+        """Wait until a host that was moved is attached at `station`, and repeat the move if it attached elsewhere.
+
+        An agent also tries other stations when its first choice answers slowly, as it may on a busy machine.
+        """
+
+        def attached() -> bool:
+            status = self.status(host)
+            if status["state"] == "open" and status["station"] != station:
+                self.move(host, station)
+            return status["state"] == "open" and status["station"] == station
+
+        until(attached, f"{host} is attached at {station}")
 
     def load(
         self,
         hosts: Sequence[str],
         *,
         rate: float = 20.0,
-        mail: float = 0.4,
+        direct: float = 0.4,
         roam_s: float = 0.0,
         among: Sequence[str] = (),
     ) -> None:
-        """Random load until `quiet`; who roams does so `among` these stations (all)."""
-        stations = among or [station.id for station in self.cluster.stations]
+        """Have `hosts` send at random until `quiet`.
+
+        Args:
+            rate: messages per second and host.
+            direct: the fraction of direct messages; the rest are broadcasts.
+            roam_s: the mean time between moves; 0 for none.
+            among: the stations to move between; by default all.
+        """
+        stations = list(among or [station.id for station in self.cluster.stations])
         for host in hosts:
-            others = [other for other in self._of if other != host]
-            fields = {"rate": rate, "mail": mail if others else 0, "to": others, "roam_s": roam_s}
-            self.ask(host, "load", stations=list(stations), until=600, **fields)
+            others = [other for other in self._worker_of if other != host]
+            fields = {"rate": rate, "direct": direct if others else 0, "to": others, "roam_s": roam_s}
+            self.ask(host, "load", stations=stations, duration_s=600, **fields)
 
     def quiet(self) -> None:
-        """End the load of all hosts."""
-        for host in self._of:
+        """Stop the load of all hosts, and discard what `send` has queued and their agents have not accepted."""
+        for host in self._worker_of:
             self.ask(host, "quiet")
 
     def status(self, host: str) -> dict[str, Any]:
-        """The status of a host's agent."""
-        return self._of[host].status(host)
+        return self._worker_of[host].status(host)
 
-    def wait_attached(self, host: str, station: str | None = None, timeout_s: float = 20.0) -> None:
-        """Wait for an open session, at a certain station if one is named."""
+    def wait_attached(self, host: str, station: str | None = None) -> None:
+        """Wait for an open session, at `station` if one is given."""
 
         def attached() -> bool:
             status = self.status(host)
             return status["state"] == "open" and station in (None, status["station"])
 
-        until(attached, f"{host} attached at {station or 'any station'}", timeout_s)
+        until(attached, f"{host} is attached at {station or 'any station'}")
 
-    # ---- time and verdict ----
+    def wait_stored(self, host: str) -> None:
+        """Wait until stations have stored all messages of earlier calls of `send`."""
 
-    def run_for(self, seconds: float, each_step: Callable[[], None] | None = None) -> None:
-        """Let the load run, doing something between short steps."""
+        def stored() -> bool:
+            status = self.status(host)
+            return status["backlog"] == status["outbox"] == 0
+
+        until(stored, f"the messages of {host} are stored")
+
+    # ---- progress and verdict ----
+
+    def run_for(self, seconds: float, each_step: Callable[[], object] | None = None) -> None:
+        """Let the load run for `seconds`, and call `each_step` about every STEP_S."""
         end = time.monotonic() + seconds
-        while time.monotonic() < end:
+        while (left_s := end - time.monotonic()) > 0:
             if each_step is not None:
                 each_step()
-            time.sleep(STEP_S)
+            time.sleep(left_s if each_step is None else STEP_S)
 
     def progress(self) -> Progress:
-        """What the logs say now."""
-        progress = Progress(self.home / "logs", [host for host in self._of if host not in self.exempt])
+        """Return the progress that the application logs show so far."""
+        progress = Progress(self.home / "logs", self._checked_hosts())
         progress.read()
         return progress
 
-    def wait_delivered(self, timeout_s: float = SETTLE_S) -> None:
-        """Wait until everything sent has been acknowledged by everyone who is owed it."""
+    def wait_progress(self, condition: Callable[[Progress], object], what: str) -> None:
+        """Follow the application logs until `condition` holds."""
         progress = self.progress()
+        until(lambda: progress.read() or condition(progress), what)
 
-        def all_here() -> bool:
-            progress.read()
-            return progress.missing() == 0
+    def wait_delivered(self) -> None:
+        """Wait until the recipients have acknowledged every message, including those of earlier calls of `send`."""
+        for host, worker in self._worker_of.items():
+            if worker.running:
+                until(lambda host=host: not self.status(host)["backlog"], f"{host} has sent its messages")
+        try:
+            self.wait_progress(lambda progress: not progress.missing(), "all messages are delivered")
+        except AssertionError as error:
+            raise AssertionError("\n".join([f"seed {self.seed}: {error}", *self._describe_missing()])) from None
 
-        end = time.monotonic() + timeout_s
-        while not all_here():
-            if time.monotonic() > end:
-                raise AssertionError(self._what_is_missing(progress, timeout_s))
-            time.sleep(STEP_S)
+    def _describe_missing(self) -> list[str]:
+        progress = self.progress()
+        return [
+            f"  {host} lacks {len(missing)}: {', '.join(missing[:5])} ...; {self.status(host)}"
+            for host in self._checked_hosts()
+            if (missing := sorted(progress.missing_at(host)))
+        ]
 
-    def _what_is_missing(self, progress: Progress, timeout_s: float) -> str:
-        text = [f"seed {self.seed}: not delivered within {timeout_s:g} s:"]
-        for host in self._of:
-            if host not in self.exempt and (missing := sorted(progress.missing_at(host))):
-                text.append(f"  {host} misses {len(missing)}: {', '.join(missing[:5])} ...; {self.status(host)}")
-        return "\n".join(text)
+    def settle(self, more_than: int | None = None) -> Verdict:
+        """End all faults, wait for all deliveries, close the agents, and assert that the verdict is good.
 
-    def settle(self, timeout_s: float = SETTLE_S) -> Verdict:
-        """Heal everything, wait for all deliveries, close the agents, judge; the verdict must be good."""
-        self.quiet()
+        Args:
+            more_than: keep the load running until the verdict covers more than this many messages.
+        """
         for proxy in self.relay.proxies:
             proxy.heal()
         for station in self.cluster.stations:
             station.thaw()
         self.cluster.start()
-        self.wait_delivered(timeout_s)
+        if more_than is not None:
+            self.wait_progress(lambda progress: progress.accepted > more_than, f"more than {more_than} messages")
+        self.quiet()
+        self.wait_delivered()
         for worker in self.workers.values():
             worker.close()
         verdict = self.verdict()
         assert verdict.good, "\n".join([f"seed {self.seed}: {verdict.line()}", *verdict.witnesses])
+        assert more_than is None or verdict.messages > more_than
         print(f"seed {self.seed}: {verdict.messages} messages, {verdict.deliveries} deliveries: {verdict.line()}")
         return verdict
 
     def history(self) -> History:
-        """All application logs."""
+        """Return the content of all application logs."""
         return load((self.home / "logs").glob("*.jsonl"))
 
     def verdict(self) -> Verdict:
-        """Judge what the logs hold now."""
+        """Check the application logs as they are."""
         history = self.history()
         for host in self.exempt:
             history.events[host] = [event for event in history.events[host] if event.kind in ("call", "sent", "failed")]
-        return judge(history, [host for host in self._of if host not in self.exempt])
+        return check(history, self._checked_hosts())
+
+    def _checked_hosts(self) -> list[str]:
+        return [host for host in self._worker_of if host not in self.exempt]
 
     def close(self) -> None:
-        """End all processes, whatever state they are in."""
+        """End all processes, whatever their state."""
         for worker in self.workers.values():
             worker.kill()
         self.cluster.close()

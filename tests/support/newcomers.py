@@ -116,7 +116,7 @@ def begin_join(station: Station, token: str) -> subprocess.Popen[str]:
 def let_in(station: Station, sponsor: Station) -> str:
     """Count a newcomer in; returns the token, which is used."""
     token = check_command("mss-station", "invite", sponsor.directory)
-    assert begin_join(station, token).wait(PATIENCE_S) == 0, station.text()
+    assert begin_join(station, token).wait(PATIENCE_S) == 0, station.output()
     return token
 
 

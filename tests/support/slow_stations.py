@@ -166,7 +166,7 @@ def snapshot(group: Group) -> Transfer:
     ada = group.agent("ada")
     group.slow_down()
     newcomer = group.cluster.join(group.s1)
-    assert newcomer.is_made(PATIENCE_S)
+    assert newcomer.has_joined(PATIENCE_S)
     bodies = random_bodies(8, LARGEST)
     send(ada, "bob", bodies)
     newcomer.start()
@@ -204,7 +204,7 @@ def key_rotation(group: Group) -> Transfer:
     group.slow_down()
     with group.measure(group.s2, 0) as transfer:
         station_command("keys", "rotate", group.s1.directory)
-        until(lambda: "keys_rotated" in group.s1.text(), "new keys in use", PATIENCE_S)
+        until(lambda: "keys_rotated" in group.s1.output(), "new keys in use", PATIENCE_S)
         for sender, name, receiver in ((ada, "bob", bob), (bob, "ada", ada)):
             send(sender, name, [b"after"])
             expect(receiver, [b"after"])

@@ -1,4 +1,4 @@
-"""Forward one TCP connection under the conditions of its gate. Everything here runs in the relay's thread."""
+"""Forward one TCP connection under the conditions of its proxy. Everything here runs in the relay's thread."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LOOKAHEAD_S = 0.1
 
 
 class Direction:
-    """The state that all connections of a gate share in one direction."""
+    """The state that all connections of a proxy share in one direction."""
 
     def __init__(self) -> None:
         self.open = asyncio.Event()
@@ -30,7 +30,7 @@ class Direction:
 
 
 class Conditions:
-    """The shape and the injected faults of a gate."""
+    """The shape and the injected faults of a proxy."""
 
     def __init__(self) -> None:
         self.up = Direction()
@@ -42,7 +42,7 @@ class Conditions:
 
 
 class Connection:
-    """One connection through a gate."""
+    """One connection through a proxy."""
 
     def __init__(self, conditions: Conditions, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.conditions = conditions
@@ -73,7 +73,7 @@ class Connection:
             writer.transport.abort()
 
     def expire_if_idle(self) -> None:
-        """Forget the connection for good if it has been idle for longer than the gate allows."""
+        """Forget the connection for good if it has been idle for longer than the proxy allows."""
         limit = self.conditions.idle_limit_s
         if limit is not None and time.monotonic() - self._last_traffic > limit:
             self._forgotten = True

@@ -33,12 +33,12 @@ class LastValues:
         values: dict[str, list[tuple[Message, int]]] = {}
         for event in events:
             message = self._case.messages.get(event.uid)
-            if event.kind not in ("given", "value") or message is None or not message.topic or not message.clock:
+            if event.kind not in ("delivered", "retained") or message is None or not message.topic or not message.clock:
                 continue
             self._compare_stamp(host, event)
             if message.retain:
                 newest[message.topic] = max(newest.get(message.topic, ((), "")), (event.stamp, message.uid))
-            if event.kind == "value":
+            if event.kind == "retained":
                 values.setdefault(message.topic, []).append((message, event.t))
             else:
                 self._compare_values(host, event, message, values.get(message.topic, ()))

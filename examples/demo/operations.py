@@ -56,7 +56,7 @@ class Operator:
     @property
     def members(self) -> list[Station]:
         """The stations of the group, those that join or are down too."""
-        return [station for station in self.cluster.stations if not station.over]
+        return [station for station in self.cluster.stations if not station.retired]
 
     @property
     def awaited(self) -> list[str]:
@@ -81,7 +81,7 @@ class Operator:
     def found(self) -> None:
         """Start the first station and let the others join it, all but one: that one comes later, by `join`."""
         self.cluster.start()
-        for _ in self.cluster.newcomers[1:]:
+        for _ in self.cluster.spares[1:]:
             self.cluster.join(self.cluster.stations[0])
             self.cluster.start()
             self.cluster.wait_serving()
@@ -100,7 +100,7 @@ class Operator:
 
     def join(self) -> None:
         """One more station, by the invitation of any that serves."""
-        if not self.cluster.newcomers:
+        if not self.cluster.spares:
             return
         sponsor = self._rng.choice(self.members)
         newcomer = self.cluster.join(sponsor)
@@ -119,7 +119,7 @@ class Operator:
         def first() -> None:
             self._tell(f"{self._progress.first_at[newcomer.id]} is the first host at {newcomer.id}")
 
-        self._await(f"{newcomer.id} is counted in", newcomer.is_made, start)
+        self._await(f"{newcomer.id} is counted in", newcomer.has_joined, start)
 
     def split(self) -> Sites:
         """Make two sites of the founders."""
@@ -226,12 +226,12 @@ class Operator:
         leaver = self._rng.choice(self.founders)
         station = self._rng.choice([station for station in self.members if station is not leaver])
         told = json.loads(station_command("stations", "retire", station.directory, leaver.id, "--json"))
-        leaver.over = True
+        leaver.retired = True
         self._tell(f"{leaver.id} is being retired in order: its hosts move, {told['heir']} is its heir")
 
         def ended() -> None:
             if leaver.wait_end():
-                raise CommandFailed(f"{leaver.id} did not retire in order:\n{leaver.text()[-4000:]}")
+                raise CommandFailed(f"{leaver.id} did not retire in order:\n{leaver.output()[-4000:]}")
             self.retired += 1
             self._tell(f"{leaver.id} has handed over everything and has ended by itself")
 
