@@ -21,7 +21,7 @@ from roamcast.mss_station.system.files import read_station
 def found_group(directories: Sequence[Path]) -> None:
     """Copy each station's record into the stores of all others. The stations are initialised and not running."""
     wall = time.time_ns() // 1_000
-    records = [read_lan(directory).entries[STATIONS + read_station(directory).card.id] for directory in directories]
+    records = [read_lan(directory).entries[STATIONS + read_station(directory).info.id] for directory in directories]
     for directory in directories:
         with DirectoryLock(directory), open_store(directory, read_station(directory)) as opened:
             missing = [entry for entry in records if entry.key not in opened.image.lan.entries]
