@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import Kind, Row, Vector, raise_to
+from roamcast.middleware.model.rows import Row, Vector, raise_to
 from roamcast.middleware.model.view import View
 
 Stamp = tuple[tuple[int, int], ...]
@@ -19,9 +19,7 @@ Stamp = tuple[tuple[int, int], ...]
 class CausalDelivery:
     """DELIV lives in the table; here are SENT, the stamps of own rows and who waits for what."""
 
-    def __init__(
-        self, own: int, view: View, table: MessageTable, floors: Iterable[Vector], mutants: frozenset[str]
-    ) -> None:
+    def __init__(self, own: int, view: View, table: MessageTable, floors: Iterable[Vector]) -> None:
         """`floors`: Sdep of every custody record, what the next own row must follow at least."""
         self.own = own
         self.view = view
@@ -29,14 +27,11 @@ class CausalDelivery:
         self.sent = table.vector("delivered")
         for floor in floors:
             raise_to(self.sent, floor)
-        if "own_stamps" not in mutants:
-            for row in table.origins[own].rows:
-                for slot, value in row.stamp:
-                    self.sent[slot] = max(self.sent[slot], value)
+        for row in table.origins[own].rows:
+            for slot, value in row.stamp:
+                self.sent[slot] = max(self.sent[slot], value)
         self.sent[own] = table.origins[own].stored
         self._stamped = [0] * table.width
-        self._mutants = mutants
-        self._mail_apart = "mail_apart" in mutants
         self._waiting: dict[tuple[int, int], list[int]] = {}
         self.before: Callable[[Row], None] = lambda row: None
         """Called when a row is about to take its place."""
@@ -84,10 +79,8 @@ class CausalDelivery:
             stream = self.table.origins[slot]
             while (row := stream.get(stream.delivered + 1)) is not None and (slot != self.own or row.n <= copied):
                 blocker = next((x for x in row.stamp if self.table.origins[x[0]].delivered < x[1]), None)
-                if blocker is not None and self.view.final and "no_void" not in self._mutants:
+                if blocker is not None and self.view.final:
                     blocker = self._blocker(row)
-                if self._mail_apart and row.kind is Kind.MAIL:
-                    blocker = None
                 if blocker is not None:
                     waiting = self._waiting.setdefault(blocker, [])
                     if slot not in waiting:

@@ -18,14 +18,12 @@ class Holding:
         awaits: whether a record of this sender is waited for (not if that station has ended).
     """
 
-    def __init__(
-        self, image: MailImage, rules: Rules, awaits: Callable[[int], bool], mutants: frozenset[str] = frozenset()
-    ) -> None:
+    def __init__(self, image: MailImage, rules: Rules, awaits: Callable[[int], bool]) -> None:
         self.bytes = 0
         self._image = image
         self._rules = rules
         self._awaits = awaits
-        self._looks_at_held = rules.looks_at_held and "held_unseen" not in mutants
+        self._looks_at_held = rules.looks_at_held
         self._numbers: dict[int, list[int]] = {}
         """Sender -> numbers of its mail here, ascending."""
         self._waiting: dict[int, list[MailId]] = {}

@@ -52,7 +52,6 @@ class MailStation:
         peers: slots of all other stations that have not ended.
         image: what the store holds; taken over.
         rules: the paper's rules as corrected; others only in tests.
-        mutants: rules switched off, for tests that show that the rules are needed.
     """
 
     def __init__(
@@ -62,7 +61,6 @@ class MailStation:
         image: MailImage,
         settings: MailSettings,
         rules: Rules | None = None,
-        mutants: frozenset[str] = frozenset(),
     ) -> None:
         self._own = own
         self._peers = set(peers) - image.retired
@@ -70,8 +68,7 @@ class MailStation:
         self._image = image
         self._settings = settings
         self._rules = rules or Rules()
-        self._mutants = mutants
-        self._holding = Holding(image, self._rules, self._awaits, mutants)
+        self._holding = Holding(image, self._rules, self._awaits)
         self._sending = {peer: Sending(image.outgoing.get(peer, {}), settings) for peer in sorted(self._peers)}
         self._inbox_bytes = sum(item.size for item in image.inbox.values())
         self._risen: dict[int, None] = {}
@@ -93,7 +90,7 @@ class MailStation:
         """Close the tick: the ordered effects of everything since `begin`."""
         acks = [SendMail(peer, MailAcks(tuple(numbers))) for peer, numbers in self._acks.items()]
         self._acks = {}
-        out = [*acks, *self._out] if "ack_early" in self._mutants else [*self._out, *acks]
+        out = [*self._out, *acks]
         self._out = []
         for peer, sending in self._sending.items():
             outgoing = self._image.outgoing.get(peer)
@@ -119,8 +116,6 @@ class MailStation:
         if to == own:
             self._to_inbox(own, number, body)
         else:
-            if "supersede_early" in self._mutants:
-                self._supersede(mail)
             self._write(PutSRecord(own, to, number))
             self._write(PutOutgoing(mail))
             self._sending[to].add(mail)
@@ -183,8 +178,7 @@ class MailStation:
             return
         number = mail.number
         if image.counts.get(sender, 0) >= number or mail.id in image.held:
-            if "duplicates_silent" not in self._mutants:
-                self._acks.setdefault(sender, {})[number] = None
+            self._acks.setdefault(sender, {})[number] = None
             return
         blocked = self._holding.blocked_by(mail)
         if self._inbox_bytes >= settings.inbox_bytes_max or self._is_too_much(mail, blocked is not None):
@@ -204,7 +198,7 @@ class MailStation:
 
         So what all the others wait for is never kept out by them.
         """
-        if not held and "deliverable_limited" not in self._mutants:
+        if not held:
             return False
         return self._holding.bytes + mail.size > self._settings.held_bytes_max
 
@@ -239,7 +233,7 @@ class MailStation:
     # ---- delivery ----
 
     def _awaits(self, sender: int) -> bool:
-        return sender not in self._image.retired or "retired_awaited" in self._mutants
+        return sender not in self._image.retired
 
     def _deliver(self, mail: Mail) -> None:
         """DELIVER of A.b: all by V as it was, then V. Records of stations that have ended do not come back."""
@@ -247,7 +241,7 @@ class MailStation:
         attached = {
             (sender, receiver): number
             for sender, receiver, number in mail.records
-            if not {sender, receiver} & image.retired or "retired_recorded" in self._mutants
+            if not {sender, receiver} & image.retired
         }
         changes = self._rules.merge(image.counts, image.records, mail, attached)
         for (sender, receiver), number in changes.items():

@@ -48,15 +48,14 @@ class Expiry:
         if self.gate.linked:
             ledger.write_row(kind, *record.mh, PutRecord(record.image()), *writes)
         else:
-            ledger.save(record, "tombstone", *writes)
+            ledger.save(record, *writes)
         self._free_former(record)
 
     def _entomb(self, record: Record) -> None:
         record.state = "tomb"
         record.join = 0
         self.subscriptions.end_all(record)
-        if "tomb_no_u" not in self.ledger.mutants:
-            record.base = merged(record.base, self.ledger.vector())
+        record.base = merged(record.base, self.ledger.vector())
         if record.link and record.confirmed:
             record.ready = True
 
@@ -66,7 +65,7 @@ class Expiry:
         self._entomb(record)
         record.base = merged(record.base, bound)
         ledger.log(MEMBER, *record.mh, EXPIRED, record.base)
-        ledger.save(record, "tombstone", *ledger.spools.trim(record, ledger.table.last_position))
+        ledger.save(record, *ledger.spools.trim(record, ledger.table.last_position))
         self._free_former(record)
 
     def _free_former(self, record: Record) -> None:

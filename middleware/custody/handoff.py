@@ -106,7 +106,7 @@ class Handoff:
         if frame.e > record.ep + EPOCH_LEAP_MAX:
             ledger.out.append(Reject(station, "bad-epoch", f"HANDOFF_REQ names attempt {frame.e}"))
             return
-        if frame.e <= record.ep and "no_epoch" not in ledger.mutants:
+        if frame.e <= record.ep:
             ledger.ask(station, Cancel(mh, frame.e, record.ep))
             return
         if record.join and frame.le != record.sess:
@@ -122,8 +122,7 @@ class Handoff:
             else:
                 ledger.ask(station, HandoffNack(mh, frame.e))
             return
-        if "late_data" not in ledger.mutants:
-            self.sessions.end_session(record)
+        self.sessions.end_session(record)
         self.sessions.claim(record, frame.le, frame.c)
         former, record.moved_to = record.moved_to, promise
         record.ep, record.succ_ok = frame.e, False
@@ -132,9 +131,9 @@ class Handoff:
             record.state = "moved"
             writes = self.sessions.downlink.bodies.in_flight(record) if is_unsettled(ledger, record) else []
         ledger.log(HANDOFF, *mh, frame.e, station)
-        ledger.save(record, "moved", *writes)
+        ledger.save(record, *writes)
         self._send_state(record, station, frame)
-        if former is not None and "no_cancel_push" not in ledger.mutants:
+        if former is not None:
             ledger.ask(former[0], Cancel(mh, former[1], frame.e))
         if record.link and record.ready and record.prev is not None:
             ledger.ask(record.prev, Accept(mh, record.arr))
@@ -151,8 +150,8 @@ class Handoff:
             record.mh,
             request.e,
             record.base,
-            () if "no_sent" in ledger.mutants else sent,
-            0 if "no_lastseq" in ledger.mutants else record.lastseq,
+            sent,
+            record.lastseq,
             record.last_id,
             record.gap or record.state == "tomb",
             ledger.hlc,
@@ -182,17 +181,13 @@ class Handoff:
     def _accept(self, station: int, mh: MH, e: int) -> None:
         ledger = self.ledger
         record = ledger.promised(mh, (station, e))
-        if "moving_by_h" in ledger.mutants:
-            for other in list(ledger.records.get(mh, {}).values()):
-                if other.state == "moved" and other is not record:
-                    ledger.drop(other)
         if record is not None:
             ledger.whereabouts.found(mh[0], station, ledger.hlc)
             if record.link:
                 if record.state != "done":
                     record.state, record.ready = "done", True
                     freed = ledger.spools.trim(record, ledger.table.last_position)
-                    ledger.save(record, "deletion", *freed)
+                    ledger.save(record, *freed)
                     self.asking.schedule(record)
                 if record.prev is not None:
                     ledger.ask(record.prev, Accept(mh, record.arr))
@@ -209,7 +204,7 @@ class Handoff:
         if record.state == "moved":
             record.state = "open"
             record.away_from, record.away_since = self.ledger.now, self.ledger.wall
-        self.ledger.save(record, "fallback")
+        self.ledger.save(record)
         self.asking.schedule(record)
 
     def _expire(self, station: int, mh: MH, e: int, bound: Vector) -> None:
@@ -226,7 +221,7 @@ class Handoff:
         record = self.ledger.promised(mh, (station, e))
         if record is not None and record.state == "moved" and not record.succ_ok:
             record.succ_ok = True
-            self.ledger.save(record, "succ_ok")
+            self.ledger.save(record)
 
     # ---- at the new station ----
 
@@ -297,15 +292,11 @@ class Handoff:
             ephemeral=hello.ephemeral,
             ext=tuple(sorted(ext.items())),
         )
-        if "no_shown" in ledger.mutants:
-            record.set_shown(None)
         ledger.merge_clock(state.hlc)  # what the host sends next is later than all that it has seen
         ledger.causal.depend(record.sdep)
         entries = [item for i in range(state.parts) for item in pending.parts[i]]
         writes = ledger.spools.add(record, [(i - len(entries), item) for i, item in enumerate(entries)])
         self.sessions.open(record, pending.channel, hello, [*writes, PutClock(ledger.hlc)])
-        if "accept_on_state" in ledger.mutants:
-            ledger.ask(pending.former, Accept(state.mh, state.e))
 
     def _released(self, station: int, mh: MH, e: int) -> None:
         record = self.ledger.get(mh, e)
@@ -316,7 +307,7 @@ class Handoff:
         if record.state == "done":
             self.ledger.drop(record)
         else:
-            self.ledger.save(record, "released")
+            self.ledger.save(record)
 
     def _cancel(self, station: int, mh: MH, e: int, highest: int) -> None:
         pending = self.sessions.pending.get(mh)
@@ -359,7 +350,7 @@ class Handoff:
         record = self.ledger.get(mh, e)
         if record is not None and record.prev == station and record.state == "tomb" and not record.exp_acked:
             record.exp_acked = True
-            self.ledger.save(record, "exp_acked")
+            self.ledger.save(record)
 
     # ---- timers ----
 

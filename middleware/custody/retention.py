@@ -100,19 +100,16 @@ class Retention:
                 self.spool(record)
             elif self._purgeable(record):
                 ledger.drop(record)
-            elif record.live and "ready_by_ack" not in ledger.mutants:
+            elif record.live:
                 self.asking.try_ready(record)  # a right that went may have taken what was owed last
         firsts = {r.key: first_owed(ledger, r) for r in ledger.all_records() if r.live}
-        if "skip_holds" in ledger.mutants:
-            firsts = {r.key: min(firsts[r.key], max(r.acked_c, 0) + 1) for r in ledger.all_records() if r.live}
-        held = [self._bodies.first(r, 0) for _, r in ledger.held.values() if "lean_held" not in ledger.mutants]
+        held = [self._bodies.first(r, 0) for _, r in ledger.held.values()]
         self._announce(min([*firsts.values(), *held], default=ledger.table.last_position + 1))
         floors = self._floors()
-        if "ckpt" not in ledger.mutants:
-            self._checkpoint(firsts)
+        self._checkpoint(firsts)
         drops: list[Write] = [*ledger.last.dropping(self._rows_below(floors))]
         drops += [DropRows(slot, floor) for slot, floor in floors]
-        drops += [] if "no_taken" in ledger.mutants else self._taken(floors)
+        drops += self._taken(floors)
         if drops:
             if ledger.settings.lean_bytes:
                 ledger.whereabouts.read()
@@ -128,10 +125,8 @@ class Retention:
     def is_absent(self, record: Record) -> bool:
         """Whether the record is to be served from a spool now (one-order.md 3.6)."""
         ledger, settings = self.ledger, self.ledger.settings
-        if "no_spool" in ledger.mutants:
-            return False
         if record.state == "moved":
-            return record.succ_ok or "moved_spool" in ledger.mutants
+            return record.succ_ok
         if not record.live:
             return False
         if record.channel is None:
@@ -148,14 +143,9 @@ class Retention:
         entries, end = self._bodies.ready(record, record.acked_c)
         vector = ledger.table.vector_at(end)
         if entries or raised(record.base, vector) != record.base:
-            if "front_kept" not in ledger.mutants:
-                self.downlink.stand_apart(record)
+            self.downlink.stand_apart(record)
             writes = fold(ledger, record, entries, end, vector)
-            if "spool" in ledger.mutants:
-                ledger.persist(PutRecord(record.image()))
-                ledger.persist(*writes)
-            else:
-                ledger.persist(*writes, PutRecord(record.image()))
+            ledger.persist(*writes, PutRecord(record.image()))
             if record.link and not record.ready:
                 self.asking.schedule(record)
         self.asking.try_ready(record)
@@ -195,8 +185,6 @@ class Retention:
     def _announce(self, first: int) -> None:
         """R := DELIV before the first owed entry of anybody, and below the bases of moved records; it never falls."""
         ledger = self.ledger
-        if "no_acked" in ledger.mutants:
-            first = ledger.table.last_position + 1
         reduce = ledger.table.vector_at(first - 1)
         for record in ledger.all_records():
             if record.state == "moved":
@@ -223,8 +211,6 @@ class Retention:
         for record in ledger.all_records():
             first = firsts.get(record.key)
             if first is None or not record.live:
-                continue
-            if "ckpt_acked_only" in ledger.mutants and record.acked_c == record.base_c:
                 continue
             if first not in vectors:
                 vectors[first] = ledger.table.vector_at(first - 1)

@@ -78,7 +78,7 @@ class Asking:
     def questions(self, record: Record) -> list[tuple[int, CustodyFrame]]:
         """(station, frame) of everything the record has to ask now."""
         asked: list[tuple[int, CustodyFrame]] = []
-        mh, mutants = record.mh, self.ledger.mutants
+        mh = record.mh
         if record.link and record.prev == EVERYWHERE:
             asked += self._of_lost(record)
         elif record.link and record.prev is not None:
@@ -89,24 +89,24 @@ class Asking:
                     asked.append((record.prev, Expire(mh, record.arr, record.base)))
             elif self._may_say_spooled(record):
                 asked.append((record.prev, Spooled(mh, record.arr)))
-            if record.state == "open" and not record.confirmed and "no_query" not in mutants:
+            if record.state == "open" and not record.confirmed:
                 asked.append((record.prev, Query(mh, record.arr)))
-        if record.state == "moved" and record.moved_to is not None and "no_probe" not in mutants:
+        if record.state == "moved" and record.moved_to is not None:
             asked.append((record.moved_to[0], Probe(mh, record.moved_to[1])))
         return asked
 
     def _of_lost(self, record: Record) -> list[tuple[int, CustodyFrame]]:
         """Its former station is lost: all are told that the host is here, or asked whether it has been elsewhere."""
-        if record.ready and "no_claimed" not in self.ledger.mutants:
+        if record.ready:
             told = [slot for slot in self.ledger.view.living if slot not in record.noted]
             return [(slot, Claimed(record.mh, record.arr)) for slot in told]
-        if record.state == "open" and not record.confirmed and "no_group_query" not in self.ledger.mutants:
+        if record.state == "open" and not record.confirmed:
             return [(slot, GroupQuery(record.mh, record.arr)) for slot in self.ledger.view.living]
         return []
 
     def _may_say_spooled(self, record: Record) -> bool:
         """Its own spool covers all that this station had announced when custody came."""
-        if "no_spooled" in self.ledger.mutants or not covers(record.base, record.t_vector):
+        if not covers(record.base, record.t_vector):
             return False
         return (record.state == "open" and not record.confirmed) or (record.state == "moved" and record.succ_ok)
 
@@ -114,7 +114,7 @@ class Asking:
         """After an acknowledgement or a spooling: accept custody for good once the host is past its arrival."""
         if record.link and not record.ready and record.confirmed and settled(self.ledger, record):
             record.ready = True
-            self.ledger.save(record, "ready")
+            self.ledger.save(record)
             if record.prev is not None:
                 self.ledger.ask(record.prev, Accept(record.mh, record.arr))
             self.schedule(record)

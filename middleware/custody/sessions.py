@@ -122,7 +122,7 @@ class Sessions:
             return
         pending = self.pending.get(mh)
         highest = max(ledger.highest_epoch(mh), pending.hello.e if pending else 0)
-        if frame.e <= highest and "no_epoch" not in ledger.mutants:
+        if frame.e <= highest:
             ledger.tell(channel, Stale(highest))
             return
         if frame.e > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
@@ -187,7 +187,7 @@ class Sessions:
         record.ephemeral = frame.ephemeral
         former, record.moved_to = record.moved_to, None
         self.open(record, channel, frame)
-        if former is not None and "no_cancel_push" not in ledger.mutants:
+        if former is not None:
             ledger.ask(former[0], Cancel(mh, former[1], frame.e))
 
     def reset(self, channel: Channel, mh: MH, e: int) -> None:
@@ -266,14 +266,13 @@ class Sessions:
             if anchor > record.acked_c:
                 ledger.log(ACK, *record.mh, le, c)
         else:
-            anchor = c if "claim_c_old" in ledger.mutants else record.base_c
+            anchor = record.base_c
         record.acked_c = record.base_c = anchor
         if record.state == "open":
             trimmed = ledger.spools.trim(record, anchor)
             if trimmed:
                 ledger.persist(*trimmed)
-            exact = "claim_exact" in ledger.mutants
-            before = min(anchor, ledger.table.last_position) if exact else first_owed(ledger, record) - 1
+            before = first_owed(ledger, record) - 1
             advance(ledger, record, before)
         record.le, record.closed = le, True
         if record.link and record.confirmed and settled(ledger, record):
@@ -301,8 +300,7 @@ class Sessions:
             self.subscriptions.end_all(record, frame.e)
             writes += ledger.spools.trim(record, ledger.table.last_position)
         record.state = "open"
-        if "strip_open" not in ledger.mutants:
-            writes += self.subscriptions.denied(record, frame.e) or []
+        writes += self.subscriptions.denied(record, frame.e) or []
         writes += ledger.spools.renumber(record)
         at = JOINED_AT if record.join else -len(record.spool) - 1
         if record.join:
@@ -321,7 +319,7 @@ class Sessions:
         ledger.channels[channel] = record
         if not record.join:
             log_session(ledger, record, frame.le, frame.c, record.gap)
-        ledger.save(record, "open", *writes)
+        ledger.save(record, *writes)
         settings, uncopied = ledger.settings, ledger.uncopied().get(record.mh)
         welcome = Welcome(
             EXTENDED_VERSION if record.extended else PROTOCOL_VERSION,
@@ -365,12 +363,12 @@ class Sessions:
         gap_told, record.gap = record.gap, False
         record.le, record.closed = record.sess, False
         self.subscriptions.confirmed(record)
-        if record.link and not record.ready and (settled(ledger, record) or "accept_early" in ledger.mutants):
+        if record.link and not record.ready and settled(ledger, record):
             record.ready = True
         if record.join:
             self.joins.confirm(record, gap_told)
         else:
-            ledger.save(record, "confirm")
+            ledger.save(record)
         if record.link and record.ready and record.prev is not None:
             ledger.ask(record.prev, Accept(record.mh, record.arr))
         self.asking.schedule(record)

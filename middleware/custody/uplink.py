@@ -90,8 +90,7 @@ class Uplink:
             if isinstance(frame, Fragment):
                 self._progress[channel] = None
             return
-        late = "late_data" in self.ledger.mutants and isinstance(frame, (Data, TopicData))
-        if (frame.e != record.sess or record.state != "open") and not late:
+        if frame.e != record.sess or record.state != "open":
             self.ledger.tell(channel, NoSession())
             return
         record.heard = self.ledger.now

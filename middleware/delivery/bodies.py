@@ -84,7 +84,7 @@ class Bodies:
         entries, end = self.ready(record, record.acked_c)
         end = min(end, max(record.sent, record.sent_before))
         taken = [one for one in entries if one[0] <= end]
-        if not taken or "order_anew" in self.ledger.mutants:
+        if not taken:
             return []
         return fold(self.ledger, record, taken, end, self.ledger.table.vector_at(end))
 
@@ -108,8 +108,6 @@ class Bodies:
         where that covers the log.
         """
         stream = owed(self.ledger, record, after)
-        if "hole" in self.ledger.mutants:
-            return [one for one in stream if not one[1].lean], self.ledger.table.last_position
         end = self.first(record, after) - 1
         return list(takewhile(lambda one: one[0] <= end, stream)), end
 
@@ -123,7 +121,7 @@ class Bodies:
         unguarded = [row for _, row in self.missing(host, base) if row.n <= entry(passed, row.slot)]
         for row in unguarded[:AHEAD]:
             self._want(row).until = ledger.now + LEASE
-        return bool(unguarded) and "lean_unguarded" not in ledger.mutants
+        return bool(unguarded)
 
     def _want(self, row: Row) -> _Wanted:
         wanted = self._wanted.get(row.id)
@@ -197,7 +195,7 @@ class Bodies:
             if fifo.timing.is_transferring(origin, self.ledger.now):
                 return origin
             others = [i for i in fifo.peers if i != origin and fifo.is_live(i, self.ledger.now)]
-            ring = [origin, *others] if wanted.tries >= 2 and "origin_alone" not in self.ledger.mutants else [origin]
+            ring = [origin, *others] if wanted.tries >= 2 else [origin]
         else:
             left = [i for i in fifo.peers if i not in wanted.lacking]
             ring = [i for i in left if fifo.is_live(i, self.ledger.now)] or left
@@ -276,7 +274,7 @@ class Bodies:
         for n in frame.lacking if frame.since == self._since and frame.origin not in ledger.view.living else ():
             wanted = self._wanted.get((frame.origin, n))
             if wanted is not None:
-                wanted.lacking |= set(ledger.fifo.peers) if "one_lacks" in ledger.mutants else {station}
+                wanted.lacking |= {station}
                 wanted.due = self._due = ledger.now
 
     def _go_on(self, records: list[Record]) -> None:

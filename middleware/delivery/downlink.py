@@ -224,8 +224,6 @@ class Downlink:
             for channel, record in self._beside.items():
                 if channel not in concerned:
                     alike.setdefault((record.sent, (), 0), []).append(channel)
-        if "mail_shared" in self.ledger.mutants and broadcast:
-            alike = {(prev, (), 0): channels for (prev, _, _), channels in alike.items()}
         on = self._spoken
         return [
             (prev, [*mail, *chain.from_iterable(on[topic] for topic in sets[number])], channels)
@@ -342,7 +340,7 @@ class Downlink:
         room, room_bytes = self._room(record)
         if room <= 0:
             return [], False, None
-        covered = covers(self.ledger.table.vector("delivered"), record.base) or "sub_at_once" in self.ledger.mutants
+        covered = covers(self.ledger.table.vector("delivered"), record.base)
         idle = room == settings.window_entries
         entries: Entries = []
         size = 0
@@ -357,8 +355,6 @@ class Downlink:
             if not covered and is_sub(holder):
                 return entries, False, self._stalled
             if holder.lean:
-                if "hole" in self.ledger.mutants:
-                    continue
                 self.bodies.first(record, after)
                 return entries, False, self._awaiting
             entries.append((position, holder))
@@ -374,7 +370,7 @@ class Downlink:
         if not isinstance(holder, SpoolItem) or not is_sub(holder):
             return None
         value = self.ledger.last.given_with(holder.topic, None if spooled else position, record.base)
-        if value is None or not spooled or "ret_always" in self.ledger.mutants:
+        if value is None or not spooled:
             return value
         behind = (entry.item for entry in record.spool if entry.position > position)
         other = (one for one in behind if one.topic == holder.topic)  # the value itself, or the subscription ends there

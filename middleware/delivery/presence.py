@@ -98,8 +98,8 @@ class Presence:
             if value is None or topic < PRESENCE or value.slot not in (slot, ledger.own) or value.order[2]:
                 continue
             known, records = ledger.hosts.get(host), [r for r in ledger.of_host(host) if not r.join]
-            if "p_older" not in ledger.mutants:  # what is left of an attempt before that one says nothing of it
-                records = [r for r in records if r.channel is not None or (r.order, r.ep) >= value.order[:2]]
+            # what is left of an attempt before that one says nothing of it
+            records = [r for r in records if r.channel is not None or (r.order, r.ep) >= value.order[:2]]
             if any(r.shown is not None and (r.shown[1] or r.shown[0] >= value.order[1]) for r in records):
                 continue  # it tells by itself, or has just done so
             if any(not self._is_away(record, value.order[:2]) for record in records):
@@ -113,7 +113,7 @@ class Presence:
 
         Of an incarnation that is no more it is certain wherever custody is.
         """
-        if attempt[0] < record.order and record.channel is None and "p_of_former" not in self.ledger.mutants:
+        if attempt[0] < record.order and record.channel is None:
             return True
         here = record.live and record.confirmed and record.channel is None
         return here and attempt <= (record.order, record.ep)
@@ -149,7 +149,7 @@ class Presence:
         newest = ledger.last.get(PRESENCE | record.mh[0])
         record.set_shown((epoch, attached))
         late = newest is not None and newest.order >= (record.order, epoch, not attached)
-        if late and "p_stale" not in ledger.mutants:  # a newer attempt has spoken, elsewhere
+        if late:  # a newer attempt has spoken, elsewhere
             ledger.persist(PutRecord(record.image()))
             return
         self._write(*record.mh, (record.order, 0), epoch, attached, PutRecord(record.image()))

@@ -135,15 +135,13 @@ class Subscriptions:
         for _, row in stream.changes(ledger, record):
             if row.kind is Kind.SUB:
                 look(row.addressee, row.id)
-        if "strip_subs_only" not in ledger.mutants:
-            for spooled in record.spool:
-                if spooled.item.topic:
-                    look(spooled.item.topic, spooled.item.sub)
+        for spooled in record.spool:
+            if spooled.item.topic:
+                look(spooled.item.topic, spooled.item.sub)
         if not found:
             return None
         writes = ledger.spools.drop(record, lambda item: item.topic > 0 and item.sub in found)
-        if "no_dead" not in ledger.mutants:
-            self._bury(record, {sub: ledger.topic_name(topic) for sub, topic in found.items()})
+        self._bury(record, {sub: ledger.topic_name(topic) for sub, topic in found.items()})
         record.set_subs({topic: sub for topic, sub in record.subs.items() if sub not in found})
         if record.channel in self._of:
             self.stripped.add(record.channel)
@@ -202,8 +200,8 @@ class Subscriptions:
 
     def tell(self, record: Record) -> None:
         """What the host may not know, once its session is confirmed: before, it can still be forgotten."""
-        confirmed = record.le == record.sess or "notice_early" in self.ledger.mutants
-        if record.channel is None or not confirmed or record.join or "no_notice" in self.ledger.mutants:
+        confirmed = record.le == record.sess
+        if record.channel is None or not confirmed or record.join:
             return
         if ended := self.untold(record):
             self.ledger.tell(record.channel, Unsubscribed(record.sess, ended))

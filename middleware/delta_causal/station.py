@@ -30,7 +30,6 @@ class LiveStation:
         own: slot of this station.
         peers: slots of all other stations that have not ended.
         now: reading of the clock, microseconds.
-        mutants: rules switched off, for tests that show that the rules are needed.
     """
 
     def __init__(
@@ -39,23 +38,21 @@ class LiveStation:
         peers: Iterable[int],
         settings: LiveSettings,
         now: int,
-        mutants: frozenset[str] = frozenset(),
     ) -> None:
         self._own = own
         self._peers = set(peers)
         self._known = {*self._peers, own}
         """Every slot that there is or was."""
         ensure(own not in self._peers, "a station is not its own peer")
-        self._mutants = mutants
         self._clock = now
         self._last = 0
         """The largest stamp in the past of this station."""
-        self._begin(settings, 0 if "no_quarantine" in mutants else settings.quiet)
+        self._begin(settings, settings.quiet)
 
     def _begin(self, settings: LiveSettings, pause: int) -> None:
         """Nothing is known of the past, and all of it is over once the pause is."""
         self._use(settings)
-        self._window = Window(self._own, settings.delta, self._mutants)
+        self._window = Window(self._own, settings.delta)
         self._lists = Lists()
         self.quiet_until = max(self._clock, self._last) + pause
         """Nothing is sent or taken up to this reading."""
@@ -74,7 +71,7 @@ class LiveStation:
         """
         self._advance(now)
         to = None if destinations is None else tuple(sorted(set(destinations)))
-        stamp = max(self._clock, self._last + ("equal_stamps" not in self._mutants))
+        stamp = max(self._clock, self._last + 1)
         self._check_send(to, body, stamp)
         self._last = stamp
         past = self._lists.without(stamp - self._settings.delta)
@@ -239,7 +236,7 @@ class LiveStation:
     # ---- rules ----
 
     def _advance(self, now: int) -> None:
-        self._clock = now if "clock_back" in self._mutants else max(self._clock, now)
+        self._clock = max(self._clock, now)
 
     def _check_send(self, to: tuple[int, ...] | None, body: bytes, stamp: int) -> None:
         settings = self._settings
@@ -258,16 +255,16 @@ class LiveStation:
         return fault_of(message, sender, self._own, self._known, self._settings)
 
     def _dropped_for(self, message: LiveMessage) -> Why | None:
-        clock, settings, mutants = self._clock, self._settings, self._mutants
+        clock, settings = self._clock, self._settings
         if clock <= self.quiet_until:
             return Why.QUIET
-        if message.delta != settings.delta and "any_delta" not in mutants:
+        if message.delta != settings.delta:
             return Why.DELTA
-        if message.stamp > clock + settings.skew and "ahead_taken" not in mutants:
+        if message.stamp > clock + settings.skew:
             return Why.AHEAD
         if clock > message.stamp + settings.delta:
             return Why.LATE
-        if message.id in self._window and "duplicates_taken" not in mutants:
+        if message.id in self._window:
             return Why.DUPLICATE
         if message.stamp <= self._window.settled:
             return Why.OVERTAKEN
@@ -282,14 +279,12 @@ class LiveStation:
 
     def _awaited(self, message: LiveMessage) -> Past:
         past = message.past.of(self._own)
-        return Past(past.entries) if "cut_ignored" in self._mutants else self._rule.awaited(past)
+        return self._rule.awaited(past)
 
     def _poll(self) -> list[LiveEffect]:
         """Deliver what is ready, then forget what is over."""
         effects: list[LiveEffect] = []
         while message := self._window.next_ready(self._clock):
-            if "late_at_poll" in self._mutants and self._clock > message.stamp + self._settings.delta:
-                continue
             self._merge(message)
             effects.append(Deliver(message))
         self._window.forget(self._clock)
@@ -300,10 +295,7 @@ class LiveStation:
 
         Lists of this station itself are left out: whatever they name is settled here.
         """
-        if "raw_stamps" not in self._mutants:
-            self._last = max(self._last, message.stamp)
-        if "no_merge" in self._mutants:
-            return
+        self._last = max(self._last, message.stamp)
         mine, its, delivered = self._lists, message.past, self._rule.delivered
         to = message.destinations
         rest = delivered(mine.rest, its.rest, message.id, to is None)

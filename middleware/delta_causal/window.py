@@ -20,13 +20,12 @@ Block = tuple[int, Id | None]
 class Window:
     """Of one station. Readings of the clock never go back."""
 
-    def __init__(self, own: int, delta: int, mutants: frozenset[str] = frozenset()) -> None:
+    def __init__(self, own: int, delta: int) -> None:
         self.held: Counter[int] = Counter()
         """Sender -> messages in the window."""
         self.bytes_waiting = 0
         self._own = own
         self._delta = delta
-        self._mutants = mutants
         self._messages: dict[Id, LiveMessage | None] = {}
         """None: delivered."""
         self._ages: list[Id] = []
@@ -128,7 +127,7 @@ class Window:
 
     def _block(self, awaited: Past, clock: int) -> Block | None:
         """The first thing of `awaited` that is not settled. What is over is settled, and what was delivered here."""
-        over = max(clock - self._delta + ("deadline_inclusive" in self._mutants), self.settled + 1)
+        over = max(clock - self._delta, self.settled + 1)
         if awaited.horizon >= over:
             return awaited.horizon + self._delta + 1, None
         for entry in awaited.entries:
@@ -137,8 +136,6 @@ class Window:
         return None
 
     def _is_delivered(self, entry: Id) -> bool:
-        if "stamp_only" in self._mutants:
-            return any(name[0] == entry[0] and message is None for name, message in self._messages.items())
         return entry in self._messages and self._messages[entry] is None
 
     def _is_over(self, message: Id, clock: int) -> bool:

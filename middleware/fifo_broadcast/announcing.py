@@ -75,8 +75,6 @@ class Announcing:
         standing = self._standing
         if not standing.place.far:
             return None
-        if "views_near" in standing.mutants:
-            return standing.place.near
         words, view = standing.words.say(), standing.words.view
         unsettled = bool(words.closings) or bool(view.closed.keys() - view.dropped)
         if words != self._said_view or (unsettled and now >= self.full_due):
@@ -108,7 +106,7 @@ class Announcing:
         standing = self._standing
         if self._want_all:
             return tuple(i for i in standing.peers if i not in standing.place.far or i not in standing.words.views)
-        if now < standing.progress + standing.patience or "no_poll" in standing.mutants:
+        if now < standing.progress + standing.patience:
             return ()
         want = tuple(self._lagging(now))
         if not want or now < self._poll_due(want):
@@ -128,7 +126,7 @@ class Announcing:
         due = [self.full_due]
         if standing.dirty or self.owe_full or self._want_all or self._owed_far:
             due.append(self._claims_at + standing.settings.claims_tick)
-        if "no_poll" not in standing.mutants and (lagging := self._lagging(now)):
+        if lagging := self._lagging(now):
             due.append(self._poll_due(lagging))
         return min(due)
 
@@ -142,12 +140,7 @@ class Announcing:
     def _seen(self) -> tuple[list[int], list[int], list[int]]:
         """What holds at all that this gateway sees."""
         standing = self._standing
-        stored, stable, reduce = self._own()
-        return (
-            stored if "own_for_all" in standing.mutants else standing.accepted.seen,
-            stable if "stable_for_all" in standing.mutants else standing.stable_claims.seen,
-            reduce if "reduce_for_all" in standing.mutants else standing.reduce.seen,
-        )
+        return standing.accepted.seen, standing.stable_claims.seen, standing.reduce.seen
 
     def _entries(self, kind: int, vector: list[int], full: bool) -> Entries:
         said = self._said[kind]

@@ -39,10 +39,9 @@ class FifoEntity(PeerState):
         view: View,
         settings: Settings,
         table: MessageTable,
-        mutants: frozenset[str],
         layout: Layout = FLAT,
     ) -> None:
-        super().__init__(own, view, settings, table, mutants, layout)
+        super().__init__(own, view, settings, table, layout)
         self._early: dict[int, dict[int, Row]] = {}
         self._repair = Repair(self)
         self._forwarding = Forwarding(self)
@@ -127,8 +126,6 @@ class FifoEntity(PeerState):
                 continue
             if row.steps is None or row.n not in early:
                 early[row.n] = row
-            if "base_newest" in self.mutants:
-                self.stamps.resolve(row)
             while (head := early.pop(rows.stored + 1, None)) is not None:
                 if (gap := self.stamps.resolve(head)) is not None:
                     built_on_nothing = True
@@ -203,7 +200,7 @@ class FifoEntity(PeerState):
     def _merge_beyond(self, sender: int, beyond: Beyond) -> None:
         """What a gateway claims for all that it sees counts if it sees the same group in the same clusters."""
         self.down[sender] = beyond.down
-        if beyond.mark != self.place.mark and "any_mark" not in self.mutants:
+        if beyond.mark != self.place.mark:
             return
         for slot, value in beyond.stored:
             if self.accepted.merge_beyond(sender, slot, value):

@@ -74,7 +74,7 @@ class Forwarding:
         if self.sent >= stored:
             return []
         near = standing.place.near
-        counted = near if "window_down" in standing.mutants else [i for i in near if standing.is_live(i, now)]
+        counted = [i for i in near if standing.is_live(i, now)]
         lowest = self._lowest(counted, standing.own, stored)
         rows = standing.table.rows(standing.own, self.sent + 1, min(lowest + standing.settings.send_window, stored))
         if not rows:
@@ -85,8 +85,6 @@ class Forwarding:
 
     def _lowest(self, counted: Sequence[int], origin: int, default: int) -> int:
         standing = self._standing
-        if "window_beyond" in standing.mutants:
-            return min((told[origin] for told in standing.accepted.beyond.values()), default=default)
         return min((standing.accepted.claims[i][origin] for i in counted), default=default)
 
     def _forward(self, route: _Route, now: int) -> list[Effect]:

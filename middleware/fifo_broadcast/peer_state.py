@@ -22,14 +22,11 @@ GUARD = -1
 class PeerState:
     """The state that the parts of the broadcast share."""
 
-    def __init__(
-        self, own: int, view: View, settings: Settings, table: MessageTable, mutants: frozenset[str], layout: Layout
-    ) -> None:
+    def __init__(self, own: int, view: View, settings: Settings, table: MessageTable, layout: Layout) -> None:
         self.own = own
         self.words = GroupWords(own, view, table)
         self.settings = settings
         self.table = table
-        self.mutants = mutants
         self.layout = layout
         """As configured; `place.shape` is what is used of it."""
         self.place = place = Place(own, layout, view)
@@ -134,8 +131,6 @@ class PeerState:
 
     def leader(self, group: tuple[int, ...], now: int) -> int:
         """Who of a group of gateways forwards now: the first that is not silent; 0 if all are."""
-        if "no_takeover" in self.mutants:
-            return group[0] if group else 0
         return next((slot for slot in group if not self.is_silent(slot, now)), 0)
 
     def reach(self, now: int) -> tuple[int, ...]:
@@ -148,8 +143,8 @@ class PeerState:
     def _is_brought(self, station: int, group: tuple[int, ...], now: int) -> bool:
         """Whether one of the gateways in `group` forwards to the station, and nobody says that it does not hear."""
         leader = self.leader(group, now)
-        if not leader or "own_ears" in self.mutants:
-            return leader != 0
+        if not leader:
+            return False
         since, deaf = self.deaf.get(station, (0, ()))
         is_deaf = leader in deaf and now - since < self.settings.down_after
         return not is_deaf and {station, self.own}.isdisjoint(self.down.get(leader, ()))
@@ -171,7 +166,7 @@ class PeerState:
         """Own rows up to here are at as many stations as the settings ask for (C6); all, if alone."""
         stored = self.table.origins[self.own].stored
         near = self.place.near
-        if self.settings.copies < 2 or not near or "no_copies" in self.mutants:
+        if self.settings.copies < 2 or not near:
             return stored
         serving = [i for i in near if (view := self.words.views.get(i)) is not None and view.serving]
         return max((self.accepted.claims[i][self.own] for i in serving), default=0)

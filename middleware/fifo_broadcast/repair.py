@@ -114,7 +114,7 @@ class Repair:
         standing = self._standing
         closed = origin in standing.words.view.closed
         target = standing.own if closed else standing.leader(standing.place.brought(origin), now) or origin
-        if (closed or request.tries >= 2) and "no_third_party" not in standing.mutants:
+        if closed or request.tries >= 2:
             place, claims = standing.place, standing.accepted.claims
             holders = [
                 i

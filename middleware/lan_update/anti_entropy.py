@@ -156,12 +156,11 @@ def _line_bytes(entry: Entry) -> int:
 class Talks:
     """The talks of one node with its peers."""
 
-    def __init__(self, replica: Replica, settings: LanSettings, boot: int, mutants: frozenset[str]) -> None:
+    def __init__(self, replica: Replica, settings: LanSettings, boot: int) -> None:
         self.talks: dict[str, Talk] = {peer: Talk() for peer in replica.peers}
         self._members = replica.peers
         self._replica = replica
         self._settings = settings
-        self._mutants = mutants
         self._number = boot >> 2
         """Begins anywhere, so that a LanAck for the process before fits nothing here."""
 
@@ -294,7 +293,7 @@ class Talks:
             return
         talk.lapsed = True
         talk.retry_at = self._replica.now + self._settings.packet_timeout
-        for key in flight.keys if "kept_forgotten" not in self._mutants else ():
+        for key in flight.keys:
             if self._has_room(talk, key, talk.kept):
                 talk.kept[key] = None
 

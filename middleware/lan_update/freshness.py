@@ -23,7 +23,7 @@ from roamcast.middleware.model.settings import SECOND
 class Freshness:
     """The stale rule at one node, from its start on."""
 
-    def __init__(self, replica: Replica, talks: Talks, settings: LanSettings, mutants: frozenset[str]) -> None:
+    def __init__(self, replica: Replica, talks: Talks, settings: LanSettings) -> None:
         self.stale = False
         self.former = False
         self._exempt = False
@@ -33,7 +33,6 @@ class Freshness:
         self._replica = replica
         self._talks = talks
         self._settings = settings
-        self._mutants = mutants
 
     @property
     def has_authority(self) -> bool:
@@ -47,7 +46,7 @@ class Freshness:
 
     def says_stale(self) -> bool:
         """What packets say of this node."""
-        return self.stale or (self.former and "former_speaks" not in self._mutants)
+        return self.stale or self.former
 
     def start(self) -> None:
         """First of all."""
@@ -56,7 +55,7 @@ class Freshness:
         if not replica.image.alive:
             self.former = self._exempt = True
             self.judge()
-        elif away > self._settings.stale_after and "never_stale" not in self._mutants:
+        elif away > self._settings.stale_after:
             self.stale = True
             replica.notice("warning", "lan-stale", away_s=away // SECOND)
             self.judge()

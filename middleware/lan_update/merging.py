@@ -35,7 +35,6 @@ class Merging:
         freshness: Freshness,
         settings: LanSettings,
         verify: Verify,
-        mutants: frozenset[str],
     ) -> None:
         self.dropped: dict[str, int] = {}
         """Entries refused, by code."""
@@ -44,7 +43,6 @@ class Merging:
         self._freshness = freshness
         self._settings = settings
         self._verify = verify
-        self._mutants = mutants
 
     # ---- entries ----
 
@@ -97,8 +95,7 @@ class Merging:
         replica = self._replica
         if held is not None and entry.version < held.version:
             replica.note_loser(entry)
-            if "no_older_answer" not in self._mutants:
-                self._talks.owe(talk, entry.key)
+            self._talks.owe(talk, entry.key)
             return
         if held is None and self._was_purged(entry.key, entry.version):
             return
@@ -116,12 +113,12 @@ class Merging:
         It is not taken back: nodes that purge one after the other would return it to each other for ever.
         """
         line = self._replica.image.history.get(key, {}).get(version)
-        was_held = line is not None and line.entry.value is None and "purged_retaken" not in self._mutants
+        was_held = line is not None and line.entry.value is None
         return was_held and self._freshness.has_authority
 
     def _pass_on(self, talk: Talk, entry: Entry, told: frozenset[str]) -> None:
         """To all others; to the peer as well if there are holders that it did not tell. Not while stale."""
-        if not self._freshness.stale or "stale_relays" in self._mutants:
+        if not self._freshness.stale:
             self._talks.owe_all(entry.key, but=talk)
         if entry.holders != told:
             self._talks.owe(talk, entry.key)
@@ -170,7 +167,7 @@ class Merging:
         """The peer has no entry of the key: it never had one, or it has purged it, or was made to drop it."""
         replica, freshness = self._replica, self._freshness
         trusted = not talk.says_stale and not freshness.has_authority
-        if peer in entry.holders and replica.is_settled(entry) and "purged_retaken" not in self._mutants:
+        if peer in entry.holders and replica.is_settled(entry):
             if trusted:
                 replica.drop(entry.key)
         elif not freshness.stale or replica.role(entry.key, entry.value) is not None:

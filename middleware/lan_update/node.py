@@ -41,7 +41,6 @@ class LanNode:
         boot: 64 random bits of this start.
         role: which keys are membership entries, and what they say.
         sign: makes the own signature. verify: judges others'.
-        mutants: rules switched off, for tests that show that the rules are needed.
     """
 
     def __init__(
@@ -53,18 +52,16 @@ class LanNode:
         role: Role,
         sign: Sign,
         verify: Verify,
-        mutants: frozenset[str] = frozenset(),
     ) -> None:
         self._own = own
-        self._boot = 0 if "no_boot" in mutants else boot
+        self._boot = boot
         self._settings = settings
         self._sign = sign
-        self._mutants = mutants
         self._replica = Replica(own, image, role)
-        self._talks = Talks(self._replica, settings, boot, mutants)
-        self._freshness = Freshness(self._replica, self._talks, settings, mutants)
+        self._talks = Talks(self._replica, settings, boot)
+        self._freshness = Freshness(self._replica, self._talks, settings)
         self._clock = ClockGuard(self._replica, self._talks, settings)
-        self._merging = Merging(self._replica, self._talks, self._freshness, settings, verify, mutants)
+        self._merging = Merging(self._replica, self._talks, self._freshness, settings, verify)
         self._repeat_at: int | None = None
 
     @property
@@ -90,8 +87,7 @@ class LanNode:
             self._talks.fall_silent()
             return
         self._freshness.start()
-        if "no_start_exchange" not in self._mutants:
-            self._talks.sync_all()
+        self._talks.sync_all()
         replica.commit()
 
     def flush(self) -> list[LanEffect]:
@@ -126,7 +122,7 @@ class LanNode:
     def _version(self, held: Entry | None) -> Version:
         """Above what is held of the key, whatever the clock says."""
         wall = self._replica.wall
-        if held is None or wall > held.version.time or "raw_clock" in self._mutants:
+        if held is None or wall > held.version.time:
             return Version(wall, 0, self._own, self._boot)
         return Version(held.version.time, held.version.count + 1, self._own, self._boot)
 
@@ -183,8 +179,6 @@ class LanNode:
             return
         merging.take_versions(peer, talk, packet)
         merging.take_wants(talk, packet.want)
-        if packet.described and not packet.stale and "fresh_on_list" in self._mutants:
-            freshness.end_early()
         if packet.sums and merging.take_sums(talk, packet.sums):
             talk.sync = talk.sync or (packet.stale and not freshness.says_stale())
             freshness.judge_equal(talk)
@@ -233,8 +227,7 @@ class LanNode:
     def _repeat(self) -> None:
         """Every T_ae: exchanges that failed begin again; a fresh node notes the time, and purges."""
         replica, freshness = self._replica, self._freshness
-        if "no_repeat" not in self._mutants:
-            self._talks.repeat(everybody=freshness.says_stale())
+        self._talks.repeat(everybody=freshness.says_stale())
         if replica.removed:
             return
         freshness.judge()
@@ -243,7 +236,7 @@ class LanNode:
             self._talks.ask_clocks()
         elif not freshness.says_stale():
             replica.note_alive()
-            purge(replica, self._settings.purge_after, self._mutants)
+            purge(replica, self._settings.purge_after)
 
     def next_deadline(self) -> int | None:
         """When `expire` has something to do next; None: not before `start`."""

@@ -9,14 +9,12 @@ from __future__ import annotations
 from roamcast.middleware.lan_update.replica import Replica
 
 
-def purge(replica: Replica, purge_after: int, mutants: frozenset[str]) -> None:
+def purge(replica: Replica, purge_after: int) -> None:
     """Drop what is old enough. Only a node that speaks with authority may."""
     for key in list(replica.tombstones):
         entry = replica.entries[key]
         if replica.is_settled(entry):
             since = replica.settled_since(entry)
-        elif "purge_by_age" in mutants:
-            since = entry.version.time
         else:
             continue
         if replica.wall - since > purge_after:

@@ -45,8 +45,6 @@ class LiveFloors:
 
         A slot that is not known yet is that of a station that is about to join.
         """
-        if "live_floor" in self._ledger.mutants:
-            return None
         return next((row for row in cast.floor if self._lacks(*row)), None)
 
     def _lacks(self, slot: int, n: int) -> bool:
@@ -140,12 +138,12 @@ class LiveOwn(deque[Own]):
         """Its host is told why it was dropped here, if it was; not in another session than that in which it came."""
         record = own.record
         same = self._ledger.channels.get(own.channel) is record and record.sess == own.e and record.state == "open"
-        if why and own.tag and (same or "live_told" in self._ledger.mutants):
+        if why and own.tag and same:
             self._ledger.tell(own.channel, LiveRefused(why, DROPPED[why], own.tag))
 
     def overtake(self, stamp: int) -> int:
         """A host that comes may have been given these elsewhere, up to `stamp`. Returns how many are dropped."""
-        return 0 if "live_own" in self._ledger.mutants else self._drop("overtaken", lambda own: own.id[0] <= stamp)
+        return self._drop("overtaken", lambda own: own.id[0] <= stamp)
 
     def expire(self, reading: int) -> int:
         """Drop what is over. Returns how many."""

@@ -81,7 +81,7 @@ class Live:
         """The first tick of a life. The station is silent until all that an earlier one knew of is over."""
         ledger = self.ledger
         settings = _settings(ledger.settings)
-        self.core = LiveStation(ledger.own, ledger.fifo.peers, settings, ledger.wall, ledger.mutants)
+        self.core = LiveStation(ledger.own, ledger.fifo.peers, settings, ledger.wall)
         self._tags = LiveTagBook(self.core, ledger.table.vector("stored"))
         ledger.row_made = self._made
         ledger.causal.before = self._before
@@ -99,7 +99,7 @@ class Live:
         ledger, before = self.ledger, self._set
         self._set = ledger.wall - ledger.now
         step = abs(self._set - before) if before is not None else 0
-        if step > ledger.settings.live_skew and "live_frozen" not in ledger.mutants:
+        if step > ledger.settings.live_skew:
             ledger.notice("warning", "live-begins-anew", clock_set_by_ms=step // MS)
             self._floors, self._own = LiveFloors(ledger), LiveOwn(ledger)
             self.start()
@@ -127,7 +127,7 @@ class Live:
     def take(self, channel: Channel, record: Record, frame: LiveData) -> None:
         """A host has sent a live message: it goes to all stations at once, or nowhere."""
         ledger = self.ledger
-        if frame.number > record.lastseq and "live_number" not in ledger.mutants:
+        if frame.number > record.lastseq:
             self.counts["unfounded"] += 1  # what it follows is not here, and may come by another station
             if frame.tag:
                 ledger.tell(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
@@ -240,7 +240,7 @@ class Live:
         if left < 0:
             self.counts["expired"] += 1
             return "expired"
-        if cast.stamp + cast.delta < self.core.newest and "live_pair" not in ledger.mutants:
+        if cast.stamp + cast.delta < self.core.newest:
             self.counts["overtaken"] += 1  # it may come before something that a station with a fast clock has sent
             return "overtaken"
         made = len(ledger.out)
@@ -249,8 +249,6 @@ class Live:
         groups: dict[int, list[Channel]] = {}
         for channel in self._channels(cast):
             end = self._downlink.end_of(channel)
-            if end is None and "live_front" in ledger.mutants:
-                end = self._downlink.sent_to(ledger.channels[channel])
             if end is not None:
                 groups.setdefault(end, []).append(channel)
             else:
@@ -284,7 +282,7 @@ class Live:
         """A session was opened: nothing live goes to its host until all that it may have been given is here."""
         if record.prev == EVERYWHERE and record.sess == record.arr:
             self.pause()
-        if record.channel is not None and "live_sdep" not in self.ledger.mutants:
+        if record.channel is not None:
             self._behind[record.channel] = record
             if len(self._behind) > 2 * len(self.ledger.channels) + 64:  # nothing is live, and hosts come and go
                 self._behind = {channel: one for channel, one in self._behind.items() if one.channel == channel}
@@ -322,7 +320,7 @@ class Live:
         if self._own or self._floors:
             self.pump()
         past = self._tags.of(row)
-        if past != NOTHING and row.slot != self.ledger.own and "live_settle" not in self.ledger.mutants:
+        if past != NOTHING and row.slot != self.ledger.own:
             self._perform(self.core.settle(past, self.ledger.wall))
 
     def placed(self) -> None:
@@ -351,7 +349,7 @@ class Live:
     def ext(self) -> dict[str, bytes]:
         """For a STATE: what a host of this station may have been given."""
         past = self.core.tail(self.ledger.wall)
-        return {} if past == NOTHING or "live_state" in self.ledger.mutants else {EXT: pack(past)}
+        return {} if past == NOTHING else {EXT: pack(past)}
 
     def inherit(self, ext: Mapping[str, bytes]) -> dict[str, bytes]:
         """Of a STATE: what comes from here follows it from now on. Returns the other extensions. Raises ValueError."""

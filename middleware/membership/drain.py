@@ -212,7 +212,7 @@ class Heir:
             for row in table.rows(slot, table.origins[slot].floor + 1, upto):
                 if row.kind is Kind.MAIL and not row.lean and row.id not in self._bodies.kept:
                     left.setdefault(slot, []).append(row.n)
-        return left if "no_keep" not in self.ledger.mutants else {}
+        return left
 
     def _hand_over_bodies(self) -> None:
         """Say KEEP for bodies that the heir is not known to have."""
@@ -308,8 +308,6 @@ class Heir:
             return
         ledger.raise_join_order(arriving.frame.join_order)
         record = Record.of(replace(image, base_c=image.base_c - shift, shift=image.shift + shift))
-        if "no_shift" in ledger.mutants:
-            record.shift = 0
         entries = [(position - shift, item) for position, item in spool]
         writes = ledger.spools.add(record, entries)
         ledger.held[key] = (station, record)
@@ -338,7 +336,7 @@ class Heir:
                 record.noted.discard(heir)  # it may have got an older record of the host since
                 self.asking.schedule(record)
             if record.image() != before:
-                ledger.save(record, "heir")
+                ledger.save(record)
                 self.asking.schedule(record)
 
     def forget(self, slot: int) -> None:
@@ -359,7 +357,7 @@ class Heir:
         writes: list[Write] = [DropHeld(record.key, True)]
         if record.live or record.state == "moved":
             waiting, end = self._bodies.ready(record, 0)
-            writes += ledger.spools.add(record, [] if "held_not_spooled" in ledger.mutants else waiting)
+            writes += ledger.spools.add(record, waiting)
             advance(ledger, record, end)
             record.t_vector, record.t_position = ledger.vector(), ledger.table.last_position
         heir_of = ledger.view.heir_of  # of a lost one: as it stands, `Admission.lost` follows
@@ -367,7 +365,7 @@ class Heir:
             record.moved_to = (heir_of(record.moved_to[0]) or record.moved_to[0], record.moved_to[1])
         if record.prev is not None:
             record.prev = heir_of(record.prev) or record.prev
-        if record.state == "open" and record.prev == EVERYWHERE and "held_not_claimed" not in ledger.mutants:
+        if record.state == "open" and record.prev == EVERYWHERE:
             record.link = True  # a later claim went past the retiring station, and its claimant may be lost since
         record.away_from, record.away_since = ledger.now, record.away_since or ledger.wall
         ledger.add(record)

@@ -66,8 +66,7 @@ class Group:
             return True
         if self._ended(told):
             return False
-        if "late_member" not in self.ledger.mutants:
-            view = replace(view, members=tuple(sorted({*view.members, *told.members})))
+        view = replace(view, members=tuple(sorted({*view.members, *told.members})))
         for closing in told.closings:
             if closing.slot != self.ledger.own:
                 view = self._closed(view, closing.slot, closing.heir, closing.guard)
@@ -124,7 +123,7 @@ class Group:
             claims[peer] = closing
         stored = ledger.table.origins[slot].stored
         cut = max([stored, *(closing.stored for closing in claims.values())])
-        if stored < cut and "no_third_party" not in ledger.mutants:
+        if stored < cut:
             return False
         cut = stored
         floor = [0] * ledger.table.width
@@ -133,7 +132,7 @@ class Group:
             floor[peer] = closing.given
         heir = max([view.closed[slot][0], *(closing.heir for closing in claims.values())])
         view = replace(view, final={**view.final, slot: Ending(heir, cut, tuple(floor))})
-        if heir or "no_guard" in ledger.mutants:  # its hosts need no guard: the heir has their custody
+        if heir:  # its hosts need no guard: the heir has their custody
             view = replace(view, dropped=view.dropped | {slot})
         ledger.log(CLOSED, slot, heir, cut)
         self._set(view)
@@ -149,7 +148,7 @@ class Group:
             ledger.out.append(Halt("the station that let this one in is lost, and no other knows of it: join again"))
             return
         known = set(view.members)
-        if all(told is not None and known <= set(told.members) for told in views) or "serve_early" in ledger.mutants:
+        if all(told is not None and known <= set(told.members) for told in views):
             self._set(replace(view, serving=True))
 
     def _needs_guard(self, record: Record) -> bool:
@@ -164,14 +163,13 @@ class Group:
         ledger, view = self.ledger, self.ledger.view
         if not view.closed:
             return
-        alone = "release_alone" in ledger.mutants
         guarded_for = any(r.prev == EVERYWHERE and r.link and self._needs_guard(r) for r in ledger.all_records())
-        off = () if guarded_for and not alone else tuple(sorted(slot for slot in view.released if slot in view.final))
+        off = () if guarded_for else tuple(sorted(slot for slot in view.released if slot in view.final))
         if off != ledger.fifo.words.off:
             ledger.fifo.words.off = off
             ledger.fifo.changed()
         guarded = set(view.guards())
         waiting = (view.closed.keys() - view.dropped) - set(off)
         views = [ledger.fifo.words.views.get(peer) for peer in ledger.fifo.peers]
-        if guarded and not waiting and (alone or all(told is not None and guarded <= set(told.off) for told in views)):
+        if guarded and not waiting and all(told is not None and guarded <= set(told.off) for told in views):
             self._set(replace(view, dropped=view.dropped | guarded))

@@ -74,7 +74,7 @@ class Admission:
             record.base, record.t_vector = ledger.view.void(record.base), ledger.view.void(record.t_vector)
             record.sdep = ledger.view.void(record.sdep)
             if record.image() != before:
-                ledger.save(record, "orphan")
+                ledger.save(record)
                 self.asking.schedule(record)
         self.expect_fates()
 
@@ -131,8 +131,6 @@ class Admission:
 
     def _all_here(self, floor: Vector) -> bool:
         origins = self.ledger.table.origins
-        if "f_not_awaited" in self.ledger.mutants:
-            return True
         return all(slot < len(origins) and origins[slot].stored >= n for slot, n in enumerate(floor) if n)
 
     def seen(self, channel: Channel, host: int, frame: Seen) -> None:
@@ -174,7 +172,7 @@ class Admission:
         record = Record(
             mh, hello.e, prev=EVERYWHERE, link=True, t_vector=ledger.vector(), t_position=ledger.table.last_position,
             le=hello.le, ep=hello.e, base=base, lastseq=highest,
-            sdep=seen if "f_not_followed" in ledger.mutants else merged(self._floor(), seen),
+            sdep=merged(self._floor(), seen),
             gap=gap, ephemeral=hello.ephemeral,
         )  # fmt: skip
         ledger.causal.depend(record.sdep)
@@ -293,7 +291,7 @@ class Admission:
         if record.state == "done":
             self.ledger.drop(record)
         else:
-            self.ledger.save(record, "released")
+            self.ledger.save(record)
 
     def _let_go(self, mh: MH, e: int) -> bool:
         """L6: older records of the host end. False: one still points to a station whose end is not settled."""
@@ -311,7 +309,7 @@ class Admission:
             if record.link and record.prev is not None and record.prev != EVERYWHERE:
                 if record.state != "done":
                     record.state, record.ready, record.moved_to = "done", True, None
-                    ledger.save(record, "deletion", *ledger.spools.trim(record, ledger.table.last_position))
+                    ledger.save(record, *ledger.spools.trim(record, ledger.table.last_position))
                     ledger.ask(record.prev, Accept(mh, record.arr))
                     self.asking.schedule(record)
             else:

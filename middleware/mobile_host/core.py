@@ -21,7 +21,7 @@ Source: overview section 7, causal-broadcast.md 'MH rules', P10, P11, one-order.
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 from typing import Any
 
 from roamcast.middleware.mobile_host.attachment import Attachment, Phase
@@ -59,13 +59,6 @@ from roamcast.middleware.model.settings import SECOND
 FINAL_CODES = ("version", "name", "gone", "revoked")
 """Codes of REFUSED after which no attempt can succeed."""
 
-MUTANTS = (
-    "number_late", "welcome_late", "c_late", "own_not_dropped", "prev_ignored", "msg_before_welcome", "hand_kept",
-    "given_forgotten", "late_ack_lost", "epoch_late", "seen_not_saved", "value_unheld", "end_not_saved",
-    "live_last", "live_age",
-)  # fmt: skip
-"""Faults that tests may switch on, to see that they are caught."""
-
 
 class AgentCore:
     """The protocol of one host. A tick: `begin`, any inputs and calls, `expire`, `flush`.
@@ -77,7 +70,6 @@ class AgentCore:
         image: its durable state; read here, never changed.
         rng: draws the incarnation, the order of stations, pauses.
         ephemeral: its record may go 60 s after its channel is lost.
-        mutants: names of MUTANTS; tests only.
     """
 
     def __init__(
@@ -90,10 +82,8 @@ class AgentCore:
         settings: AgentSettings,
         rng: random.Random,
         ephemeral: bool = False,
-        mutants: Set[str] = frozenset(),
     ) -> None:
         self._settings = settings
-        self._mutants = mutants
         self._now = 0
         self._end: Ended | None = None
         self._leaving = False
@@ -103,9 +93,9 @@ class AgentCore:
         """The last reason of this kind that ended a session."""
         self._at_bad_frame = False
         """No frame was taken since then: it may be met again and again."""
-        self._journal = EffectBuffer(image, mutants)
+        self._journal = EffectBuffer(image)
         self.parking = Parking(image, self._journal)
-        self._session = Session(name, image, settings, self._journal, mutants)
+        self._session = Session(name, image, settings, self._journal)
         self._link = Attachment(name, stations, image, settings, self._journal, self._session, rng, ephemeral)
         self._identity = Identity(enrolled_at, self._journal, self._session, self._link, rng)
         if image.incarnation == 0:
@@ -352,9 +342,6 @@ class AgentCore:
                     self._session_over(reason)
                 elif isinstance(frame, (Msg, Pong)):  # in turn: there is nothing before it that cannot be taken
                     self._at_bad_frame = False
-            case Msg() if "msg_before_welcome" in self._mutants:
-                self._session.inbox.position = frame.prev
-                self._session.take_frame(frame)
 
     def _welcomed(self, frame: Welcome) -> None:
         link = self._link

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Set
 from typing import Any
 
 from roamcast.middleware.mobile_host.effects import AgentEffect, Report, Save, SendLive, SendUp
-from roamcast.middleware.mobile_host.state import Acked, AgentImage, Epoch, Fact, OutboxTrimmed, Queued, Welcomed
+from roamcast.middleware.mobile_host.state import AgentImage, Epoch, Fact, OutboxTrimmed
 from roamcast.middleware.model.host_frames import LiveData, UpFrame
-
-_LATE: dict[type, str] = {Queued: "number_late", Welcomed: "welcome_late", Acked: "c_late"}
-"""Mutants that save a fact behind what it covers."""
 
 
 class EffectBuffer:
     """Facts and effects of the present tick."""
 
-    def __init__(self, image: AgentImage, mutants: Set[str]) -> None:
-        self._mutants = mutants
+    def __init__(self, image: AgentImage) -> None:
         self._epoch = image.epoch
         self._facts: list[Fact] = []
         self._lazy: list[Fact] = []
@@ -52,15 +47,11 @@ class EffectBuffer:
     def flush(self, epoch: int) -> list[AgentEffect]:
         """Take all that was collected; an `epoch` that has risen is durable before the HELLO that says it."""
         effects, self._effects = self._effects, []
-        if epoch != self._epoch and (self._facts or "epoch_late" not in self._mutants):
+        if epoch != self._epoch:
             self._epoch = epoch
             self._facts.append(Epoch(epoch))
         if not self._facts:
             return effects
         facts = (*self._lazy, *self._facts)
         self._lazy, self._facts = [], []
-        if not self._mutants:
-            return [Save(facts), *effects]
-        late = tuple(fact for fact in facts if _LATE.get(type(fact)) in self._mutants)
-        first = tuple(fact for fact in facts if _LATE.get(type(fact)) not in self._mutants)
-        return [*([Save(first)] if first else []), *effects, *([Save(late)] if late else [])]
+        return [Save(facts), *effects]

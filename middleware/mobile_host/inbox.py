@@ -27,7 +27,7 @@ older than what was given before; it counts as acknowledged.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Set
+from collections.abc import Iterable
 
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.effects import (
@@ -76,7 +76,7 @@ class Entry:
 class Inbox:
     """One host's stream as the agent sees it. `facts` collects what is to be saved; the owner empties it."""
 
-    def __init__(self, image: AgentImage, settings: AgentSettings, mutants: Set[str]) -> None:
+    def __init__(self, image: AgentImage, settings: AgentSettings) -> None:
         self.le = image.le
         self.position = image.c
         """Position in hand."""
@@ -93,7 +93,6 @@ class Inbox:
         self.fresh: dict[int, int] = {}
         """What changed in `seen` and is to be saved; the owner empties it."""
         self._settings = settings
-        self._mutants = mutants
         self._hand: deque[tuple[Entry, Item, bool]] = deque()
         """In hand: (entry, content, own)."""
         self._queue: deque[Entry] = deque()
@@ -169,9 +168,8 @@ class Inbox:
         """The session has ended: what was not given will be replayed."""
         self._live.clear()
         self._live_bytes = 0
-        if "hand_kept" not in self._mutants:
-            self._handed += len(self._hand)
-            self._hand.clear()
+        self._handed += len(self._hand)
+        self._hand.clear()
 
     def open(self, le: int, at: int, gap: bool, now: int, reading: int) -> None:
         """The WELCOME of session `le`: positions start at `at`. reading: of the station's clock; 0 = not told."""
@@ -184,8 +182,7 @@ class Inbox:
         if gap:
             self.notify(Discontinuity(0))
         keep = list(self._late.values())
-        if "given_forgotten" not in self._mutants:
-            keep += [entry for entry in self._given if isinstance(entry, Entry) and not entry.gone]
+        keep += [entry for entry in self._given if isinstance(entry, Entry) and not entry.gone]
         by_origin: dict[int, list[Entry]] = {}
         for entry in keep:
             by_origin.setdefault(entry.slot, []).append(entry)
@@ -213,7 +210,7 @@ class Inbox:
         for notice in notices:
             if notice.sub not in late:
                 self.notify(notice)
-        if fact is not None and "end_not_saved" not in self._mutants:
+        if fact is not None:
             self.facts.append(fact)
         if late:  # the application has subscribed anew since, and was given that
             self.facts.append(self._ended.told(late))
@@ -253,7 +250,7 @@ class Inbox:
 
         Returns how long it was held up on its way, in microseconds.
         """
-        age = 0 if "live_age" in self._mutants else self._age.came(now, at)
+        age = self._age.came(now, at)
         self._live_bytes += len(live.body)
         while self._live and (
             self._live[0][2] < now
@@ -365,7 +362,7 @@ class Inbox:
     def advance(self) -> None:
         """Move c over what is acknowledged at the head of the session, unless it is frozen."""
         queue = self._queue
-        while queue and (queue[0].settled or ("value_unheld" in self._mutants and queue[0].acked)) and not self.frozen:
+        while queue and queue[0].settled and not self.frozen:
             entry = queue.popleft()
             self.unsaid += 1
             self.unsaid_bytes += entry.size
@@ -384,8 +381,6 @@ class Inbox:
             self.seen[slot] = self.fresh[slot] = n
 
     def _ack_late(self, entry: Entry) -> None:
-        if "late_ack_lost" in self._mutants:
-            return
         entry.late = True
         self._late[entry.slot, entry.n] = entry
         self.facts.append(LateAck(entry.slot, entry.n))

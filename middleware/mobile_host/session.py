@@ -8,7 +8,7 @@ Source: overview section 7, causal-broadcast.md 'MH rules' 2-5, P3, P4.
 
 from __future__ import annotations
 
-from collections.abc import Container, Set
+from collections.abc import Container
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
@@ -56,12 +56,10 @@ SessionFrame = Msg | Uack | Pong | Wait | Fates | Unsubscribed | LiveMsg | LiveR
 class Session:
     """The open session, or the last one. `now` is set by the owner at the beginning of a tick."""
 
-    def __init__(
-        self, name: str, image: AgentImage, settings: AgentSettings, journal: EffectBuffer, mutants: Set[str]
-    ) -> None:
+    def __init__(self, name: str, image: AgentImage, settings: AgentSettings, journal: EffectBuffer) -> None:
         self.now = 0
         self.incarnation = image.incarnation
-        self.inbox = Inbox(image, settings, mutants)
+        self.inbox = Inbox(image, settings)
         self.outbox = Outbox(image, settings)
         self.live = Liveness(settings)
         self.is_open = False
@@ -81,7 +79,6 @@ class Session:
         self._name = name
         self._settings = settings
         self._journal = journal
-        self._mutants = mutants
         self._epoch = 0
         self._window = settings.window_entries
         self._saved_c = image.c
@@ -214,7 +211,7 @@ class Session:
     def take_frame(self, frame: Msg) -> str | None:
         """The entries in (prev, last]. Returns why the session is over, or None."""
         inbox = self.inbox
-        if frame.prev != inbox.position and "prev_ignored" not in self._mutants:
+        if frame.prev != inbox.position:
             return "frame lost"
         before, sub = frame.prev, None
         size = FRAME_OVERHEAD
@@ -247,7 +244,7 @@ class Session:
 
     def _take_live(self, frame: LiveMsg) -> str | None:
         """Behind all that came before it. Returns why the session is over: some of that was lost."""
-        if frame.last != self.inbox.position and "live_last" not in self._mutants:
+        if frame.last != self.inbox.position:
             return "frame lost"
         sender = frame.sender, frame.incarnation32
         live = LiveDelivered(0, frame.id, *sender, frame.kind, frame.topic, frame.body)
@@ -278,8 +275,7 @@ class Session:
 
     def _came_back(self, item: Item) -> None:
         """An own message in the host's stream: it and all before it are stored, whatever became of the UACKs."""
-        if "own_not_dropped" not in self._mutants:
-            self._taken(item.number, (item.slot, item.n))
+        self._taken(item.number, (item.slot, item.n))
         if item.kind in (Kind.REFUSED, Kind.NOSUB):
             why = item.body.decode(errors="replace")
             self._journal.emit(Receipt(item.number, "refused", (item.slot, item.n), reason=why))
@@ -438,8 +434,7 @@ class Session:
             c, seen = inbox.c, tuple(inbox.fresh.items())
             if c != self._saved_c or seen:
                 self._saved_c = c
-                kept = () if "seen_not_saved" in self._mutants else seen
-                self._journal.save(Acked(inbox.le, c, tuple(inbox.forget), kept))
+                self._journal.save(Acked(inbox.le, c, tuple(inbox.forget), seen))
                 inbox.forget, inbox.fresh = [], {}
 
     def _said(self) -> None:

@@ -53,11 +53,11 @@ def campaign(
     scenario: str,
     seeds: range,
     jobs: int,
-    mutants: frozenset[str] = frozenset(),
+    disk_faults: frozenset[str] = frozenset(),
     overrides: Mapping[str, Any] | None = None,
 ) -> Iterator[Result]:
     """Run `seeds` of `scenario` on `jobs` processes. Closing the iterator ends them."""
-    work = [(scenario, seed, mutants, dict(overrides or {})) for seed in seeds]
+    work = [(scenario, seed, disk_faults, dict(overrides or {})) for seed in seeds]
     if jobs <= 1 or len(work) == 1:
         yield from map(_one, work)
         return
@@ -66,18 +66,18 @@ def campaign(
 
 
 def _one(job: Job) -> Result:
-    scenario, seed, mutants, overrides = job
+    scenario, seed, disk_faults, overrides = job
     if scenario == LAN:
-        return run_keys(seed, mutants, overrides)
+        return run_keys(seed, disk_faults, overrides)
     if scenario == CMD:
-        return run_unicast(seed, mutants, overrides)
+        return run_unicast(seed, disk_faults, overrides)
     if scenario == LIVE:
-        return run_live(seed, mutants, overrides)
+        return run_live(seed, overrides)
     if scenario == CLUSTERS:
-        return run_clusters(seed, mutants, overrides)
+        return run_clusters(seed, overrides)
     if scenario == NETWORKS:
         return run_networks(seed, overrides)
-    return run(scenario, seed, mutants, overrides)
+    return run(scenario, seed, disk_faults, overrides)
 
 
 def _ignore_interrupt() -> None:

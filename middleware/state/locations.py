@@ -17,16 +17,26 @@ from roamcast.middleware.state.record import Record
 ELSEWHERE = frozenset({Kind.BIND, Kind.LEAVE, Kind.EXPIRE})
 """Rows about a host by stations that do not have it, or not any more."""
 
+Placement = Callable[[Row, View], frozenset[int] | None]
+"""A placement policy: the peers that receive the body of a large direct message with its log entry; None for all.
+
+The choice affects only cost, because a station that lacks a body pulls it.
+"""
+
 
 class Whereabouts:
     """Of one station. It reads the log when it is asked, and before rows go: a group without lean mail pays nothing."""
 
     def __init__(
-        self, own: int, table: MessageTable, records: Callable[[int], Iterable[Record]], mutants: frozenset[str]
+        self,
+        own: int,
+        table: MessageTable,
+        records: Callable[[int], Iterable[Record]],
+        placement: Placement | None = None,
     ) -> None:
-        """`records`: those of a host here."""
+        """`records`: those of a host here. `placement`: replaces the default policy."""
         self._own = own
-        self._mutants = mutants
+        self._placement = placement or self._probable_stations
         self._table = table
         self._records = records
         self._at: dict[int, tuple[int, int]] = {}
@@ -55,8 +65,10 @@ class Whereabouts:
         """Peers that get the body of an own row with the row; None: all do."""
         if row.kind is not Kind.MAIL or row.size < settings.lean_bytes or settings.copies > 1:
             return None
-        if "lean_blind" in self._mutants:
-            return frozenset()
+        return self._placement(row, view)
+
+    def _probable_stations(self, row: Row, view: View) -> frozenset[int] | None:
+        """Return the peers that probably have custody of the addressee, or None for all peers."""
         stays = list(self._records(row.addressee))
         if any(record.state == "open" for record in stays):
             return frozenset()

@@ -18,9 +18,9 @@ SETTING_KINDS = VALUE_KINDS | {Kind.CLEAR}
 """What sets the last value of a topic, or takes it away."""
 
 
-def order_of(row: Row, by_clock: bool = False) -> tuple[int, int, int]:
-    """Which of two values of one topic is the newer: the larger one. by_clock: also of presence (tests only)."""
-    if row.kind in PRESENCE_KINDS and not by_clock:
+def order_of(row: Row) -> tuple[int, int, int]:
+    """Which of two values of one topic is the newer: the larger one."""
+    if row.kind in PRESENCE_KINDS:
         return (row.taken[0], row.number, int(row.kind is Kind.OFFLINE))
     return (row.hlc, row.slot, 0)
 
@@ -28,10 +28,9 @@ def order_of(row: Row, by_clock: bool = False) -> tuple[int, int, int]:
 class LastValues:
     """Of one station: they depend on what is delivered here, and on nothing else."""
 
-    def __init__(self, table: MessageTable, spools: Spools, image: DurableState, mutants: frozenset[str]) -> None:
+    def __init__(self, table: MessageTable, spools: Spools, image: DurableState) -> None:
         self._table = table
         self._spools = spools
-        self._mutants = mutants
         self._values = dict(image.last)
         self._kept: dict[int, SpoolItem] = {}
         """By topic: the item, where the row has gone."""
@@ -52,9 +51,9 @@ class LastValues:
 
     def placed(self, row: Row) -> list[Write]:
         """A row that may be one has taken its position."""
-        topic, order = row.addressee, order_of(row, "p_sum" in self._mutants)
+        topic, order = row.addressee, order_of(row)
         before = self._values.get(topic)
-        if before is not None and order <= before.order and "ret_last" not in self._mutants:
+        if before is not None and order <= before.order:
             return []
         value = LastValue(topic, order, row.slot, row.n, row.position or 0, row.kind is Kind.CLEAR)
         self._values[topic] = value
@@ -108,8 +107,8 @@ class LastValues:
         if value is None:
             return None
         before = position is not None and value.position < position
-        passed = value.n <= entry(base, value.slot) and "ret_pos_only" not in self._mutants
-        return self.holder(topic) if before or passed or "ret_always" in self._mutants else None
+        passed = value.n <= entry(base, value.slot)
+        return self.holder(topic) if before or passed else None
 
     def all(self, after: int) -> Iterator[tuple[LastValue, SpoolItem]]:
         """Values of topics above `after`, ascending, with their items as far as no row has them."""

@@ -43,7 +43,7 @@ from roamcast.middleware.model.writes import (
     RecordKey,
     Write,
 )
-from roamcast.middleware.state.locations import Whereabouts
+from roamcast.middleware.state.locations import Placement, Whereabouts
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.retained import LastValues
 from roamcast.middleware.state.spools import Spools
@@ -65,12 +65,11 @@ class StationState:
         settings: Settings,
         image: DurableState,
         encode_item: Callable[[Item], bytes],
-        mutants: frozenset[str],
         layout: Layout,
+        placement: Placement | None = None,
     ) -> None:
         self.own = own
         self.settings = settings
-        self.mutants = mutants
         self.encode_item = encode_item
         self.now = 0
         self.wall = 0
@@ -110,14 +109,14 @@ class StationState:
         """What this station asks of itself: it has taken the place of one that it was linked with."""
         joining = bool(self.view.sponsor)  # the rows of an unfinished snapshot mean nothing yet
         self.table = MessageTable(self.view.members, DurableState() if joining else image)
-        self.last = LastValues(self.table, self.spools, DurableState() if joining else image, mutants)
-        self.fifo = FifoEntity(own, self.view, settings, self.table, mutants, layout)
-        self.whereabouts = Whereabouts(own, self.table, self.of_host, mutants)
+        self.last = LastValues(self.table, self.spools, DurableState() if joining else image)
+        self.fifo = FifoEntity(own, self.view, settings, self.table, layout)
+        self.whereabouts = Whereabouts(own, self.table, self.of_host, placement)
         self.fifo.body_to = lambda row: self.whereabouts.targets(row, self.settings, self.view)
         self.given_up: set[MessageId] = set()
         """Mail in the log whose body no living station has: nobody is owed it any more."""
-        floors = [] if "sdep" in mutants else [r.sdep for r in self.all_records()]
-        self.causal = CausalDelivery(own, self.view, self.table, floors, mutants)
+        floors = [r.sdep for r in self.all_records()]
+        self.causal = CausalDelivery(own, self.view, self.table, floors)
         self.row_made: Callable[[Row], None] = lambda row: None
         """Called with every own row."""
 
@@ -202,8 +201,7 @@ class StationState:
         for record in stays:
             if record.sess == le and record.state != "done":
                 return record
-        hearsay = "by_hearsay" in self.mutants
-        known = (r for r in stays if r.le == le and (r.confirmed or hearsay) and r.state != "done")
+        known = (r for r in stays if r.le == le and r.confirmed and r.state != "done")
         return next(known, None)
 
     def promised(self, mh: MH, to: tuple[int, int]) -> Record | None:
@@ -218,13 +216,9 @@ class StationState:
         """The highest attempt of mh that is known here; 0 if none."""
         return max((record.ep for record in self.records.get(mh, {}).values()), default=0)
 
-    def save(self, record: Record, why: str, *more: Write) -> None:
-        """Make the record durable, in one write with `more`. `why` names the line of the durability table."""
+    def save(self, record: Record, *more: Write) -> None:
+        """Make the record durable, in one write with `more`."""
         self.add(record)
-        if f"save:{why}" in self.mutants:
-            if more:
-                self.persist(*more)
-            return
         self.persist(PutRecord(record.image()), *more)
 
     def drop(self, record: Record, *more: Write) -> None:
@@ -232,8 +226,6 @@ class StationState:
         self.remove(record)
         self.unbind(record)
         freed = self.spools.clear(record)
-        if "save:deletion" in self.mutants:
-            return
         self.persist(DropRecord(record.key), *freed, *more)
 
     def unbind(self, record: Record) -> Channel | None:
@@ -297,7 +289,7 @@ class StationState:
     def bind_row(self, row: Row) -> tuple[HostEntry, int]:
         """What a delivered BIND or JOIN row makes of its host; and the incarnation that lost (0 = none)."""
         old = self.hosts.get(row.host) or HostEntry(row.host, 0, (0, 0, 0), False)
-        stamp = (row.hlc if "join_by_clock" in self.mutants else row.number, row.slot, row.n)
+        stamp = (row.number, row.slot, row.n)
         if row.incarnation == old.incarnation:
             return replace(old, stamp=max(stamp, old.stamp)), 0
         newer = stamp > old.stamp
@@ -320,7 +312,7 @@ class StationState:
         """
         self.hlc = max(self.wall, self.hlc) + 1
         self.persist(PutClock(self.hlc))
-        generation = 0 if "no_generation" in self.mutants else len(self.view.final)
+        generation = len(self.view.final)
         return generation * HLC_LIMIT + min(self.hlc, HLC_LIMIT - 1)
 
     def orders(self, host: int) -> bool:
@@ -364,11 +356,7 @@ class StationState:
         row = Row(
             self.own, n, stamp, self.hlc, kind, host, incarnation, number, taken, addressee, item, len(item), None
         )
-        if "own_split" in self.mutants:
-            for write in (*more, PutRow(row)):
-                self.persist(write)
-        else:
-            self.persist(PutRow(row), *more)
+        self.persist(PutRow(row), *more)
         self.fifo.accept_own(row, self.now)
         self.row_made(row)
         return row

@@ -41,11 +41,11 @@ def changes(ledger: StationState, record: Record) -> Iterator[tuple[int, Row]]:
 
 def subs_after(ledger: StationState, record: Record, position: int) -> Subs:
     """The subscriptions after all entries up to `position`."""
-    if not ledger.table.changes(record.mh[0]) or "no_subs" in ledger.mutants:
+    if not ledger.table.changes(record.mh[0]):
         return record.subs
     subs = dict(record.subs)
     for at, row in changes(ledger, record):
-        if at > position and "subs_now" not in ledger.mutants:
+        if at > position:
             break
         subs.pop(row.addressee, None)
         if row.kind is Kind.SUB and row.id not in record.dead:
@@ -73,14 +73,13 @@ def owed(ledger: StationState, record: Record, after: int) -> Iterator[Owed]:
             sub, begin = begun
             sources.append(_on_topic(ledger, record.base, topic, sub, max(after, begin), upto))
 
-    local = "sub_local" in ledger.mutants
     for position, row in changes(ledger, record):
         close(row.addressee, position)
         now[row.addressee] = None
         if row.kind is Kind.SUB and row.id in record.dead:
             continue  # its end was told, or will be, by other means
         if row.kind is Kind.SUB:
-            now[row.addressee] = (row.id, 0 if local else position)
+            now[row.addressee] = (row.id, position)
         if position > after:
             sub = row.id if row.kind is Kind.SUB else (0, 0)
             own.append((position, SpoolItem(row.slot, row.n, row.item, row.size, row.addressee, sub)))
@@ -141,8 +140,7 @@ def advance(ledger: StationState, record: Record, position: int, vector: Vector 
 
     vector: DELIV at that position, where the caller knows it. The caller saves the record.
     """
-    if "ckpt_no_subs" not in ledger.mutants:
-        record.set_subs(subs_after(ledger, record, position))
+    record.set_subs(subs_after(ledger, record, position))
     record.base = raised(record.base, ledger.table.vector_at(position) if vector is None else vector)
     if record.dead:
         base = record.base

@@ -36,6 +36,7 @@ from roamcast.middleware.model.station_frames import LiveCast
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow
 from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import log_enrolled
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -56,13 +57,13 @@ class StationCore:
         settings: Settings,
         image: DurableState,
         encode_item: Callable[[Item], bytes],
-        mutants: frozenset[str] = frozenset(),
         layout: Layout = FLAT,
+        placement: Placement | None = None,
     ) -> None:
         """Args: slot: own slot. image: what the store holds; taken over. founders: members, if it holds no view.
-        mutants: rules switched off, for tests that show that the rules are needed.
+        placement: policy for the bodies of large direct messages; by default, the probable station of the addressee.
         """
-        self.ledger = StationState(slot, founders, settings, image, encode_item, mutants, layout)
+        self.ledger = StationState(slot, founders, settings, image, encode_item, layout, placement)
         self.asking = Asking(self.ledger)
         self.subscriptions = Subscriptions(self.ledger)
         self.bodies = Bodies(self.ledger)
@@ -381,7 +382,7 @@ class StationCore:
             self.presence.expire()
             self.bodies.expire()
         due = self.retention.due()
-        if due is not None and due <= ledger.now and (not ledger.view.handing or "r_runs_on" in ledger.mutants):
+        if due is not None and due <= ledger.now and not ledger.view.handing:
             self.retention.collect()
             self._check_uplinks()
         self.uplink.hang_up_silent()

@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
+from tests.mutation.fixtures import restore_mutated_code  # noqa: F401 (an autouse fixture)
+
 Outputs = Callable[[Sequence[str]], list[str]]
 
 

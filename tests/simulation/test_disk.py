@@ -1,4 +1,4 @@
-"""The disk: what a crash keeps, and the durability mutants."""
+"""The disk: what a crash keeps, and the injected faults."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from roamcast.middleware.model.writes import (
     PutStart,
     SpoolAdd,
 )
-from roamcast.middleware.simulator.engine.disk import Disk, DiskFault, copy_state, disk_faults
+from roamcast.middleware.simulator.engine.disk import Disk, DiskFault, copy_state, parse_disk_faults
 
 
 @dataclass(frozen=True)
@@ -101,13 +101,15 @@ def test_a_split_step_can_be_cut_in_its_middle() -> None:
     assert sorted(dict.fromkeys(seen)) == [0, 1, 2, 3]
 
 
-def test_mutants_are_named_by_class_and_field() -> None:
-    wanted = ["disk:PutRow", "late:PutRecord:state=moved", "agent-late:Acked", "no_query"]
-    assert disk_faults(wanted, "station") == (
+def test_faults_are_named_by_class_and_field() -> None:
+    wanted = ["disk:PutRow", "late:PutRecord:state=moved", "agent-late:Acked"]
+    with pytest.raises(ValueError, match="no_query"):
+        parse_disk_faults([*wanted, "no_query"], "station")
+    assert parse_disk_faults(wanted, "station") == (
         DiskFault("disk", "PutRow"),
         DiskFault("late", "PutRecord", "state", "moved"),
     )
-    (agent,) = disk_faults(wanted, "agent")
+    (agent,) = parse_disk_faults(wanted, "agent")
     assert agent == DiskFault("late", "Acked")
     host = PutHost(HostEntry(1, 0, (0, 0, 0), gone=True))
     assert not agent.hits(host)

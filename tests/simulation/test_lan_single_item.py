@@ -12,6 +12,7 @@ from roamcast.middleware.simulator.engine.lan_schedule import KINDS, Runs, Sched
 from roamcast.middleware.simulator.reference.single_item import INITIAL, Message
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions, draw_single_item
 from roamcast.middleware.simulator.scenarios.lan.single_item_run import SingleItemRun, run_single_item
+from tests.mutation.harness import mutated, use_mutants
 
 TW = 1_000
 FOREVER = 10**9
@@ -21,7 +22,7 @@ FALLS: dict[str, tuple[int, dict[str, Any]]] = {
     "no_recovery": (10, {}),
     "no_answer": (15, {}),
     "not_loaded": (10, {}),
-    "raw_clock": (30, {"skew": 1_000_000}),
+    "single_item_raw_clock": (30, {"skew": 1_000_000}),
     "stamp_alone": (30, {"kind": "chain", "updates": 12, "skew": 10**9}),
 }
 """Mutant -> (at least one of the first so many seeds falls, with these options)."""
@@ -42,9 +43,8 @@ def directed(runs: tuple[Runs, ...], stored: list[Message], *mutants: str, end: 
         "kind": "directed", "nodes": len(runs), "timeout": TW, "computing": 0, "storing": 0, "updates": 0, "slow": True,
         "unsure": 0.0, "skew": 0, "crash_per_step": 0.0,
     }  # fmt: skip
-    run = SingleItemRun(
-        1, draw_single_item(1, {**calm, **changes}), frozenset(mutants), Schedule("directed", runs, end)
-    )
+    use_mutants(mutants)
+    run = SingleItemRun(1, draw_single_item(1, {**calm, **changes}), Schedule("directed", runs, end))
     for node in run.nodes:
         node.net = list(range(len(runs)))
         node.stored = [(0, stored[node.number])]
@@ -93,7 +93,9 @@ def test_a_run_is_its_seed_and_an_unknown_option_is_refused() -> None:
 @pytest.mark.parametrize("mutant", FALLS)
 def test_falls(mutant: str) -> None:
     count, options = FALLS[mutant]
-    rules = [run_single_item(seed, options, frozenset({mutant})).rule for seed in range(1, count + 1)]
+    with mutated(mutant):
+        rules = [run_single_item(seed, options).rule for seed in range(1, count + 1)]
+    assert "exception" not in rules
     assert any(rules), f"{mutant} is not noticed in seeds 1 .. {count}, {options}"
     failed = [seed for seed in range(1, count + 1) if run_single_item(seed, options).rule]
     assert not failed, f"without {mutant}: seeds {failed}, {options}"
@@ -101,7 +103,8 @@ def test_falls(mutant: str) -> None:
 
 @pytest.mark.parametrize("mutant", HOLDS)
 def test_superfluous_in_random_schedules(mutant: str) -> None:
-    failed = [seed for seed in range(1, 41) if run_single_item(seed, mutants=frozenset({mutant})).rule]
+    with mutated(mutant):
+        failed = [seed for seed in range(1, 41) if run_single_item(seed).rule]
     assert not failed, HOLDS[mutant]
 
 
@@ -150,7 +153,7 @@ def test_a_store_that_went_back_is_told_its_own_update(mutant: str, rule: str) -
     lost = replace(NEW, src_node=2)
     end = 900 * TW
     runs = (((0, TW),), ((1, FOREVER),), ((0, FOREVER),))
-    run = directed(runs, [lost, INITIAL, INITIAL], mutant, end=end)
+    run = directed(runs, [lost, INITIAL, INITIAL], *{mutant} - {""}, end=end)
     run.medium.model = replace(run.medium.model, orphans=1.0)
     run.nodes[0].net = run.nodes[2].net = [1, 0, 2]
     assert broken(run) == rule

@@ -8,16 +8,16 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from functools import partial
 
 import pytest
 
-from roamcast.middleware.simulator import cli
 from roamcast.middleware.simulator.campaign import campaign
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
 from roamcast.middleware.simulator.scenarios.stations.run import run
 from roamcast.middleware.station.core import StationCore
+from tests.mutation.harness import mutated, use_mutants
+from tests.mutation.patches import MUTANTS
 
 COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli"]
 
@@ -69,8 +69,12 @@ def test_seeds_differ_and_results_come_in_their_order_from_any_number_of_process
 def test_a_fault_built_in_on_purpose_is_caught(mutant: str) -> None:
     for seed in range(1, 61):
         for scenario in ("few", "mixed"):
-            result = run(scenario, seed, frozenset({mutant}))
-            if result.rule:
+            if mutant in MUTANTS:
+                with mutated(mutant):
+                    result = run(scenario, seed)
+            else:
+                result = run(scenario, seed, disk_faults=frozenset({mutant}))
+            if result.rule not in ("", "exception"):
                 assert result.witness
                 assert len(result.tail) == 40
                 assert run(scenario, seed).rule == ""
@@ -89,10 +93,8 @@ def test_an_exception_of_a_core_is_a_finding_with_its_place(monkeypatch: pytest.
     assert "broken" in result.witness[1]
 
 
-def test_the_command_says_what_failed_and_how_to_see_it_again(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(cli, "campaign", partial(campaign, mutants=frozenset({"no_spool"})))
+def test_the_command_says_what_failed_and_how_to_see_it_again(capsys: pytest.CaptureFixture[str]) -> None:
+    use_mutants({"no_spool"})
     assert main(["--seed", "3", "--set", "hosts=2", "--set", "away=1.0"]) == 1
     out = capsys.readouterr().out
     assert "FAILED mixed seed 3: " in out

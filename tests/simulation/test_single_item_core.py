@@ -11,13 +11,15 @@ from roamcast.middleware.simulator.reference.single_item import (
     Store,
     Taken,
 )
+from tests.mutation.harness import use_mutants
 
 OLD = Message(1, 2, "old")
 NEW = Message(5, 2, "new")
 
 
 def node(myname: int, nodes: int, stored: Message, *mutants: str) -> SingleItemNode:
-    return SingleItemNode(myname, range(nodes), stored, frozenset(mutants))
+    use_mutants(mutants)
+    return SingleItemNode(myname, range(nodes), stored)
 
 
 def steps(core: SingleItemNode, first: Step | None) -> list[Step]:
@@ -63,7 +65,7 @@ def test_an_update_is_stored_before_it_is_told_and_names_its_author() -> None:
 def test_an_update_by_a_slow_clock_is_newer_than_what_is_stored() -> None:
     core = at_rest(0, 2, NEW)
     assert Store(Message(6, 0, "x")) in steps(core, core.request("x", -1_000))
-    back = at_rest(0, 2, NEW, "raw_clock")
+    back = at_rest(0, 2, NEW, "single_item_raw_clock")
     assert Store(Message(-1_000, 0, "x")) in steps(back, back.request("x", -1_000))
 
 

@@ -1,4 +1,4 @@
-"""A disk that loses unsynced writes in a crash, and, for mutants, writes that should have been there.
+"""A disk that loses unsynced writes in a crash, and, with injected faults, writes that should have been there.
 
 A *unit* is what one write call hands over: it survives whole or not at all. Units survive in order: a crash keeps
 a prefix of those that were not synced.
@@ -23,7 +23,7 @@ Apply = Callable[[State, tuple[Any, ...]], None]
 
 @dataclass(frozen=True, slots=True)
 class DiskFault:
-    """A durability mutant: what happens to facts of one class in a crash.
+    """An injected fault: what happens to facts of one class in a crash.
 
     'disk' = every one since the last start is lost, 'late' = the newest ones are lost though they were synced,
     'split' = the step it is written in is no longer atomic.
@@ -44,12 +44,14 @@ class DiskFault:
         return not self.field or str(getattr(holder, self.field)) == self.value
 
 
-def disk_faults(mutants: Sequence[str], owner: str) -> tuple[DiskFault, ...]:
+def parse_disk_faults(names: Sequence[str], owner: str) -> tuple[DiskFault, ...]:
     """Parse '<how>:<Fact>' and '<how>:<Fact>:<field>=<value>'; `owner` is 'station' or 'agent' ('agent-<how>:...')."""
     faults = []
     prefix = "agent-" if owner == "agent" else ""
-    for mutant in mutants:
-        how, _, rest = mutant.partition(":")
+    for text in names:
+        how, _, rest = text.partition(":")
+        if how.removeprefix("agent-") not in ("disk", "late", "split"):
+            raise ValueError(f"{text!r} is not a disk fault: use [agent-]disk:, late: or split: and a class name")
         if how in (prefix + "disk", prefix + "late", prefix + "split"):
             fact, _, condition = rest.partition(":")
             name, _, value = condition.partition("=")
@@ -119,7 +121,7 @@ class Disk(Generic[State]):
                 durable()
 
     def _lose(self) -> None:
-        """Build the image again without the facts that the mutants forget."""
+        """Build the image again without the facts that the injected faults lose."""
         state = self._base
         late_from = len(self._journal) - self._rng.randint(1, 4)
         for number, facts in enumerate(self._journal):

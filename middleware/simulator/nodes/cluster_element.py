@@ -131,13 +131,12 @@ class StationNode(Node):
 
     def __init__(
         self, world: World, around: Surroundings, rng: Random, roster: Roster, table: StreamTable,
-        settings: ClusterSettings, mutants: frozenset[str],
+        settings: ClusterSettings,
     ) -> None:  # fmt: skip
         super().__init__(world, around, roster.own, rng, settings.claims_tick // 3)
         self.roster = roster
         self.table = table
         self._settings = settings
-        self._mutants = mutants
         self.restarts = -1
         self.start()
 
@@ -145,7 +144,7 @@ class StationNode(Node):
         """A life begins."""
         self.restarts += 1
         self.is_up = True
-        self.core = Element(self.roster, self._settings, self.table, self._mutants)
+        self.core = Element(self.roster, self._settings, self.table)
         self._alarm.set(self._world.now)
 
     def parts(self) -> list[Element]:
@@ -188,10 +187,10 @@ class GatewayNode(Node):
 
     def __init__(
         self, world: World, around: Surroundings, rng: Random, rosters: list[Roster], active: int | None,
-        settings: ClusterSettings, mutants: frozenset[str],
+        settings: ClusterSettings,
     ) -> None:  # fmt: skip
         super().__init__(world, around, rosters[0].own, rng, settings.claims_tick // 3)
-        self.core = Gateway(rosters, settings, active, mutants)
+        self.core = Gateway(rosters, settings, active)
         self._alarm.set(self._world.now)
 
     def parts(self) -> list[Element]:

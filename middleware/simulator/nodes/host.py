@@ -44,7 +44,7 @@ class HostNode:
 
     def __init__(
         self, world: World, trace: Trace, radio: RadioNet, stations: Mapping[int, StationSide], name: str, number: int,
-        settings: AgentSettings, habits: Habits, disk: Disk[AgentImage], rng: Random, mutants: frozenset[str],
+        settings: AgentSettings, habits: Habits, disk: Disk[AgentImage], rng: Random,
     ) -> None:  # fmt: skip
         self.name = name
         self.number = number
@@ -65,7 +65,6 @@ class HostNode:
         self._enrolled = tuple((f"s{slot}", slot, "", b"") for slot in stations)
         self._settings = settings
         self._rng = rng
-        self._mutants = mutants
         self._zero = 0
         self._timer_at: int | None = None
         self._labels: dict[int, str] = {}
@@ -100,7 +99,7 @@ class HostNode:
         self._trace.tell("born", self.name)
         self.core = AgentCore(
             name=self.name, stations=self._enrolled, enrolled_at=self.home, image=self.disk.load(),
-            settings=self._settings, rng=Random(self._rng.random()), mutants=self._mutants,
+            settings=self._settings, rng=Random(self._rng.random()),
         )  # fmt: skip
         self.act(AgentCore.start)
         if self.left:

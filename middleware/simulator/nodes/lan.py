@@ -95,7 +95,6 @@ class KeysNode:
         settings: LanSettings,
         disk: Disk[LanImage],
         rng: Random,
-        mutants: frozenset[str],
     ) -> None:
         self.number = number
         self.name = f"n{number}"
@@ -111,7 +110,6 @@ class KeysNode:
         self._around = around
         self._settings = settings
         self._rng = rng
-        self._mutants = mutants
         self._acknowledged = 0
         self._alarm = Alarm(world, lambda: self.act(LanNode.expire))
 
@@ -127,7 +125,7 @@ class KeysNode:
         image = self.disk.load()
         self._alarm.clear()
         self.core = LanNode(
-            self.name, image, boot, self._settings, role, sign_as(self.name), verify, self._mutants
+            self.name, image, boot, self._settings, role, sign_as(self.name), verify
         )  # fmt: skip
         self.act(LanNode.start)
 

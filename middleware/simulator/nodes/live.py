@@ -35,7 +35,6 @@ class LiveNode:
 
     def __init__(
         self, world: World, around: Surroundings, slot: int, settings: LiveSettings, late: int, rng: Random,
-        mutants: frozenset[str],
     ) -> None:  # fmt: skip
         self.slot = slot
         self.settings = settings
@@ -48,7 +47,6 @@ class LiveNode:
         self._around = around
         self._late = late
         self._rng = rng
-        self._mutants = mutants
         self._alarm = Alarm(world, self._expire)
 
     @property
@@ -61,7 +59,7 @@ class LiveNode:
         self.restarts += 1
         self._alarm.clear()
         self._around.judge.life(self.slot, self.reading, self.settings.delta)
-        self.core = LiveStation(self.slot, self.peers, self.settings, self.reading, self._mutants)
+        self.core = LiveStation(self.slot, self.peers, self.settings, self.reading)
 
     def set_offset(self, offset: int) -> None:
         """The clock is set; the timer follows it."""

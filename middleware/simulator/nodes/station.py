@@ -26,9 +26,11 @@ from roamcast.middleware.model.effects import (
     SlotGiven,
 )
 from roamcast.middleware.model.host_frames import Msg, UpFrame
+from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import PeerFrame
 from roamcast.middleware.model.topics import Topics
+from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, PutStart
 from roamcast.middleware.simulator.checkers.topic_revocation import check_rights
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
@@ -36,6 +38,7 @@ from roamcast.middleware.simulator.engine.items import brief, decode_item, encod
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, WiredNet, has_lapsed, on_the_wire
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.station_faults import Crash, DiskFull, Halted, StationFaults
+from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log
 from roamcast.middleware.station.core import StationCore
 
@@ -47,13 +50,17 @@ def _nobody(node: StationNode, effect: GroupEffect | Notice) -> None:
     """Nobody operates this station."""
 
 
+def header_only(row: Row, view: View) -> frozenset[int]:
+    """Place no body at any peer, so that every station that needs one must pull it."""
+    return frozenset()
+
+
 class StationNode:
     """One station process on its disk."""
 
     def __init__(
         self, world: World, trace: Trace, radio: RadioNet, wired: WiredNet, slot: int, founders: tuple[int, ...],
         settings: Settings, disk: Disk[DurableState], faults: StationFaults, rng: Random, skew: int,
-        mutants: frozenset[str],
     ) -> None:  # fmt: skip
         self.slot = slot
         self.founders = founders
@@ -75,6 +82,8 @@ class StationNode:
         self._unlogged: list[tuple[int, Logged]] = []
         self.known: dict[int, str] = {}
         """The directory's hosts: number -> name."""
+        self.placement: Placement | None = None
+        """The placement policy of the core, from its next start on; None for the default."""
         self.core: StationCore | None = None
         self._world = world
         self._trace = trace
@@ -82,7 +91,6 @@ class StationNode:
         self._wired = wired
         self._rng = rng
         self._skew = skew
-        self._mutants = mutants
         self._zero = 0
         self._linked = False
         self._inbox: list[tuple[str, tuple[Any, ...]]] = []
@@ -119,7 +127,7 @@ class StationNode:
     def _build(self) -> None:
         self.core = StationCore(
             slot=self.slot, founders=self.founders, settings=self.settings, image=self.disk.load(),
-            encode_item=encode_item, mutants=self._mutants,
+            encode_item=encode_item, placement=self.placement,
         )  # fmt: skip
         self.put("set_topics", self._topics[1])
         for number, name in self.known.items():

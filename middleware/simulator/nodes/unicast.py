@@ -68,7 +68,6 @@ class MailNode:
         disk: Disk[MailImage],
         rng: Random,
         rules: Rules,
-        mutants: frozenset[str],
     ) -> None:
         self.slot = slot
         self.disk = disk
@@ -88,7 +87,6 @@ class MailNode:
         self._settings = settings
         self._rng = rng
         self._rules = rules
-        self._mutants = mutants
         self._queue: deque[InboxItem] = deque()
         self._read = 0
         """Position of the mail that was read last."""
@@ -103,7 +101,7 @@ class MailNode:
         self._alarm.clear()
         self._busy = False
         self._read = image.inbox_taken
-        self.core = MailStation(self.slot, self.peers, image, self._settings, self._rules, self._mutants)
+        self.core = MailStation(self.slot, self.peers, image, self._settings, self._rules)
         self._queue = deque(self.core.unread())
         for slot in self.ended:
             self.act(MailStation.retire, slot)
@@ -154,8 +152,7 @@ class MailNode:
                 case MailPersist(writes):
                     self.disk.write(writes, partial(self._around.committed, self, writes))
                 case SendMail(peer, frame):
-                    if "ack_early" not in self._mutants:
-                        self.disk.sync()
+                    self.disk.sync()
                     self._around.transmit(self.slot, peer, frame)
                 case Arrived(item):
                     self.disk.sync()

@@ -101,7 +101,7 @@ class Result(IntEnum):
 class SingleItemNode:
     """One life of one node, from its recovery until it stops. An input returns the next step; None: no new one."""
 
-    def __init__(self, myname: int, net: Sequence[int], myinfo: Message, mutants: frozenset[str] = frozenset()) -> None:
+    def __init__(self, myname: int, net: Sequence[int], myinfo: Message) -> None:
         """`net` names all nodes, in the order in which they are told first; `myinfo` is what this one has stored."""
         self.myname = myname
         self.myinfo = myinfo
@@ -110,9 +110,8 @@ class SingleItemNode:
         """`management` has asked for a step and waits for its end; False: it rests, and the queue is empty."""
         self._others = [node for node in net if node != myname]
         """Whoever was told longest ago comes first."""
-        self._range = [] if "no_recovery" in mutants else list(self._others)
+        self._range = list(self._others)
         """Whom to tell."""
-        self._mutants = mutants
         self._management = self._run()
 
     def request(self, data: str, clock: int) -> Step | None:
@@ -146,17 +145,13 @@ class SingleItemNode:
     def _distribute(self) -> Process:
         """Tell all in range; an update on the way sets a new range, in which all are that were not told yet."""
         telling = self._range
-        if "range_late" not in self._mutants:
-            self._range = []
+        self._range = []
         for dst in telling:
             if self.queue and (yield from self._process_queue()) is Result.UPDATED:
                 return
             yield Send(self.myinfo, dst)
-            if "fixed_order" not in self._mutants:
-                self._others.remove(dst)
-                self._others.append(dst)
-        if "range_late" in self._mutants:
-            self._range = []
+            self._others.remove(dst)
+            self._others.append(dst)
 
     def _process_queue(self) -> Generator[Step | None, None, Result]:
         """`msgprocess`: wait for an entry if there is none, then take entries until the queue is empty."""
@@ -174,7 +169,7 @@ class SingleItemNode:
                 yield from self._store(entry.mes)
                 self._range = self._after_update(entry)
                 result = Result.UPDATED
-            elif self._age(entry.mes) < self._age(self.myinfo) and self._is_answered(result):
+            elif self._age(entry.mes) < self._age(self.myinfo):
                 self._range = [node for node in self._others if node in self._range or node == entry.sender]
                 result = max(result, Result.OLDINFO)
             if not self.queue:
@@ -187,24 +182,13 @@ class SingleItemNode:
 
     def _stamped(self, mes: Message) -> Message:
         """`store_newinfo`: a new update is newer than all that its author has."""
-        stamp = mes.stamp if "raw_clock" in self._mutants else max(mes.stamp, self.myinfo.stamp + 1)
+        stamp = max(mes.stamp, self.myinfo.stamp + 1)
         return Message(stamp, mes.src_node, mes.data)
 
     def _age(self, mes: Message) -> tuple[int, int]:
         """What `compare` compares: of two updates every node names the same newer one."""
-        return (mes.stamp, 0 if "stamp_alone" in self._mutants else mes.src_node)
+        return (mes.stamp, mes.src_node)
 
     def _after_update(self, entry: QueueEntry) -> list[int]:
         """All others but the one that has told it."""
-        if "no_relay" in self._mutants:
-            return []
-        left_out = [] if "sender_told" in self._mutants else [entry.sender]
-        if "source_left_out" in self._mutants:
-            left_out.append(entry.mes.src_node)
-        return [node for node in self._others if node not in left_out]
-
-    def _is_answered(self, result: Result) -> bool:
-        """Whether the sender of older information is told."""
-        if "source_left_out" in self._mutants:
-            return result is not Result.UPDATED
-        return "no_answer" not in self._mutants
+        return [node for node in self._others if node != entry.sender]

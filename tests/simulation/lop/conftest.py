@@ -14,6 +14,7 @@ from roamcast.middleware.simulator.reference.lop.frames import Effect, Ended, Fr
 from roamcast.middleware.simulator.reference.lop.gateway import Gateway
 from roamcast.middleware.simulator.reference.lop.settings import ClusterSettings
 from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTable
+from tests.mutation.harness import use_mutants
 
 Passes = Callable[[int, int, int, Frame], bool]
 """(cluster, sender, target, frame): whether the frame comes through."""
@@ -33,16 +34,16 @@ class Group:
         self.ended: list[tuple[int, int]] = []
         self.refused: list[str] = []
         self.passes: Passes = lambda cluster, sender, target, frame: True
-        self.mutants = frozenset({mutant} - {""})
+        use_mutants({mutant} - {""})
         self._frames: list[tuple[int, int, int, Frame]] = []
         for element in sorted({element for members in clusters for element in members}):
             rosters = [self._roster(cluster, element) for cluster, members in enumerate(clusters) if element in members]
             if element > 10:
                 active = (standby_of or {}).get(element)
-                self.gateways[element] = Gateway(rosters, self.settings, active, self.mutants)
+                self.gateways[element] = Gateway(rosters, self.settings, active)
             else:
                 table = StreamTable(rosters[0].members)
-                self.stations[element] = Element(rosters[0], self.settings, table, self.mutants)
+                self.stations[element] = Element(rosters[0], self.settings, table)
 
     def _roster(self, cluster: int, own: int) -> Roster:
         members = self.clusters[cluster]

@@ -93,7 +93,7 @@ def test_a_newcomer_begins_with_what_its_sponsor_has_and_counts(group):
     world.passes = lambda *frame: True
     world.tick(20)
     assert [world.stations[i].levels.known_stable for i in (1, 2, 3)] == 3 * [{2: 5}]
-    assert not world.stations[1].closings.newcomers(True)
+    assert not world.stations[1].closings.newcomers()
 
 
 @pytest.mark.parametrize(

@@ -16,9 +16,9 @@ FIRST_DAY = 1_800_057_600_000_000
 """us; begin of 2027-01-16, UTC"""
 
 
-def run(scenario: str, seed: int, mutants: frozenset[str] = frozenset(), **overrides: Any) -> tuple[Simulation, str]:
+def run(scenario: str, seed: int, **overrides: Any) -> tuple[Simulation, str]:
     """Play one seed. Returns the simulation and the promise that its own judge found broken, if any."""
-    simulation = Simulation(seed, draw(scenario, seed, overrides), mutants)
+    simulation = Simulation(seed, draw(scenario, seed, overrides))
     return simulation, play(scenario, seed, simulation).rule
 
 

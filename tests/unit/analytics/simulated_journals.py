@@ -16,6 +16,7 @@ from roamcast.middleware.simulator.nodes import host as host_node
 from roamcast.middleware.simulator.nodes.station import WALL_ZERO
 from roamcast.middleware.simulator.scenarios.stations.options import draw
 from roamcast.middleware.simulator.scenarios.stations.run import Simulation, play
+from tests.mutation.harness import mutated
 from tests.unit.analytics import audit_events
 
 Key = tuple[str, int, int]
@@ -46,7 +47,7 @@ def journaled(
 ) -> tuple[Simulation, Folders, str]:
     """Play one seed. Returns the simulation, its journals, and the promise that its own judge found broken, if any."""
     folders = Folders()
-    simulation = Simulation(seed, draw(scenario, seed, overrides), mutants)
+    simulation = Simulation(seed, draw(scenario, seed, overrides))
     cores: list[journal.WitnessedCore] = []
 
     class Folder:
@@ -76,7 +77,8 @@ def journaled(
     patch.setattr(journal, "BATCH_EVENTS", 1)
     patch.setattr(journal, "_wall", lambda: WALL_ZERO + simulation.world.now)
     patch.setattr(host_node, "AgentCore", Core)
-    rule = play(scenario, seed, simulation).rule
+    with mutated(*mutants):
+        rule = play(scenario, seed, simulation).rule
     for host in simulation.hosts:
         if isinstance(host.core, Core):
             host.core.begin(simulation.world.now)

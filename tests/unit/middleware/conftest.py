@@ -16,6 +16,8 @@ from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.simulator.engine.items import decode_item, encode_item
 from roamcast.middleware.simulator.engine.links import on_the_wire
 from roamcast.middleware.station.core import StationCore
+from tests.mutation.fixtures import restore_mutated_code  # noqa: F401 (an autouse fixture)
+from tests.mutation.harness import use_mutants
 from tests.unit.middleware.fake_host import Host
 
 WALL = 1_800_000_000 * SECOND
@@ -29,7 +31,7 @@ class Net:
     def __init__(self, *slots: int, mutants: Sequence[str] = (), linked: bool = True, **settings: int) -> None:
         self.slots = slots or (1, 2)
         self.settings = Settings(**settings)
-        self.mutants = frozenset(mutants)
+        use_mutants(mutants)
         self.now = 1_000 * SECOND
         self.skews = dict.fromkeys(self.slots, 0)
         """How far each station's wall clock is off."""
@@ -60,7 +62,7 @@ class Net:
         """A start on what is stored."""
         self.cores[slot] = StationCore(
             slot=slot, founders=self.slots, settings=self.settings, image=copy_state(self.disks[slot]),
-            encode_item=encode_item, mutants=self.mutants,
+            encode_item=encode_item,
         )  # fmt: skip
         calls = [lambda core, h=host: core.learn_host(h.number, h.name) for host in self.hosts.values()]
         if linked:

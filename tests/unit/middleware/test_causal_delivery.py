@@ -13,6 +13,7 @@ from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import DurableState, PlaceRow, PutRow
 from roamcast.middleware.simulator.engine.disk import copy_state
+from tests.mutation.harness import use_mutants
 
 MEMBERS = (1, 2, 3, 4)
 ALL = 1 << 60
@@ -24,14 +25,14 @@ class Station:
 
     def __init__(self, own: int, mutants: frozenset[str] = frozenset()) -> None:
         self.own = own
-        self.mutants = mutants
+        use_mutants(mutants)
         self.image = DurableState()
         self.order: list[tuple[int, int]] = []
         self.start()
 
     def start(self) -> None:
         self.table = MessageTable(MEMBERS, copy_state(self.image))
-        self.causal = CausalDelivery(self.own, View(MEMBERS), self.table, [], self.mutants)
+        self.causal = CausalDelivery(self.own, View(MEMBERS), self.table, [])
 
     def send(self, kind: Kind = Kind.BROADCAST) -> Row:
         """A new own row, delivered here at once."""

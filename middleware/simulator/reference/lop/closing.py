@@ -7,8 +7,6 @@ farthest of it is here, the end is complete here. Source: fifo-broadcast.md (f) 
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from roamcast.middleware.simulator.reference.lop.frames import Added, Claims, Counts
 from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTable
 
@@ -16,10 +14,9 @@ from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTabl
 class Closings:
     """What the elements of a cluster have said of those that have ended or joined."""
 
-    def __init__(self, roster: Roster, table: StreamTable, mutants: frozenset[str]) -> None:
+    def __init__(self, roster: Roster, table: StreamTable) -> None:
         self._roster = roster
         self._table = table
-        self._mutants = mutants
         self._ends: dict[int, dict[int, int]] = {}
         """Closed element -> living element -> how far it has the stream itself."""
         self._counted: dict[int, set[int]] = {}
@@ -32,18 +29,15 @@ class Closings:
             ends[sender] = max(ends.get(sender, 0), stored)
         self._counted[sender] = set(claims.elements)
 
-    def say(self, ack: Callable[[int], int]) -> Counts:
+    def say(self) -> Counts:
         """The own word: what is here, not what is withheld (scenario (d) 15)."""
         streams = self._table.streams
-        if "closed_uses_ack" in self._mutants:
-            return tuple((element, ack(element)) for element in sorted(self._roster.closed))
         return tuple((element, streams[element].stored) for element in sorted(self._roster.closed))
 
-    def end_of(self, element: int, known: int) -> int:
+    def end_of(self, element: int) -> int:
         """How far the stream of a closed element goes, as far as the living have said."""
         told = self._ends.get(element, {})
-        end = max([self._table.streams[element].stored, *(told.get(i, 0) for i in self._roster.peers)])
-        return max(known, end) if "closed_frozen" in self._mutants else end
+        return max([self._table.streams[element].stored, *(told.get(i, 0) for i in self._roster.peers)])
 
     def holders(self, element: int, number: int) -> list[int]:
         """Who has that number of a closed element's stream."""
@@ -58,11 +52,11 @@ class Closings:
         """Whether all living have closed it, and closed all else that has ended, and the farthest of it is here."""
         peers = self._roster.peers
         known = all(i in self._ends.get(other, {}) for other in self._roster.closed for i in peers)
-        return known and self._table.streams[element].stored >= self.end_of(element, 0)
+        return known and self._table.streams[element].stored >= self.end_of(element)
 
     def is_everywhere(self, element: int) -> bool:
         """Whether it has ended, and all living, gateways too, have its stream up to the end: it is over."""
-        told, end = self._ends.get(element, {}), self.end_of(element, 0)
+        told, end = self._ends.get(element, {}), self.end_of(element)
         return (
             element in self._roster.closed
             and self.has_ended(element)
@@ -75,11 +69,9 @@ class Closings:
             self._roster.added.keys() - self._counted.get(peer, set()) != set()
         )
 
-    def newcomers(self, is_full: bool) -> tuple[Added, ...]:
+    def newcomers(self) -> tuple[Added, ...]:
         """The added that not all living have shown to count: their tag goes with every claim."""
         roster = self._roster
-        if "untagged_claims" in self._mutants and not is_full:
-            return ()
         return tuple(
             Added(element, element in roster.gateways, base)
             for element, base in sorted(roster.added.items())

@@ -39,16 +39,13 @@ Taken = list[tuple[int, int, Item]]
 class Element:
     """One element. Roster and table are durable, and shared with whoever makes them so."""
 
-    def __init__(
-        self, roster: Roster, settings: ClusterSettings, table: StreamTable, mutants: frozenset[str] = frozenset()
-    ) -> None:
+    def __init__(self, roster: Roster, settings: ClusterSettings, table: StreamTable) -> None:
         self.roster = roster
         self.own = roster.own
         self.settings = settings
         self.table = table
-        self.levels = Levels(table, mutants)
-        self.closings = Closings(roster, table, mutants)
-        self._mutants = mutants
+        self.levels = Levels(table)
+        self.closings = Closings(roster, table)
         floors = {j: stream.floor for j, stream in table.streams.items()}
         self.accepted = Matrix(roster.living, floors)
         self.stable_claims = Matrix(roster.living, floors)
@@ -123,7 +120,7 @@ class Element:
     def _recount(self, now: int) -> None:
         """How far the streams of those that ended go may rise and fall; what is beyond is forgotten."""
         for element in self.roster.closed:
-            self.known[element] = end = self.closings.end_of(element, self.known[element])
+            self.known[element] = end = self.closings.end_of(element)
             for number in [number for number in self._early[element] if number > end]:
                 del self._early[element][number]
             self._repair.update(element, end, now, False)
@@ -377,9 +374,9 @@ class Element:
             rooms,
             self.sent,
             want,
-            self.closings.say(self.ack),
+            self.closings.say(),
             tuple(sorted(self.roster.added)),
-            self.closings.newcomers(is_full),
+            self.closings.newcomers(),
         )
 
     def next_claims(self) -> int:

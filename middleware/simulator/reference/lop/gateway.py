@@ -30,9 +30,7 @@ Name = tuple[int, int]
 class SubGateway(Element):
     """The element of a gateway in one cluster."""
 
-    def __init__(
-        self, roster: Roster, settings: ClusterSettings, active: int | None, offer: Offer, mutants: frozenset[str]
-    ) -> None:
+    def __init__(self, roster: Roster, settings: ClusterSettings, active: int | None, offer: Offer) -> None:
         self._offer = offer
         self._active = active
         """Whose standby this is."""
@@ -42,13 +40,13 @@ class SubGateway(Element):
         self._unmatched: deque[tuple[int, Name]] = deque()
         """Relays of the active gateway whose row has not come from its home yet, and those behind such."""
         self.stored_tally, self.known_tally, self.flow_tally = self.tallies = (Tally(), Tally(), Tally())
-        super().__init__(roster, settings, StreamTable(roster.members), mutants)
+        super().__init__(roster, settings, StreamTable(roster.members))
 
     # ---- rows ----
 
     def _took(self, stream: int, number: int, item: Item) -> None:
         super()._took(stream, number, item)
-        is_home = item.slot in self.roster.stations or ("relay_all" in self._mutants and stream != self.own)
+        is_home = item.slot in self.roster.stations
         if is_home:
             self._gseq += 1
             for tally in self.tallies:
@@ -84,8 +82,6 @@ class SubGateway(Element):
             return True
         if active not in self.roster.closed:
             return False
-        if "takeover_early" in self._mutants:
-            return True
         return self.closings.is_everywhere(active)
 
     def stranded(self) -> Item | None:
@@ -101,7 +97,7 @@ class SubGateway(Element):
         stream, and for all gateways a row of this cluster.
         """
         is_next = item.n == self.table.origins.get(item.slot, 0) + 1
-        if "stranded_lost" in self._mutants or not (is_next and self.may_send()):
+        if not (is_next and self.may_send()):
             return False
         if not self.closings.is_everywhere(item.slot):
             return False
@@ -113,8 +109,6 @@ class SubGateway(Element):
         if not self.may_send():
             return []
         least = self.least_of_living(self.own, now)
-        if "gw_window_global" in self._mutants:
-            least = self.stable_claims.minima[self.own]
         unmatched = {name for _, name in self._unmatched}
         for name in list(self.queue):
             if self.table.streams[self.own].stored - least >= self.settings.relay_window:
@@ -137,10 +131,6 @@ class SubGateway(Element):
         return self._withheld(self.known_tally, stream, super().pack(stream))
 
     def _withheld(self, tally: Tally, stream: int, value: int) -> int:
-        if stream == self.own and "own_ack_immediate" in self._mutants:
-            return value
-        if self._active is not None and "standby_unheld" in self._mutants:
-            return value
         if stream == self._active and self._unmatched:
             value = min(value, self._unmatched[0][0] - 1)
         return tally.limit(stream, value)
@@ -153,8 +143,6 @@ class SubGateway(Element):
     def least_of_stations(self, stream: int) -> int:
         """minCAL: how far the stream is stored at the stations of this cluster (B4: no gateway counts here)."""
         rows = self.accepted.rows
-        if "mincal_all" in self._mutants:
-            return min(row[stream] for row in rows.values())
         stored = self.table.streams[stream].stored
         return min((rows[i][stream] for i in self.roster.living if i in self.roster.stations), default=stored)
 
@@ -172,15 +160,10 @@ class SubGateway(Element):
 
     def count(self, now: int) -> bool:
         """What holds in this cluster now. Whether anything has moved."""
-        if "gack_on_receipt" in self._mutants:
-            relays: Callable[[int], int] = lambda stream: self.table.streams[stream].stored  # noqa: E731
-        else:
-            relays = self.least_of_stations
-        home = self.least_of_stations if "own_ack_local" in self._mutants else self.stable.__getitem__
         known = {j: stream.floor for j, stream in self.table.streams.items()}
         moved = [
-            self.stored_tally.count_home(home),
-            self.stored_tally.count_relays(relays),
+            self.stored_tally.count_home(self.stable.__getitem__),
+            self.stored_tally.count_relays(self.least_of_stations),
             self.known_tally.count_home(known.__getitem__),
             self.known_tally.count_relays(self._least_known),
             self.flow_tally.count_home(lambda stream: self.table.streams[stream].stored),
@@ -210,12 +193,11 @@ class Gateway:
         rosters: Iterable[Roster],
         settings: ClusterSettings,
         active: int | None = None,
-        mutants: frozenset[str] = frozenset(),
     ) -> None:
         self.subs: dict[int, SubGateway] = {}
         self._is_settled = False
         for roster in rosters:
-            self.subs[roster.cluster] = SubGateway(roster, settings, active, self._offer, mutants)
+            self.subs[roster.cluster] = SubGateway(roster, settings, active, self._offer)
 
     def _offer(self, home: int, gseq: int, item: Item) -> None:
         for cluster, sub in self.subs.items():

@@ -36,8 +36,7 @@ class Prefix:
 class Levels:
     """Rows on their way from stored to stable to known stable. `stable` and `known_stable` are by station."""
 
-    def __init__(self, table: StreamTable, mutants: frozenset[str]) -> None:
-        self._mutants = mutants
+    def __init__(self, table: StreamTable) -> None:
         self._stored: dict[int, deque[tuple[int, int]]] = {j: deque() for j in table.streams}
         self._stable: dict[int, deque[tuple[int, int]]] = {j: deque() for j in table.streams}
         self._reached: tuple[dict[int, Prefix], dict[int, Prefix]] = ({}, {})
@@ -78,10 +77,7 @@ class Levels:
         for origin, n in names:
             prefix = self._reached[level].setdefault(origin, Prefix())
             before = prefix.count
-            if "no_lift" in self._mutants:
-                prefix.count = n
-            else:
-                prefix.mark(n)
+            prefix.mark(n)
             if prefix.count != before:
                 self._moved[level + 2, origin] = prefix.count
 

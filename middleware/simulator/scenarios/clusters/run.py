@@ -31,7 +31,7 @@ FIRST_NEWCOMER = 501
 class ClusterRun:
     """The elements of one seed."""
 
-    def __init__(self, seed: int, options: ClusterOptions, mutants: frozenset[str] = frozenset()) -> None:
+    def __init__(self, seed: int, options: ClusterOptions) -> None:
         self.options = options
         self.world = World()
         self.trace = Trace(self.world, lambda event: None)
@@ -44,7 +44,6 @@ class ClusterRun:
         self._seed = seed
         self._net = stream(seed, "net")
         self._settings = options.settings()
-        self._mutants = mutants
         self.nodes: dict[int, Node] = {}
         self.stations: dict[int, StationNode] = {}
         self.members: dict[int, list[int]] = {}
@@ -58,7 +57,7 @@ class ClusterRun:
             rosters = [self._roster(cluster, gateway) for cluster in clusters]
             active = self.layout.standby_of.get(gateway)
             rng = stream(seed, f"element {gateway}")
-            node = GatewayNode(self.world, self, rng, rosters, active, self._settings, mutants)
+            node = GatewayNode(self.world, self, rng, rosters, active, self._settings)
             self._admit(node)
             for cluster in clusters:
                 self.judge.joins(gateway, cluster, False)
@@ -69,7 +68,7 @@ class ClusterRun:
 
     def _station(self, roster: Roster, table: StreamTable) -> None:
         rng = stream(self._seed, f"element {roster.own}")
-        node = StationNode(self.world, self, rng, roster, table, self._settings, self._mutants)
+        node = StationNode(self.world, self, rng, roster, table, self._settings)
         self.stations[roster.own] = node
         self._admit(node)
 
@@ -240,11 +239,9 @@ class ClusterRun:
         }
 
 
-def run_clusters(
-    seed: int, mutants: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None
-) -> Result:
-    """Run one seed and judge it. `mutants`: rules switched off on purpose, for tests.
+def run_clusters(seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
+    """Run one seed and judge it.
 
     Raises ValueError for an unknown option.
     """
-    return play("clusters", seed, ClusterRun(seed, draw_clusters(seed, overrides), mutants))
+    return play("clusters", seed, ClusterRun(seed, draw_clusters(seed, overrides)))

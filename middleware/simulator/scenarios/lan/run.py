@@ -15,7 +15,7 @@ from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.config_records import Entry, LanImage, LanPacket, LanWrite, Version
 from roamcast.middleware.simulator.checkers.delivery import Violation
 from roamcast.middleware.simulator.checkers.lan import KeysJudge, line_of
-from roamcast.middleware.simulator.engine.disk import Disk, disk_faults
+from roamcast.middleware.simulator.engine.disk import Disk, parse_disk_faults
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
 from roamcast.middleware.simulator.engine.lan_schedule import Power, Schedule, draw_schedule
 from roamcast.middleware.simulator.engine.result import Result
@@ -48,7 +48,7 @@ class KeysRun:
         self,
         seed: int,
         options: KeysOptions,
-        mutants: frozenset[str] = frozenset(),
+        disk_faults: frozenset[str] = frozenset(),
         schedule: Schedule | None = None,
     ) -> None:
         self.options = options
@@ -67,16 +67,16 @@ class KeysRun:
         self.power = Power(self.world, stream(seed, "power"), self.schedule, options.timeout, self._start, self._stop)
         model = MediumModel(timeout=options.timeout, slow=options.slow, unsure=options.unsure)
         self.medium = Medium(self.world, stream(seed, "medium"), model, self.power, self._deliver)
-        self.nodes = [self._make_node(seed, number, mutants) for number in range(options.population)]
+        self.nodes = [self._make_node(seed, number, disk_faults) for number in range(options.population)]
         self.adversary = Adversary(self, seed)
         self.in_flight = [0] * options.population
         """Packets of each node's present life."""
 
-    def _make_node(self, seed: int, number: int, mutants: frozenset[str]) -> KeysNode:
-        faults = disk_faults(sorted(mutants), "station")
+    def _make_node(self, seed: int, number: int, disk_faults: frozenset[str]) -> KeysNode:
+        faults = parse_disk_faults(sorted(disk_faults), "station")
         disk = Disk(LanImage(), apply_writes, copy_image, stream(seed, f"disk {number}"), faults)
         rng = stream(seed, f"node {number}")
-        node = KeysNode(self.world, self, number, self.settings, disk, rng, mutants)
+        node = KeysNode(self.world, self, number, self.settings, disk, rng)
         node.crash_per_effect = self.options.crash_per_effect
         return node
 
@@ -222,9 +222,11 @@ class KeysRun:
         }
 
 
-def run_keys(seed: int, mutants: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None) -> Result:
-    """Run one seed and judge it. `mutants`: rules switched off on purpose, for tests.
+def run_keys(
+    seed: int, disk_faults: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None
+) -> Result:
+    """Run one seed and judge it. `disk_faults`: names of injected disk faults.
 
     Raises ValueError for an unknown option.
     """
-    return play("lan", seed, KeysRun(seed, draw_keys(seed, overrides), mutants))
+    return play("lan", seed, KeysRun(seed, draw_keys(seed, overrides), disk_faults))

@@ -76,7 +76,6 @@ class SingleItemRun:
         self,
         seed: int,
         options: SingleItemOptions,
-        mutants: frozenset[str] = frozenset(),
         schedule: Schedule | None = None,
     ) -> None:
         self.options = options
@@ -86,7 +85,6 @@ class SingleItemRun:
         """When each update was first durable anywhere; what is there at the start counts as made then."""
         self._made = 0
         """When a user last asked for an update."""
-        self._mutants = mutants
         self._rng = stream(seed, "crashes of nodes")
         self._crash_per_step = options.crash_per_step
         self._rest_since = 0
@@ -118,8 +116,7 @@ class SingleItemRun:
 
     def _start(self, number: int) -> None:
         node = self.nodes[number]
-        stored = INITIAL if "not_loaded" in self._mutants else node.stored[-1][1]
-        node.core = SingleItemNode(number, node.net, stored, self._mutants)
+        node.core = SingleItemNode(number, node.net, node.stored[-1][1])
         self._resume(node, node.core)
 
     def _stop(self, number: int) -> None:
@@ -241,12 +238,10 @@ class SingleItemRun:
             raise Violation("no rest", [f"{self.settled} us after all were equal, over {self.options.settling}"])
 
 
-def run_single_item(
-    seed: int, overrides: Mapping[str, Any] | None = None, mutants: frozenset[str] = frozenset()
-) -> SingleItemResult:
+def run_single_item(seed: int, overrides: Mapping[str, Any] | None = None) -> SingleItemResult:
     """Run one seed and judge it. Raises ValueError for an unknown option."""
     options = draw_single_item(seed, overrides)
-    run = SingleItemRun(seed, options, mutants)
+    run = SingleItemRun(seed, options)
     rule, witness = "", []
     try:
         run.run()

@@ -27,7 +27,7 @@ REPLIES_MAX = 3
 class LiveRun:
     """The stations of one seed."""
 
-    def __init__(self, seed: int, options: LiveOptions, mutants: frozenset[str] = frozenset()) -> None:
+    def __init__(self, seed: int, options: LiveOptions) -> None:
         self.options = options
         self.world = World()
         self.trace = Trace(self.world, lambda event: None)
@@ -43,7 +43,7 @@ class LiveRun:
         for slot in slots:
             settings = options.settings(slot, options.delta)
             rng = stream(seed, f"station {slot}")
-            node = LiveNode(self.world, self, slot, settings, options.late, rng, mutants)
+            node = LiveNode(self.world, self, slot, settings, options.late, rng)
             node.offset = rng.randint(0, options.spread)
             node.peers = tuple(other for other in slots if other != slot)
             self.nodes[slot] = node
@@ -152,9 +152,9 @@ class LiveRun:
         }
 
 
-def run_live(seed: int, mutants: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None) -> Result:
-    """Run one seed and judge it. `mutants`: rules switched off on purpose, for tests.
+def run_live(seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
+    """Run one seed and judge it.
 
     Raises ValueError for an unknown option.
     """
-    return play("live", seed, LiveRun(seed, draw_live(seed, overrides), mutants))
+    return play("live", seed, LiveRun(seed, draw_live(seed, overrides)))

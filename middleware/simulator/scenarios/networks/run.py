@@ -67,7 +67,6 @@ class NetworkSimulation:
                 StationFaults(),
                 rng,
                 0,
-                frozenset(),
             )
         self.phone = self._host("phone", 1, options.fixed_timeouts)
         self.server = self._host("server", 2, fixed_timeouts=False)
@@ -211,7 +210,6 @@ class NetworkSimulation:
             Habits(),
             disk,
             rng,
-            frozenset(),
             extended=not fixed_timeouts,
         )
 

@@ -18,12 +18,13 @@ from roamcast.middleware.simulator.checkers.losses import Losses
 from roamcast.middleware.simulator.checkers.quiescence import Meter, undrained, unsettled
 from roamcast.middleware.simulator.checkers.replicas import SameRows
 from roamcast.middleware.simulator.checkers.topic_convergence import shown, subscriptions_differ, values_differ
-from roamcast.middleware.simulator.engine.disk import Disk, copy_state, disk_faults
+from roamcast.middleware.simulator.engine.disk import Disk, copy_state, parse_disk_faults
 from roamcast.middleware.simulator.engine.links import RadioNet, WiredNet
 from roamcast.middleware.simulator.engine.result import Playable, Result
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.application import Habits, apply_facts, copy_image
 from roamcast.middleware.simulator.nodes.clustered_station import ClusterStationNode, unstable
+from roamcast.middleware.simulator.nodes.station import header_only
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
 from roamcast.middleware.simulator.scenarios.stations.counters import counts
 from roamcast.middleware.simulator.scenarios.stations.faults import Adversary
@@ -47,7 +48,7 @@ STEP = 100 * MS
 class Simulation:
     """The world of one seed, and its phases."""
 
-    def __init__(self, seed: int, options: Options, mutants: frozenset[str]) -> None:
+    def __init__(self, seed: int, options: Options, disk_faults: frozenset[str] = frozenset()) -> None:
         self.options = options
         self.world = World()
         expiring = bool(options.expiry or options.spool_bytes_max)
@@ -64,7 +65,7 @@ class Simulation:
         self.hosts: list[LiveHost] = []
         self.named: dict[str, LiveHost] = {}
         self._seed = seed
-        self._mutants = mutants | {"lean_blind"} if options.lean_blind else mutants
+        self._disk_faults = disk_faults
         self.calm = False
         self.enrolled = 0
         """Hosts whose enrolment was asked for, so far."""
@@ -93,13 +94,15 @@ class Simulation:
 
     def _station(self, slot: int, founders: tuple[int, ...], state: DurableState) -> ClusterStationNode:
         rng = stream(self._seed, f"station {slot}")
-        faults = disk_faults(sorted(self._mutants), "station")
+        faults = parse_disk_faults(sorted(self._disk_faults), "station")
         disk = Disk(state, self._rows.apply, copy_state, stream(self._seed, f"disk {slot}"), faults)
         options = self.options
         node = ClusterStationNode(
             self.world, self.trace, self.radio, self.wired, slot, founders, options.settings(), disk,
-            StationFaults(), rng, rng.randint(-options.skew, options.skew), self._mutants,
+            StationFaults(), rng, rng.randint(-options.skew, options.skew),
         )  # fmt: skip
+        if options.lean_blind:
+            node.placement = header_only
         node.begin(self.stations, self.layout, options.clusters)
         return node
 
@@ -151,11 +154,11 @@ class Simulation:
                 take_max=rng.randint(1, 4), take_gap=rng.randint(0, 20 * MS), lag=rng.randint(0, 6),
                 ack_delay=rng.randint(1, 50 * MS),
             )  # fmt: skip
-        faults = disk_faults(sorted(self._mutants), "agent")
+        faults = parse_disk_faults(sorted(self._disk_faults), "agent")
         disk = Disk(AgentImage(), apply_facts, copy_image, stream(self._seed, f"disk {name}"), faults)
         host = LiveHost(
             self.world, self.trace, self.radio, self.stations, name, number, options.agent_settings(),
-            habits, disk, rng, self._mutants,
+            habits, disk, rng,
         )  # fmt: skip
 
         def done() -> None:
@@ -351,13 +354,13 @@ class Simulation:
 
 
 def run(
-    scenario: str, seed: int, mutants: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None
+    scenario: str, seed: int, disk_faults: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None
 ) -> Result:
-    """Run one seed and judge it. `mutants`: faults built in on purpose, for tests.
+    """Run one seed and judge it. `disk_faults`: names of injected disk faults, for tests.
 
     Raises ValueError for an unknown scenario or option. Whatever the cores raise is a broken promise, not an error.
     """
-    return play(scenario, seed, Simulation(seed, draw(scenario, seed, overrides), mutants))
+    return play(scenario, seed, Simulation(seed, draw(scenario, seed, overrides), disk_faults))
 
 
 def play(scenario: str, seed: int, simulation: Playable) -> Result:

@@ -17,7 +17,7 @@ from roamcast.middleware.model.mail_records import InboxItem, Mail, MailFrame, M
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.checkers.delivery import Violation
 from roamcast.middleware.simulator.checkers.unicast import MailJudge
-from roamcast.middleware.simulator.engine.disk import disk_faults
+from roamcast.middleware.simulator.engine.disk import parse_disk_faults
 from roamcast.middleware.simulator.engine.result import Result
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.unicast import DEPTH_MAX, LAZY, READ, MailNode, disk_of
@@ -38,7 +38,7 @@ class UnicastRun:
     """The stations of one seed."""
 
     def __init__(
-        self, seed: int, options: UnicastOptions, mutants: frozenset[str] = frozenset(), rules: Rules | None = None
+        self, seed: int, options: UnicastOptions, disk_faults: frozenset[str] = frozenset(), rules: Rules | None = None
     ) -> None:
         self.options = options
         self.world = World()
@@ -48,7 +48,7 @@ class UnicastRun:
         self.frames = 0
         self._under_way = 0
         self._seed = seed
-        self._mutants = mutants
+        self._disk_faults = disk_faults
         self._rules = rules or Rules()
         self._net = stream(seed, "net")
         self._calm = False
@@ -61,10 +61,10 @@ class UnicastRun:
 
     def make(self, slot: int) -> MailNode:
         """A station with an empty disk, not started."""
-        faults = disk_faults(sorted(self._mutants), "station")
+        faults = parse_disk_faults(sorted(self._disk_faults), "station")
         disk = disk_of(stream(self._seed, f"disk {slot}"), faults)
         rng = stream(self._seed, f"station {slot}")
-        node = MailNode(self.world, self, slot, self.options.settings(), disk, rng, self._rules, self._mutants)
+        node = MailNode(self.world, self, slot, self.options.settings(), disk, rng, self._rules)
         node.crash_per_effect = self.options.crash_per_effect
         node.reading = LAZY if rng.random() < self.options.lazy else READ
         self.nodes[slot] = node
@@ -206,12 +206,12 @@ class UnicastRun:
 
 def run_unicast(
     seed: int,
-    mutants: frozenset[str] = frozenset(),
+    disk_faults: frozenset[str] = frozenset(),
     overrides: Mapping[str, Any] | None = None,
     rules: Rules | None = None,
 ) -> Result:
-    """Run one seed and judge it. `mutants`: rules switched off on purpose, `rules`: others than those used; for tests.
+    """Run one seed and judge it. `disk_faults`: names of injected disk faults, `rules`: others than those used.
 
     Raises ValueError for an unknown option.
     """
-    return play("cmd", seed, UnicastRun(seed, draw_unicast(seed, overrides), mutants, rules))
+    return play("cmd", seed, UnicastRun(seed, draw_unicast(seed, overrides), disk_faults, rules))

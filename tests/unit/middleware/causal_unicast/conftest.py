@@ -12,6 +12,7 @@ from roamcast.middleware.causal_unicast.rules import Rules
 from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.causal_unicast.station import MailStation
 from roamcast.middleware.model.mail_records import Mail, MailAcks, MailFrame, MailImage
+from tests.mutation.harness import use_mutants
 
 Flight = tuple[int, int, MailFrame]
 """(sender, receiver, frame)."""
@@ -24,7 +25,7 @@ class Office:
         self, stations: int, rules: Rules | None = None, mutants: frozenset[str] = frozenset(), **settings: int
     ) -> None:
         self.rules = rules
-        self.mutants = mutants
+        use_mutants(mutants)
         self.settings = MailSettings(**settings)
         self.now = 1_000
         self.slots = list(range(stations))
@@ -53,7 +54,7 @@ class Office:
             self.images[slot] = image
         peers = [other for other in self.slots if other != slot]
         self.up[slot] = MailStation(
-            slot, peers, self.images[slot].copy(), self.settings, self.rules, self.mutants
+            slot, peers, self.images[slot].copy(), self.settings, self.rules
         )  # fmt: skip
         self.tick(slot)
 

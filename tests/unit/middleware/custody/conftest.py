@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.errors import Error
+from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import configure
 
@@ -29,11 +29,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, Any, Any]:
-    """Without a rule that it needs a scenario must fail."""
+    """Without a rule that it needs a scenario must fail an assertion or an invariant; any other error is a bug."""
     marker = pyfuncitem.get_closest_marker("rules")
     if marker is None or pyfuncitem.callspec.params["mutant"] not in marker.args:
         return (yield)
-    with pytest.raises((AssertionError, Error)):
+    with pytest.raises((AssertionError, InvariantError)):
         yield
     return True
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.errors import Error
+from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.host_frames import Ack, Msg, Welcome
 from roamcast.middleware.model.rows import Kind
@@ -109,7 +109,7 @@ def test_dying_before_any_effect_loses_and_doubles_nothing(make_net, slot):
     ("mutant", "slot"), [("own_split", 1), ("spool", 2), ("save:open", 2), ("save:moved", 1), ("save:deletion", 1)]
 )
 def test_a_line_that_is_not_durable_is_found(make_net, mutant, slot):
-    with pytest.raises((AssertionError, Error)):
+    with pytest.raises((AssertionError, InvariantError)):
         every_death(make_net, slot, (mutant,))
 
 

@@ -9,6 +9,7 @@ import pytest
 from roamcast.middleware.live.skew import AWAITED
 from roamcast.middleware.model.host_frames import LiveRefused
 from roamcast.middleware.model.settings import MS, SECOND
+from tests.mutation.harness import use_mutants
 
 
 @pytest.mark.rules()
@@ -35,7 +36,7 @@ def test_no_live_service_with_a_wrong_clock_and_all_else_goes_on(net, live_trio)
 def test_a_step_of_the_own_clock_counts_at_once_and_not_for_an_hour(net, live_trio, mutants, got):
     """Nobody has to tell it that its clock was set, and set right; then it starts anew, with the pause of a start."""
     a, _, c = live_trio
-    net.cores[1].ledger.mutants = frozenset(mutants)
+    use_mutants(mutants)
     for peer in (2, 3):
         net.tick(1, lambda core, slot=peer: core.peer_clock(slot, 0))
     net.skews[1] = 3_600 * SECOND

@@ -11,6 +11,7 @@ from roamcast.middleware.delta_causal.messages import Deliver, Drop, LiveEffect,
 from roamcast.middleware.delta_causal.settings import LiveSettings
 from roamcast.middleware.delta_causal.station import LiveStation
 from roamcast.middleware.model.effects import Reject
+from tests.mutation.harness import use_mutants
 
 DELTA, SKEW = 100, 20
 START = 1_000
@@ -22,14 +23,14 @@ class Group:
 
     def __init__(self, stations: int, mutants: frozenset[str] = frozenset(), **settings: Any) -> None:
         self.slots = range(stations)
-        self.mutants = mutants
+        use_mutants(mutants)
         self.settings = LiveSettings(**{"delta": DELTA, "skew": SKEW, "entries_max": None, **settings})
         self.up = {slot: self.fresh(slot, START - self.settings.quiet - 1) for slot in self.slots}
         self.got: dict[int, list[str]] = {slot: [] for slot in self.slots}
 
     def fresh(self, slot: int, now: int) -> LiveStation:
         """A station at the begin of a life."""
-        return LiveStation(slot, [other for other in self.slots if other != slot], self.settings, now, self.mutants)
+        return LiveStation(slot, [other for other in self.slots if other != slot], self.settings, now)
 
     def restart(self, slot: int, now: int) -> None:
         self.up[slot] = self.fresh(slot, now)

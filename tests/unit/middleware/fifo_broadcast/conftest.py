@@ -18,6 +18,7 @@ from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, PutRow
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.simulator.engine.links import on_the_wire
+from tests.mutation.harness import use_mutants
 
 Flight = tuple[int, int, PeerFrame]
 """(sender, receiver, frame)."""
@@ -35,7 +36,7 @@ class Group:
     ) -> None:
         self.slots = slots
         self.settings = Settings(**settings)
-        self.mutants = mutants
+        use_mutants(mutants)
         self.layout = layout
         self.now = 1_000_000_000
         self.images = {slot: DurableState() for slot in slots}
@@ -51,7 +52,7 @@ class Group:
     def start(self, slot: int) -> None:
         """A start on what was stored."""
         table = MessageTable(self.slots, copy_state(self.images[slot]))
-        self.up[slot] = FifoEntity(slot, View(self.slots), self.settings, table, self.mutants, self.layout)
+        self.up[slot] = FifoEntity(slot, View(self.slots), self.settings, table, self.layout)
 
     def stop(self, slot: int) -> None:
         del self.up[slot]

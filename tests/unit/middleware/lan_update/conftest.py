@@ -22,6 +22,7 @@ from roamcast.middleware.simulator.nodes.lan import (
     sign_as,
     verify,
 )
+from tests.mutation.harness import use_mutants
 
 WALL = 1_800_000_000 * SECOND
 
@@ -33,7 +34,7 @@ class Lan:
     """Nodes on a wire that a test may lose packets and acknowledgements on. They start as equal, known members."""
 
     def __init__(self, *names: str, mutants: frozenset[str] = frozenset(), **settings: Any) -> None:
-        self.mutants = mutants
+        use_mutants(mutants)
         self.settings = LanSettings(**settings)
         self.now = 1_000_000_000
         self.images: dict[str, LanImage] = {}
@@ -82,7 +83,7 @@ class Lan:
             image = copy_image(self.images.setdefault(name, LanImage()))
             self.told.setdefault(name, [])
             boot = 1_000_003 * self.lives
-            self.up[name] = LanNode(name, image, boot, self.settings, role, sign_as(name), verify, self.mutants)
+            self.up[name] = LanNode(name, image, boot, self.settings, role, sign_as(name), verify)
             self.act(name, LanNode.start)
 
     def stop(self, *names: str) -> None:

@@ -10,6 +10,7 @@ from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.host_frames import Move, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, Reserved, Snapshot, SnapshotReq
+from tests.mutation.harness import use_mutants
 
 
 def given(net) -> list[tuple[int, int]]:
@@ -218,7 +219,7 @@ def test_serving_early_is_what_the_wait_prevents(duo):
     for mutants, word in ((), Move), (("serve_early",), Welcome):
         net, a, _ = duo()
         net.lose = lambda source, target, frame: target == 2
-        net.mutants = frozenset(mutants)
+        use_mutants(mutants)
         net.join(1, 3)
         net.run(2 * SECOND)
         net.renewed(3)

@@ -8,6 +8,7 @@ from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, Nack
+from tests.mutation.harness import use_mutants
 
 
 def finals(net) -> list[dict]:
@@ -37,7 +38,7 @@ def test_a_view_only_grows(make_net):
 @pytest.mark.parametrize(("mutants", "cuts"), [((), 1), (("no_third_party",), 2)])
 def test_the_cut_is_what_any_living_station_has_and_all_fetch_it(three, mutants, cuts):
     net, a, _ = three
-    net.mutants = frozenset(mutants)
+    use_mutants(mutants)
     for slot in net.slots:
         net.restart(slot)
     a.arrive(1)
@@ -160,7 +161,7 @@ def test_an_end_is_durable_before_any_claim_that_names_it_counts(three):
 @pytest.mark.parametrize(("mutants", "dropped"), [((), frozenset()), (("release_alone",), frozenset({1}))])
 def test_a_guard_stands_until_every_station_can_do_without_it(three, mutants, dropped):
     net, *_ = three
-    net.mutants = frozenset(mutants)
+    use_mutants(mutants)
     net.restart(2)
     net.lose_station(1)
     net.lose = lambda source, target, frame: source == 3

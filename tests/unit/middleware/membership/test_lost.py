@@ -10,6 +10,7 @@ from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.host_frames import Ask, Fates, Refused, Seen, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
+from tests.mutation.harness import use_mutants
 
 
 def test_hosts_of_the_lost_station_have_everything_once(three):
@@ -98,7 +99,7 @@ def test_own_messages_that_no_station_has_are_named(three):
 @pytest.mark.parametrize(("mutants", "absent"), [((), ()), (("no_taken",), (1,))])
 def test_what_was_delivered_and_dropped_is_not_sent_again(three, mutants, absent):
     net, a, w = three
-    net.mutants = frozenset(mutants)
+    use_mutants(mutants)
     for slot in (2, 3):
         net.restart(slot)
     w.arrive(2)

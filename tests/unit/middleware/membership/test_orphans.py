@@ -17,6 +17,7 @@ from roamcast.middleware.model.station_frames import (
     Released,
     State,
 )
+from tests.mutation.harness import use_mutants
 
 
 def states(net, host) -> dict[int, list[tuple[int, str, bool]]]:
@@ -28,7 +29,7 @@ def states(net, host) -> dict[int, list[tuple[int, str, bool]]]:
 def test_all_note_where_the_host_of_a_lost_station_is_now(three, mutants, linked):
     net, a, _ = three
     a.cut()
-    net.mutants = frozenset(mutants)
+    use_mutants(mutants)
     for slot in (2, 3):
         net.restart(slot)
     net.lose_station(1)
@@ -161,7 +162,7 @@ def test_custody_that_points_to_a_station_whose_end_is_not_settled_is_kept(three
 def test_an_unconfirmed_stay_asks_all_whether_the_host_has_been_elsewhere(three, mutants, left):
     """The lost station knew; its CANCEL was lost with it."""
     net, a, _ = three
-    net.mutants = frozenset(mutants)
+    use_mutants(mutants)
     for slot in net.slots:
         net.restart(slot)
     a.attach(1)
@@ -216,7 +217,7 @@ def test_a_host_is_asked_when_all_that_it_may_have_seen_is_here(three, mutants, 
     c.arrive(3)
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and (source, target) == (3, 2)
     c.send(b"x")
-    net.mutants = frozenset(mutants)
+    use_mutants(mutants)
     net.restart(2)
     net.deliver()
     assert a.got == [b"x"]
@@ -262,7 +263,7 @@ def test_what_the_host_sends_next_follows_what_it_had_sent_at_the_lost_station(m
 @pytest.mark.parametrize("mutant", ["as-it-is", "no_void"])
 def test_what_exists_nowhere_holds_nobody_up(three, mutant):
     net, a, w = three
-    net.mutants = frozenset({mutant})
+    use_mutants({mutant} - {"as-it-is"})
     for slot in net.slots:
         net.restart(slot)
     a.arrive(1)

@@ -14,6 +14,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Msg, Welcome
 from roamcast.middleware.model.rows import Item, Kind
+from tests.mutation.harness import use_mutants
 
 HOME = 1
 KEY = b"k" * 40
@@ -35,7 +36,7 @@ class Rig:
 
     def __init__(self, mutants: frozenset[str] = frozenset(), **settings: int) -> None:
         self.settings = AgentSettings(**settings)
-        self.mutants = mutants
+        use_mutants(mutants)
         self.disk = AgentImage()
         self.credential = (station(1), station(2), station(3))
         self.now = 1_000_000_000
@@ -47,7 +48,7 @@ class Rig:
         self.seed += 1
         return AgentCore(
             name="me", stations=self.credential, enrolled_at=HOME, image=self.disk, settings=self.settings,
-            rng=random.Random(self.seed), mutants=self.mutants,
+            rng=random.Random(self.seed),
         )  # fmt: skip
 
     def tick(self, *calls: Callable[[AgentCore], Any], after: int = 0, crash_at: int | None = None) -> list[Any]:

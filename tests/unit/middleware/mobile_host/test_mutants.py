@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.mobile_host.core import MUTANTS, AgentCore
+from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import SendUp
 from roamcast.middleware.model.host_frames import Ack, Ask, Data, LiveMsg, Msg, Seen
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
+from tests.mutation.patches.mobile_host import MUTANTS
 
 
 def left(rig, kind: type) -> list:
@@ -168,7 +169,7 @@ SCENARIOS = (
 
 
 def test_every_mutant_has_a_scenario():
-    assert {scenario.__name__ for scenario in SCENARIOS} == set(MUTANTS)
+    assert {scenario.__name__ for scenario in SCENARIOS} == {mutant.name for mutant in MUTANTS}
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)

@@ -25,7 +25,7 @@ class Run:
             earlier.save()
             for fact in earlier.image.snapshot():
                 self.image.apply(fact)
-        self.journal = EffectBuffer(self.image, frozenset())
+        self.journal = EffectBuffer(self.image)
         self.parking = Parking(self.image, self.journal)
 
     def save(self):

@@ -1,0 +1,8 @@
+"""All mutants, by name. Each module of this package lists those of one area of the source."""
+
+from __future__ import annotations
+
+from tests.mutation.patches import mobile_host, protocols, reference, station_side
+
+AREAS = (station_side, mobile_host, protocols, reference)
+MUTANTS = {mutant.name: mutant for area in AREAS for mutant in area.MUTANTS}
