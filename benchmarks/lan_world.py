@@ -70,7 +70,7 @@ class LanWorld:
         self.nodes = [
             KeysNode(
                 self._world, self, i, SETTINGS, Disk(LanImage(), apply_writes, copy_image, stream(SEED, f"disk {i}")),
-                stream(SEED, f"node {i}"), frozenset(),
+                stream(SEED, f"node {i}"),
             )
             for i in range(nodes)
         ]  # fmt: skip

@@ -146,6 +146,6 @@ def parked_bodies(saved_state):
 
     def read():
         image = saved_state()
-        return [event.body for event in iter(Parking(image, EffectBuffer(image, frozenset())).take, None)]
+        return [event.body for event in iter(Parking(image, EffectBuffer(image)).take, None)]
 
     return read

@@ -60,7 +60,7 @@ class Node:
     def __init__(self, slot: int, router: Any, make_connection: Callable[[], Any]) -> None:
         self.router = router
         self.connections = {peer: make_connection() for peer in SLOTS if peer != slot}
-        self.fifo = FifoEntity(slot, View(SLOTS), Settings(), MessageTable(SLOTS, DurableState()), frozenset())
+        self.fifo = FifoEntity(slot, View(SLOTS), Settings(), MessageTable(SLOTS, DurableState()))
         self.discards = False
         members = [Member(peer, f"s{peer}", peer) for peer in self.connections]
         links = Links(Identity("g", f"s{slot}", slot, slot, slot, 1), members, {}, lambda _: 0, False)

@@ -40,7 +40,7 @@ class Bench:
             record = StationRecord(id, slot, slot, "tcp://x:1", "tcp://x:2", (KEYS[slot],), ("ab" * 32,))
             self.put(schema.station_key(id), schema.station_value(record))
         table = MessageTable(tuple(NAMES), DurableState())
-        self.fifo = FifoEntity(own, self.view, Settings(), table, frozenset())
+        self.fifo = FifoEntity(own, self.view, Settings(), table)
         server: Any = SimpleNamespace(
             core=SimpleNamespace(ledger=SimpleNamespace(fifo=self.fifo)), clock=SimpleNamespace(now=lambda: self.now)
         )
