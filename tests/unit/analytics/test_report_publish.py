@@ -112,7 +112,7 @@ def test_stopped_anywhere_there_is_no_half_report(
 ) -> None:
     """The first call fails, then the second, and so on. A killed run cannot clean up."""
     # The order of the steps matters here; table contents and real disk syncs do not.
-    monkeypatch.setattr(pq, "write_table", lambda table, path, **options: Path(path).touch())
+    monkeypatch.setattr(pq, "write_table", lambda table, file, **options: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     before, after = night(skipped(story())), night(story())
     start = tmp_path / "start"
