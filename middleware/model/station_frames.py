@@ -16,7 +16,6 @@ from roamcast.middleware.model.mail_frames import MailLinkFrame
 from roamcast.middleware.model.rows import MH, Kind, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
-from roamcast.middleware.peer_link.publication import PublishFrame
 
 LiveTags = tuple[tuple[int, Past], ...]
 """(row number, the live past of that row and of those behind it in the frame), ascending; before the first: nothing."""
@@ -449,6 +448,26 @@ class Snapshot:
     view: View
 
 
+@dataclass(slots=True, frozen=True)
+class Publish:
+    """An offer: what I publish for you goes out at this port of my host, under these audiences."""
+
+    token: int
+    port: int
+    audiences: tuple[int, ...]
+    """Ascending."""
+
+
+@dataclass(slots=True, frozen=True)
+class Hearing:
+    """Of what you publish under this token I hear these audiences, and no others."""
+
+    token: int
+    audiences: tuple[int, ...]
+    """Ascending."""
+
+
+PublishFrame = Publish | Hearing
 GroupFrame = Adopt | AdoptPart | Adopted | Reserve | Reserved | SnapshotReq | Snapshot
 BodyFrame = Pull | Body | Keep | Kept
 
@@ -471,6 +490,5 @@ CustodyFrame = (
     | GroupQuery
 )
 LinkFrame = Link | WentBack | NoLink | Refusal
-LiveFrame = LiveCast | LiveClock
 PeerFrame = DataBatch | Claims | Nack | BodyFrame | CustodyFrame | GroupFrame | LanFrame | LiveCast
 StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | PublishFrame | Fragment | Mark | MarkEcho

@@ -18,6 +18,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Hearing, Publish
+from roamcast.middleware.model.station_frames import PublishFrame as PublishFrame  # released name
 
 Audience = tuple[int, ...] | None
 """Slots; None: all peers."""
@@ -36,28 +38,6 @@ OFFER_AGAIN_MAX: Final = 60 * SECOND
 """The pause doubles: a port that is blocked stays so."""
 TRY_AGAIN: Final = 10 * SECOND
 GIVE_UP: Final = 180 * SECOND
-
-
-@dataclass(slots=True, frozen=True)
-class Publish:
-    """An offer: what I publish for you goes out at this port of my host, under these audiences."""
-
-    token: int
-    port: int
-    audiences: tuple[int, ...]
-    """Ascending."""
-
-
-@dataclass(slots=True, frozen=True)
-class Hearing:
-    """Of what you publish under this token I hear these audiences, and no others."""
-
-    token: int
-    audiences: tuple[int, ...]
-    """Ascending."""
-
-
-PublishFrame = Publish | Hearing
 
 
 @dataclass(slots=True)
