@@ -27,6 +27,7 @@ from roamcast.middleware.model.station_frames import (
     MarkEcho,
     NoLink,
     PeerFrame,
+    PublishFrame,
     Refusal,
     StationFrame,
     WentBack,
@@ -34,7 +35,7 @@ from roamcast.middleware.model.station_frames import (
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Answer, Linked, LinkEffect, Remember, SayLink, Seen, Stop
 from roamcast.middleware.peer_link.in_transit import Keys
-from roamcast.middleware.peer_link.publication import Audience, PublishFrame
+from roamcast.middleware.peer_link.publication import Audience
 from roamcast.mss_station.net.auth import brought_id, kind_and_name
 from roamcast.mss_station.net.join import JoinPort, Take
 from roamcast.mss_station.net.live import LIVE_CAST, LivePort

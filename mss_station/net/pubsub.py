@@ -24,18 +24,9 @@ from typing import Any, Final, Protocol
 import zmq
 
 from roamcast.middleware.model.settings import MS
-from roamcast.middleware.model.station_frames import Claims, DataBatch, StationFrame
+from roamcast.middleware.model.station_frames import Claims, DataBatch, Hearing, Publish, PublishFrame, StationFrame
 from roamcast.middleware.peer_link.core import Links
-from roamcast.middleware.peer_link.publication import (
-    EVERYBODY,
-    Audience,
-    Hearing,
-    Publication,
-    Publish,
-    PublishFrame,
-    Reception,
-    deaf,
-)
+from roamcast.middleware.peer_link.publication import EVERYBODY, Audience, Publication, Reception, deaf
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import WakeUp

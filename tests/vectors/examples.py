@@ -21,10 +21,9 @@ from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
 from roamcast.middleware.model.mail_records import Mail, MailAcks
 from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem, Steps
-from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
+from roamcast.middleware.model.station_frames import Beyond, Hearing, LiveCast, LiveClock, Publish
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
-from roamcast.middleware.peer_link.publication import Hearing, Publish
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, encode_item
 
 FOLDER = Path(__file__).parent

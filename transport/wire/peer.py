@@ -9,8 +9,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model import station_frames as frames
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Row, SpoolItem
-from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
-from roamcast.middleware.peer_link.publication import Hearing, Publish
+from roamcast.middleware.model.station_frames import Beyond, Hearing, LiveCast, LiveClock, Publish
 from roamcast.transport import limits
 from roamcast.transport.wire.cbor import Reader
 from roamcast.transport.wire.config import LAN_LAYOUTS

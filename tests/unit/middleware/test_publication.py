@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Hearing, Publish
 from roamcast.middleware.peer_link.publication import (
     AUDIENCES_MAX,
     EVERYBODY,
@@ -15,9 +16,7 @@ from roamcast.middleware.peer_link.publication import (
     SAY_AGAIN,
     SILENCE,
     TRY_AGAIN,
-    Hearing,
     Publication,
-    Publish,
     Reception,
     deaf,
 )
