@@ -1,0 +1,73 @@
+"""Mutants that undo the fix of a bug that the simulator once found.
+
+Six more such mutants are listed with their area: order_anew, held_not_claimed, no_generation, p_of_former, ready_by_ack
+and p_older.
+"""
+
+from __future__ import annotations
+
+from tests.mutation.mutant import Edit, Mutant
+
+MUTANTS = (
+    Mutant(
+        "unconfirmed_join_counts",
+        "An unconfirmed join prevents the host of a lost station from being reported offline.",
+        Edit("middleware/delivery/presence.py", "Presence._say_of_ended", "not r.join", "True"),
+    ),
+    Mutant(
+        "custody_outlives_leave",
+        "Custody that arrives after its host has left never ends, so two stations query each other forever.",
+        Edit("middleware/custody/retention.py", "Retention.collect", "ledger.gone(record.mh[0])", "False"),
+    ),
+    Mutant(
+        "cancel_is_final",
+        "The cancellation of an unconfirmed session ends the membership of its host.",
+        Edit(
+            "middleware/custody/handoff.py",
+            "Handoff._drop_unconfirmed",
+            "self.sessions.end_session(record)",
+            "self.sessions.end_session(record, final=True)",
+        ),
+    ),
+    Mutant(
+        "earlier_sessions_forgotten",
+        "Unacknowledged entries that were sent in an earlier session lose their order in a handoff.",
+        Edit("middleware/delivery/bodies.py", "Bodies.in_flight", "record.sent_before", "record.sent"),
+    ),
+    Mutant(
+        "former_end_reported",
+        "The end of a former subscription is reported to an application that has subscribed again.",
+        Edit("middleware/mobile_host/inbox.py", "Inbox._is_former", "", "return False"),
+        Edit("middleware/state/stream.py", "advance", "name in stand", "False"),
+    ),
+    Mutant(
+        "current_end_ignored",
+        "The end of the current subscription is mistaken for the end of a former one.",
+        Edit(
+            "middleware/mobile_host/inbox.py",
+            "Inbox._is_former",
+            "slot == notice.sub[0] and n > notice.sub[1]",
+            "(slot, n) != notice.sub",
+        ),
+    ),
+    Mutant(
+        "claim_superseded_early",
+        "The retention hold for the host of a lost station ends before the host has caught up at its new station.",
+        Edit("middleware/membership/recovery.py", "Admission._tell", "record.ready", "True"),
+    ),
+    Mutant(
+        "abandoned_join_kept",
+        "After a crash, the record of a join remains although its host has joined at another station.",
+        Edit("middleware/custody/retention.py", "Retention.collect", "ledger.bound(record.mh) is not None", "False"),
+    ),
+    Mutant(
+        "unknown_presence_denied",
+        "The permission checker treats the presence of a host that the station does not know yet as denied.",
+        Edit(
+            "middleware/simulator/checkers/topic_revocation.py",
+            "check_rights",
+            "name.startswith(PRESENCE_PREFIX)",
+            "False",
+        ),
+    ),
+)
