@@ -94,7 +94,7 @@ BAD: list[tuple[str, list[str], list[str]]] = [
         ["h2 had been given m1 at 11 us (since acknowledged)", "h2 was given it again at 14 us"],
     ),
     (
-        "not owed",
+        "wrong recipient",
         ["h1 mails m1 to h2", "h3 is given m1"],
         ["m1 is mail of h1 to h2", "h3 was given it"],
     ),

@@ -119,24 +119,24 @@ class Story:
 def test_the_judge_finds_fault_with_what_is_accepted() -> None:
     story = Story()
     first, second = story.rows
-    assert story.say("takes", (2, 0), second) == "1 order"
-    assert story.say("takes", (2, 0), Entry(1, 1, "another")) == "1 unknown"
+    assert story.say("takes", (2, 0), second) == "fifo order"
+    assert story.say("takes", (2, 0), Entry(1, 1, "another")) == "unknown entry"
     assert story.say("takes", (2, 0), first) == ""
-    assert story.say("takes", (2, 0), first) == "1 order"
-    assert story.say("takes", (1, 0), Entry(1, 3, "1/3")) == "1 unknown"
+    assert story.say("takes", (2, 0), first) == "fifo order"
+    assert story.say("takes", (1, 0), Entry(1, 3, "1/3")) == "unknown entry"
 
 
 def test_the_judge_finds_fault_with_levels() -> None:
     story = Story()
-    assert story.say("tells", (1, 0), 2, 1, 1) == "2 early"
+    assert story.say("tells", (1, 0), 2, 1, 1) == "level 2 early"
     for row in story.rows:
         story.judge.takes((2, 0), row)
-    assert story.say("tells", (1, 0), 2, 1, 3) == "2 ahead"
+    assert story.say("tells", (1, 0), 2, 1, 3) == "level 2 ahead"
     assert story.say("tells", (1, 0), 2, 1, 2) == ""
-    assert story.say("tells", (1, 0), 2, 1, 1) == "1 levels"
-    assert story.say("tells", (2, 0), 3, 1, 1) == "3 ahead"
-    assert story.say("tells", (1, 0), 3, 1, 1) == "3 early"
-    assert story.say("finish") == "4 unfinished"
+    assert story.say("tells", (1, 0), 2, 1, 1) == "level regressed"
+    assert story.say("tells", (2, 0), 3, 1, 1) == "level 3 ahead"
+    assert story.say("tells", (1, 0), 3, 1, 1) == "level 3 early"
+    assert story.say("finish") == "unfinished"
     story.judge.starts((1, 0))
     for element in (1, 2):
         assert story.say("tells", (element, 0), 2, 1, 2) == ""
@@ -148,7 +148,7 @@ def test_the_judge_finds_fault_with_levels() -> None:
 def test_the_judge_finds_fault_with_prefixes_and_newcomers() -> None:
     story = Story()
     story.judge.joins(3, 0, True, (1, 0))
-    assert story.say("takes", (3, 0), story.rows[0]) == "1 order"
+    assert story.say("takes", (3, 0), story.rows[0]) == "fifo order"
     third = story.judge.enter(1)
     assert story.say("takes", (3, 0), third) == ""
     story = Story()
@@ -157,4 +157,4 @@ def test_the_judge_finds_fault_with_prefixes_and_newcomers() -> None:
     story.judge.tells((2, 0), 2, 1, 0)
     story.judge.ends(1)
     story.judge.places[2, 0].levels.update({(2, 1): 1, (3, 1): 1})
-    assert story.say("finish") == "6 prefix"
+    assert story.say("finish") == "prefixes differ"

@@ -57,7 +57,7 @@ def test_every_story_does_what_it_is_about() -> None:
 
 def test_theorem_1_is_demanded_and_fails_in_windows_that_are_far_too_short() -> None:
     rules = [run_keys(seed, overrides={"story": "plain", "kind": "chain", "share": 0.1}).rule for seed in range(1, 16)]
-    assert rules.count("K3") > 5
+    assert rules.count("update late") > 5
 
 
 def test_equal_seeds_give_equal_traces_under_any_hash_seed(outputs_of: Callable[[list[str]], list[str]]) -> None:
@@ -133,13 +133,13 @@ def broken(*arguments: Any, **named: Any) -> str:
 def test_k1_a_version_goes_back(judge: KeysJudge) -> None:
     put(judge, 0, OLD)
     put(judge, 0, NEW)
-    assert broken(put, judge, 0, OLD) == "K1"
+    assert broken(put, judge, 0, OLD) == "version regressed"
 
 
 def test_k2_one_version_two_values_or_of_nobody(judge: KeysJudge) -> None:
     put(judge, 0, OLD)
-    assert broken(put, judge, 1, OLD, b"2") == "K2"
-    assert broken(put, judge, 1, NEW) == "K2"
+    assert broken(put, judge, 1, OLD, b"2") == "version conflict"
+    assert broken(put, judge, 1, NEW) == "version conflict"
 
 
 def test_k3_an_update_is_late(judge: KeysJudge) -> None:
@@ -148,7 +148,7 @@ def test_k3_an_update_is_late(judge: KeysJudge) -> None:
     put(judge, 1, OLD, time=30)
     judge.check_theorem_1(runs, 20, 100)
     assert judge.checks == 1
-    assert broken(judge.check_theorem_1, runs, 19, 100) == "K3"
+    assert broken(judge.check_theorem_1, runs, 19, 100) == "update late"
 
 
 def test_k4_unequal_and_lost(judge: KeysJudge) -> None:
@@ -158,7 +158,7 @@ def test_k4_unequal_and_lost(judge: KeysJudge) -> None:
     assert judge.unequal() == []
     judge.check_newest()
     judge.committed(6, 0, "n0", (DropEntry("k"),))
-    assert broken(judge.check_newest) == "K4"
+    assert broken(judge.check_newest) == "not converged"
     judge.check_newest([("k", OLD)])
 
 
@@ -169,7 +169,7 @@ def test_k5_deleted_everywhere_and_back(judge: KeysJudge) -> None:
     for node in (0, 1):
         judge.committed(4, node, f"n{node}", (DropEntry("k"),))
     put(judge, 0, NEWER, time=5)
-    assert broken(put, judge, 1, OLD, time=6) == "K5"
+    assert broken(put, judge, 1, OLD, time=6) == "deleted key resurrected"
 
 
 def test_k5_deleted_everywhere_because_who_had_it_was_removed(judge: KeysJudge) -> None:
@@ -183,7 +183,7 @@ def test_k5_deleted_everywhere_because_who_had_it_was_removed(judge: KeysJudge) 
 
 def test_k6_holders_are_forgotten(judge: KeysJudge) -> None:
     put(judge, 0, OLD, None, "n0", "n1")
-    assert broken(put, judge, 0, OLD, None, "n0") == "K6"
+    assert broken(put, judge, 0, OLD, None, "n0") == "holders shrank"
 
 
 def test_k7_a_stale_node_tells_what_the_other_lacks() -> None:
@@ -194,11 +194,11 @@ def test_k7_a_stale_node_tells_what_the_other_lacks() -> None:
     node.disk.state.alive -= 2 * run.settings.stale_after
     node.start()
     packet = LanPacket(1, True, 0, entries=(Entry("k", OLD, b"1"),))
-    assert broken(run.judge.sent, node, 1, packet) == "K7"
+    assert broken(run.judge.sent, node, 1, packet) == "stale entry sent"
     run.judge.sent(node, 1, replace(packet, entries=(Entry("m/n3", OLD, b"active"),)))
 
 
 def test_k8_something_of_a_removed_node_is_taken(judge: KeysJudge) -> None:
     put(judge, 0, OLD)
-    assert broken(judge.taken, 1, 0, {}, knew=True) == "K8"
+    assert broken(judge.taken, 1, 0, {}, knew=True) == "removed node accepted"
     judge.taken(1, 0, {}, knew=False)

@@ -231,4 +231,4 @@ def test_a_queue_over_its_bound_is_noticed(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_rest_that_comes_too_late_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SingleItemOptions, "settling", TW // 2)
-    assert run_single_item(1).rule == "no rest"
+    assert run_single_item(1).rule == "no quiescence"

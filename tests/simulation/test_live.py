@@ -102,7 +102,7 @@ def test_under_the_papers_rule_entries_may_leave_by_age_alone(monkeypatch: pytes
     assert run_live(14, overrides=options).rule == "tag"
     run = LiveRun(687, draw_live(687, options))
     run.judge.invariants = False
-    with pytest.raises(Violation, match="J2"):
+    with pytest.raises(Violation, match="causal order"):
         run.run()
 
 
@@ -137,32 +137,32 @@ def test_the_judge_finds_fault_with_the_order_and_the_instant() -> None:
     assert story.say("rests", 2, 1_010, None) == "timer"
     assert story.say("rests", 2, 1_010, 1_102) == "timer"
     assert story.say("rests", 2, 1_010, 1_101) == ""
-    assert story.say("rests", 2, 1_101, None) == "J5"
+    assert story.say("rests", 2, 1_101, None) == "held needlessly"
     assert story.say("delivered", 2, 1_101, (1_006, 1), False) == ""
-    assert story.say("came", 2, 1_101, 1_101, (1_000, 0), "") == "J3"
+    assert story.say("came", 2, 1_101, 1_101, (1_000, 0), "") == "accepted after deadline"
     story = Story()
     story.say("came", 2, 1_100, 1_100, (1_006, 1), "")
-    assert story.say("delivered", 2, 1_100, (1_006, 1), False) == "J2"
+    assert story.say("delivered", 2, 1_100, (1_006, 1), False) == "causal order"
     story = Story()
     story.say("came", 2, 1_050, 1_050, (1_006, 1), "")
     assert story.say("delivered", 2, 1_050, (1_006, 1), True) == ""
     story.say("came", 2, 1_051, 1_051, (1_000, 0), "")
-    assert story.say("delivered", 2, 1_051, (1_000, 0), False) == "J2"
+    assert story.say("delivered", 2, 1_051, (1_000, 0), False) == "causal order"
     story = Story(entries_max=0)
     story.say("came", 2, 1_010, 1_010, (1_006, 1), "")
-    assert [story.say("rests", 2, now, 1_106) for now in (1_010, 1_105, 1_106)] == ["", "", "J4"]
+    assert [story.say("rests", 2, now, 1_106) for now in (1_010, 1_105, 1_106)] == ["", "", "held past deadline"]
 
 
 def test_the_judge_finds_fault_with_what_is_taken_and_dropped() -> None:
     story = Story()
-    assert story.say("came", 1, 1_010, 1_010, (1_000, 0), "") == "J7"
-    assert story.say("delivered", 1, 1_010, (1_000, 0), False) == "J7"
+    assert story.say("came", 1, 1_010, 1_010, (1_000, 0), "") == "delivered twice"
+    assert story.say("delivered", 1, 1_010, (1_000, 0), False) == "delivered twice"
     assert story.say("came", 1, 1_010, 1_010, (1_000, 0), "duplicate") == ""
     for why in ("late", "duplicate", "quiet", "ahead", "delta", "full"):
         assert story.say("came", 2, 1_100, 1_100, (1_000, 0), why) == "dropped"
     assert story.say("came", 0, 990, 990, (1_006, 1), "") == ""
-    assert story.say("sent", 1, 1_006, 1_006, (1_006, 1), frozenset({0}), False) == "J1"
-    assert story.say("sent", 1, 1_050, 1_050, (1_049, 1), frozenset({0}), False) == "J1"
+    assert story.say("sent", 1, 1_006, 1_006, (1_006, 1), frozenset({0}), False) == "timestamp"
+    assert story.say("sent", 1, 1_050, 1_050, (1_049, 1), frozenset({0}), False) == "timestamp"
     story.judge.sent(1, 1_050, 1_050, (1_061, 1), frozenset({0}), False)
     assert story.say("came", 0, 1_050, 1_050, (1_061, 1), "") == "ahead"
     story = Story(allowance=100_000)
@@ -176,9 +176,9 @@ def test_the_judge_finds_fault_with_what_is_taken_and_dropped() -> None:
     ("entries", "horizon", "bound", "rule"),
     [
         ([(1_000, 0)], 0, 1, ""), ([], 1_000, 0, ""), ([], 0, 4, "tag"), ([], 999, 4, "tag"),
-        ([(1_000, 0)], 1_000, 4, "J6"), ([(999, 0)], 0, 4, "J6"), ([], 1_006, 4, "J6"), ([], 905, 4, "J6"),
-        ([(1_000, 0)], 0, 0, "J6"),
-        ([(1_000, 0), (1_000, 0)], 0, 4, "J6"), ([(1_006, 1)], 0, 4, "J6"),
+        ([(1_000, 0)], 1_000, 4, "malformed tag"), ([(999, 0)], 0, 4, "malformed tag"), ([], 1_006, 4, "malformed tag"), ([], 905, 4, "malformed tag"),
+        ([(1_000, 0)], 0, 0, "malformed tag"),
+        ([(1_000, 0), (1_000, 0)], 0, 4, "malformed tag"), ([(1_006, 1)], 0, 4, "malformed tag"),
     ],
 )  # fmt: skip
 def test_the_judge_finds_fault_with_tags(entries: Any, horizon: int, bound: int, rule: str) -> None:

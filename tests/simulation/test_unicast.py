@@ -77,7 +77,7 @@ def test_the_command_says_what_failed_and_how_to_see_it_again(
     assert main(["--scenario", "cmd", "--seed", "2", "--set", "story=plain"]) == 2
     assert main(["--scenario", "cmd", "--seed", "2", "--set", "messages=60"]) == 1
     out = capsys.readouterr().out
-    assert "broken: I1" in out
+    assert "broken: record missing" in out
     assert "reproduce: roamcast-simulate --scenario cmd --seed 2 --set messages=60" in out
 
 
@@ -138,7 +138,7 @@ def test_an_application_notices_it_too(name: str) -> None:
     """Mail out of order, or that never comes: not only a broken invariant."""
     faults, _ = PAPER[name]
     rules = {played(seed, faults, invariants=False) for seed in range(1, 31)}
-    assert rules & {"order", "owed", "matrix"}, name
+    assert rules & {"order", "not delivered", "matrix"}, name
 
 
 @pytest.mark.parametrize("faults", [frozenset(), frozenset({"F5"})])

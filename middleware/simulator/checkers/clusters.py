@@ -87,9 +87,9 @@ class ClusterJudge:
         seen, rows = self.places[place], self.entered.get(entry.slot, [])
         before = seen.accepted.get(entry.slot, 0)
         if entry.n > len(rows) or rows[entry.n - 1] != entry:
-            raise Violation("1 unknown", [f"{place} takes {entry}, which nobody has entered"])
+            raise Violation("unknown entry", [f"{place} takes {entry}, which nobody has entered"])
         if entry.n != before + 1:
-            raise Violation("1 order", [f"{place} takes ({entry.slot}, {entry.n}) after {before}"])
+            raise Violation("fifo order", [f"{place} takes ({entry.slot}, {entry.n}) after {before}"])
         seen.accepted[entry.slot] = entry.n
         self.accepted += 1
 
@@ -99,11 +99,15 @@ class ClusterJudge:
             return
         seen = self.places[place]
         if number > seen.accepted.get(station, 0):
-            raise Violation(f"{level} ahead", [f"{place} tells level {level} of ({station}, {number}): not there"])
+            raise Violation(
+                f"level {level} ahead", [f"{place} tells level {level} of ({station}, {number}): not there"]
+            )
         if level == 3 and number > max(seen.levels.get((2, station), 0), seen.base.get(station, 0)):
-            raise Violation("3 ahead", [f"{place} tells level 3 of ({station}, {number}), not level 2"])
+            raise Violation("level 3 ahead", [f"{place} tells level 3 of ({station}, {number}), not level 2"])
         if number < seen.life.get((level, station), 0):
-            raise Violation("1 levels", [f"{place} tells level {level} of ({station}, {number}) after a higher one"])
+            raise Violation(
+                "level regressed", [f"{place} tells level {level} of ({station}, {number}) after a higher one"]
+            )
         seen.life[level, station] = number
         if number <= seen.levels.get((level, station), 0):
             return
@@ -117,7 +121,7 @@ class ClusterJudge:
             if has < number:
                 what = "has it" if level == 2 else "knows that all have it"
                 witness = f"{place} tells level {level} of ({station}, {number}); {other} {what} up to {has}"
-                raise Violation(f"{level} early", [witness])
+                raise Violation(f"level {level} early", [witness])
 
     def _is_out(self, place: Place) -> bool:
         """A gateway that was removed and has not heard of it yet."""
@@ -144,8 +148,8 @@ class ClusterJudge:
     def finish(self) -> None:
         """Nothing more will come (rules 4 and 6)."""
         if lacks := self._open():
-            raise Violation("4 unfinished", lacks[:5])
+            raise Violation("unfinished", lacks[:5])
         for station in self.removed:
             ends = {place: self.places[place].accepted.get(station, 0) for place in self.stations.values()}
             if len(set(ends.values())) > 1:
-                raise Violation("6 prefix", [f"of removed {station} the survivors have {ends}"])
+                raise Violation("prefixes differ", [f"of removed {station} the survivors have {ends}"])

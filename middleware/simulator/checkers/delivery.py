@@ -166,7 +166,9 @@ class Judge:
         life = self.current[host]
         self._joined(life, time)
         if message.to is not None and message.to != host:
-            raise Violation("not owed", [f"{label} is mail of {message.host} to {message.to}", f"{host} was given it"])
+            raise Violation(
+                "wrong recipient", [f"{label} is mail of {message.host} to {message.to}", f"{host} was given it"]
+            )
         if message.known is False or message.refused:
             raise Violation("refused and delivered", [f"{label} to {message.to} was refused, yet {host} was given it"])
         if label in life.skipped:
@@ -282,7 +284,9 @@ class Judge:
                 )
             holders = [] if self.losses is None else self.losses.holders(label)
             if holders or self.losses is None:
-                raise Violation("told lost", [f"{host} was told that {label} is lost", f"stations {holders} have it"])
+                raise Violation(
+                    "false loss report", [f"{host} was told that {label} is lost", f"stations {holders} have it"]
+                )
             message.lost = True
 
     # ---- the end ----
@@ -328,7 +332,7 @@ class Judge:
         found = self.missing(hosts)
         if found is None:
             if untold := self.untold(hosts):
-                raise Violation("loss not told", [untold, "only a lost station had it"])
+                raise Violation("loss not reported", [untold, "only a lost station had it"])
             return
         host, label = found
         message = self.by_label[label]

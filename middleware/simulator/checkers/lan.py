@@ -123,14 +123,22 @@ class KeysJudge:
         update = self.updates.get((entry.key, entry.version))
         if update is None:
             if entry.version.node != name:
-                raise Violation("K2", [f"{name} has {_brief(entry)}, which {entry.version.node} never made durable"])
+                raise Violation(
+                    "version conflict", [f"{name} has {_brief(entry)}, which {entry.version.node} never made durable"]
+                )
             update = self.updates[entry.key, entry.version] = Update(time, node, entry)
         if (update.entry.value, update.entry.after) != (entry.value, entry.after):
-            raise Violation("K2", [f"{_brief(update.entry)} at n{update.node}, {_brief(entry)} at {name}"])
+            raise Violation(
+                "version conflict", [f"{_brief(update.entry)} at n{update.node}, {_brief(entry)} at {name}"]
+            )
         if before is not None and entry.version < before.version:
-            raise Violation("K1", [f"{name} had {_brief(before)} and stored {_brief(entry)} at {time} us"])
+            raise Violation(
+                "version regressed", [f"{name} had {_brief(before)} and stored {_brief(entry)} at {time} us"]
+            )
         if before is not None and entry.version == before.version and not before.holders <= entry.holders:
-            raise Violation("K6", [f"{name}: {_brief(before)} lost holders {sorted(before.holders - entry.holders)}"])
+            raise Violation(
+                "holders shrank", [f"{name}: {_brief(before)} lost holders {sorted(before.holders - entry.holders)}"]
+            )
         if node not in self.went_back:
             self._check_deleted(name, entry, update.time)
 
@@ -138,7 +146,9 @@ class KeysJudge:
         if entry.value is not None and entry.key in self.complete:
             version, since = self.complete[entry.key]
             if entry.version < version and made < since:
-                raise Violation("K5", [f"{name} has {_brief(entry)}; all had deleted the key by {since} us"])
+                raise Violation(
+                    "deleted key resurrected", [f"{name} has {_brief(entry)}; all had deleted the key by {since} us"]
+                )
 
     def _see_complete(self, time: int, entry: Entry) -> None:
         for node in self.members:
@@ -155,12 +165,16 @@ class KeysJudge:
             return
         for entry in packet.entries:
             if role(entry.key, entry.value) is None and entry.key not in self.has(target):
-                raise Violation("K7", [f"{node.name} is stale and sends {_brief(entry)} to n{target}, which lacks it"])
+                raise Violation(
+                    "stale entry sent", [f"{node.name} is stale and sends {_brief(entry)} to n{target}, which lacks it"]
+                )
 
     def taken(self, source: int, target: int, before: dict[str, Entry], knew: bool) -> None:
         """A packet was handled; `knew`: the target had it durably that the source was removed. Raises Violation."""
         if knew and before != self.has(target):
-            raise Violation("K8", [f"n{target} knew that n{source} was removed, and took its packet"])
+            raise Violation(
+                "removed node accepted", [f"n{target} knew that n{source} was removed, and took its packet"]
+            )
 
     # ---- the end ----
 
@@ -178,7 +192,7 @@ class KeysJudge:
                 deleted = self.complete.get(key)
                 if (had is None or had < version) and not (had is None and deleted and deleted[0] >= version):
                     words = f"{_brief(update.entry)} was durable at n{update.node} at {update.time} us"
-                    raise Violation("K3", [words, f"n{node} has {had} at {by} us"])
+                    raise Violation("update late", [words, f"n{node} has {had} at {by} us"])
 
     def unequal(self) -> list[str]:
         """Where the members' stores differ, apart from tombstones that some have purged already."""
@@ -211,7 +225,7 @@ class KeysJudge:
             entry, deleted = held.get(key), self.complete.get(key)
             is_held = entry is not None and entry.version >= version
             if not (is_held or (deleted and deleted[0] >= version) or (key, version) in gone):
-                raise Violation("K4", [f"{_brief(update.entry)} of n{update.node} is lost"])
+                raise Violation("not converged", [f"{_brief(update.entry)} of n{update.node} is lost"])
         for key, entry in held.items():
             self._check_deleted(f"n{next(iter(self.members))}", entry, self.updates[key, entry.version].time)
 

@@ -100,7 +100,9 @@ class LiveJudge:
         place = self.places.setdefault(slot, Place())
         before = pause_from or delta
         if pause_from is not None and place.waiting:
-            raise Violation("J4", [f"station {slot} forgets {sorted(place.waiting)} when delta changes"])
+            raise Violation(
+                "held past deadline", [f"station {slot} forgets {sorted(place.waiting)} when delta changes"]
+            )
         place.reading = reading if pause_from is None else max(place.reading, reading)
         place.quiet = place.reading + max(before, delta) + (2 if pause_from is None else 3) * self.skew + 1
         place.delta = delta
@@ -112,7 +114,7 @@ class LiveJudge:
         place = self._at(slot, reading)
         is_wrong = name[0] <= place.newest or name[0] < place.reading
         if name in self.messages or (is_wrong and self.invariants):
-            raise Violation("J1", [f"station {slot} stamps {name} at {place.reading} after {place.newest}"])
+            raise Violation("timestamp", [f"station {slot} stamps {name} at {place.reading} after {place.newest}"])
         bit = 1 << len(self.messages)
         sent = Sent(name, bit, to, is_broadcast, place.delta, place.seen, time)
         self.messages[name] = sent
@@ -131,9 +133,12 @@ class LiveJudge:
             self.drops[dropped] = self.drops.get(dropped, 0) + 1
             return
         if is_late:
-            raise Violation("J3", [f"station {slot} takes {name} at {place.reading}, it is over at {sent.over}"])
+            raise Violation(
+                "accepted after deadline",
+                [f"station {slot} takes {name} at {place.reading}, it is over at {sent.over}"],
+            )
         if name in place.accepted or name in place.delivered:
-            raise Violation("J7", [f"station {slot} takes {name} again"])
+            raise Violation("delivered twice", [f"station {slot} takes {name} again"])
         if name[0] > place.reading + self.skew:
             raise Violation("ahead", [f"station {slot} takes {name} at {place.reading}"])
         ahead = max(0, name[0] - sent.time - self.options.spread)
@@ -150,15 +155,15 @@ class LiveJudge:
         place = self._at(slot, reading)
         taken = place.waiting.pop(name, None)
         if taken is None or name in place.delivered:
-            raise Violation("J7", [f"station {slot} delivers {name}, which it has not, or had before"])
+            raise Violation("delivered twice", [f"station {slot} delivers {name}, which it has not, or had before"])
         sent = taken.sent
         if place.passed & sent.bit:
             for other in place.delivered:
                 after = self.messages[other]
                 if after.past & sent.bit and sent.over > other[0]:
-                    raise Violation("J2", [f"station {slot} delivers {name} after {other}"])
+                    raise Violation("causal order", [f"station {slot} delivers {name} after {other}"])
         if not is_last_call and (early := [one.name for one in taken.awaited if self._is_open(place, one)]):
-            raise Violation("J2", [f"station {slot} delivers {name} at {place.reading}, before {early}"])
+            raise Violation("causal order", [f"station {slot} delivers {name} at {place.reading}, before {early}"])
         place.delivered.add(name)
         place.passed |= sent.past
         place.seen |= sent.past | sent.bit
@@ -172,11 +177,13 @@ class LiveJudge:
         for name, taken in place.waiting.items():
             deadline = taken.sent.over - 1
             if place.reading >= deadline:
-                raise Violation("J4", [f"station {slot} still keeps {name} back at {place.reading}"])
+                raise Violation("held past deadline", [f"station {slot} still keeps {name} back at {place.reading}"])
             opened = [one for one in taken.awaited if self._is_open(place, one)]
             if taken.is_prompt:
                 if not opened:
-                    raise Violation("J5", [f"station {slot} keeps {name} back at {place.reading} for nothing"])
+                    raise Violation(
+                        "held needlessly", [f"station {slot} keeps {name} back at {place.reading} for nothing"]
+                    )
                 deadline = max(one.over for one in opened)
             if due is None or due > deadline:
                 raise Violation("timer", [f"station {slot} wants none until {due}, but {name} is due at {deadline}"])
@@ -189,16 +196,16 @@ class LiveJudge:
         known = [self.messages.get(entry) for entry in entries]
         oldest, stamp = sent.name[0] - sent.delta, sent.name[0]
         if bound is not None and len(entries) > bound:
-            raise Violation("J6", [f"{len(entries)} entries for {slot} in {sent.name}"])
+            raise Violation("malformed tag", [f"{len(entries)} entries for {slot} in {sent.name}"])
         if any(not one or not one.bit & sent.past or not one.is_in_list(slot) for one in known):
-            raise Violation("J6", [f"{entries} for {slot} in {sent.name}: some is not in its past"])
+            raise Violation("malformed tag", [f"{entries} for {slot} in {sent.name}: some is not in its past"])
         if any(not max(oldest, horizon + 1) <= entry[0] < stamp for entry in entries) or (
             horizon and not oldest <= horizon < stamp
         ):
-            raise Violation("J6", [f"{entries} and {horizon} for {slot} in {sent.name}, delta {sent.delta}"])
+            raise Violation("malformed tag", [f"{entries} and {horizon} for {slot} in {sent.name}, delta {sent.delta}"])
         keyed = self.options.rule == "horizon"
         if keyed and len({sender for _, sender in entries}) < len(entries):
-            raise Violation("J6", [f"{entries} for {slot} in {sent.name}: a sender twice"])
+            raise Violation("malformed tag", [f"{entries} for {slot} in {sent.name}: a sender twice"])
         covered, reach = 0, horizon
         for one in filter(None, known):
             covered |= one.bit | one.past

@@ -166,9 +166,11 @@ class LiveOrder:
         if life.given & message.bit:
             raise Violation("live twice", [f"{host} was given {label} again at {time} us"])
         if message.host == host or (message.to not in (None, host) and not message.is_topic):
-            raise Violation("live not meant", [f"{label} of {message.host} to {message.to} was given to {host}"])
+            raise Violation("live wrong recipient", [f"{label} of {message.host} to {message.to} was given to {host}"])
         if message.is_topic and message.to not in life.subs:
-            raise Violation("live not meant", [f"{host} is not subscribed to {message.to}, and was given {label}"])
+            raise Violation(
+                "live wrong recipient", [f"{host} is not subscribed to {message.to}, and was given {label}"]
+            )
         if time > life.by[label]:
             raise Violation("live late", [f"{host} was given {label} at {time}, not by {life.by[label]} us"])
         if life.passed & message.bit:

@@ -84,5 +84,5 @@ def give_up(simulation: Simulation, message: MessageId) -> None:
         if (row is not None and not row.lean) or message in state.items:
             wrong.append(f"station {slot} has it")
     if wrong or simulation.judge.losses is None:
-        raise Violation("body given up", [f"the body of {message} is called lost", *wrong])
+        raise Violation("body wrongly lost", [f"the body of {message} is called lost", *wrong])
     simulation.judge.losses.give_up(message)

@@ -104,7 +104,7 @@ class TopicRules:
                 self._broken("not subscribed", what, "it is not subscribed there")
                 return
             if interval.value == message.label:
-                self._broken("value again", f"{message.label} was {life.host}'s last value with its subscription")
+                self._broken("retained twice", f"{message.label} was {life.host}'s last value with its subscription")
             if message.kind == "retain":
                 self._know(seen, message, stamp)
         for interval in seen.subs.values():
@@ -140,7 +140,9 @@ class TopicRules:
         seen, topic = self.of(life), message.topic or ""
         self.values += 1
         if message.kind != "retain":
-            self._broken("no value", f"{message.label} was sent without retain; {life.host} was given it as last value")
+            self._broken(
+                "not retained", f"{message.label} was sent without retain; {life.host} was given it as last value"
+            )
         interval = seen.subs.get(topic)
         if interval is None:
             self._broken("not subscribed", f"{life.host} was given the last value {message.label} of {topic}")
@@ -149,7 +151,7 @@ class TopicRules:
             older = known.past.get(message.sender, 0) >= message.index and known is not message
             if older and known.label in life.given and not self._judge.is_gone(known):
                 newer = f"{known.label} follows it, and {life.host} had been given that"
-                self._broken("value of the past", f"{message.label} came as last value of {topic}", newer)
+                self._broken("stale retained message", f"{message.label} came as last value of {topic}", newer)
         interval.value = message.label
         self._know(seen, message, stamp)
 

@@ -110,7 +110,7 @@ class MailJudge:
         if not self._taken.get(slot, 0) & bit:
             self._taken[slot] = self._taken.get(slot, 0) | bit
             if self._lost & bit:
-                raise Violation("after the end", [f"station {slot} took {mail_id}"])
+                raise Violation("accepted after removal", [f"station {slot} took {mail_id}"])
             stamped = self._stamped[bit.bit_length() - 1]
             if stamped is not None:
                 self._station(slot).held[mail_id] = stamped
@@ -167,18 +167,25 @@ class MailJudge:
         covered = 0
         for (sender, receiver), number in records.items():
             if receiver == slot:
-                raise Violation("I2", [f"station {slot} has a record from {sender} to itself"])
+                raise Violation("record to self", [f"station {slot} has a record from {sender} to itself"])
             if number > image.counts.get(sender, 0):
-                raise Violation("I3", [f"station {slot} has a record of mail {number} of {sender}"])
+                raise Violation("record of unknown mail", [f"station {slot} has a record of mail {number} of {sender}"])
             if {sender, receiver} & image.retired:
-                raise Violation("I6", [f"station {slot} has a record from {sender} to {receiver}"])
+                raise Violation(
+                    "record of retired station", [f"station {slot} has a record from {sender} to {receiver}"]
+                )
             bit = self._bits.get((sender, number), 0)
             if not bit & self._sent_to.get(receiver, 0):
-                raise Violation("I3", [f"station {slot} has a record of mail {number} of {sender} to {receiver}"])
+                raise Violation(
+                    "record of unknown mail",
+                    [f"station {slot} has a record of mail {number} of {sender} to {receiver}"],
+                )
             covered |= (bit | self._past[bit.bit_length() - 1]) & self._sent_to[receiver]
         stations = {station for key in records for station in key} | {slot}
         if len(records) > (len(stations) - 1) ** 2:
-            raise Violation("I5", [f"station {slot} has {len(records)} records among {len(stations)} stations"])
+            raise Violation(
+                "too many records", [f"station {slot} has {len(records)} records among {len(stations)} stations"]
+            )
         for receiver, mails in self._sent_to.items():
             if receiver in image.retired or receiver == slot:
                 continue
@@ -186,7 +193,7 @@ class MailJudge:
             if open_mails and self.closed:
                 open_mails &= ~self._guarded(receiver, seen)
             if open_mails:
-                raise Violation("I1", [f"station {slot} has no record of {self._names(open_mails)}"])
+                raise Violation("record missing", [f"station {slot} has no record of {self._names(open_mails)}"])
         self._check_i4(slot, image)
 
     def _guarded(self, receiver: int, seen: int) -> int:
@@ -205,7 +212,9 @@ class MailJudge:
             undelivered ^= bit
             sender, number = self._mails[bit.bit_length() - 1]
             if image.counts.get(sender, 0) >= number:
-                raise Violation("I4", [f"station {slot} counts {number} of {sender}, which is not delivered"])
+                raise Violation(
+                    "counted before delivery", [f"station {slot} counts {number} of {sender}, which is not delivered"]
+                )
 
     # ---- the end ----
 

@@ -52,7 +52,7 @@ def _many_keys(slow: bool, seed: int, share: float) -> bool:
         "story": "plain", "kind": "chain", "share": share, "slow": slow, "days": 3, "updates": 4, "entries_max": 100,
         "kept_max": 10_000, "purges": False, "crashes": 0, "crash_per_effect": 0.0,
     }  # fmt: skip
-    return run_keys(seed, overrides=overrides).rule == "K3"
+    return run_keys(seed, overrides=overrides).rule == "update late"
 
 
 CURVES = (

@@ -216,14 +216,14 @@ class ClusterRun:
         self._until(self.world.now + 3 * beat)
         for name in ("Data", "Nack"):
             if self.frames.get(name, 0) != before.get(name, 0):
-                raise Violation("5 silence", [f"{name} goes out though all is done"])
+                raise Violation("not quiet", [f"{name} goes out though all is done"])
         for place, count in self.told.items():
             if self.nodes[place[0]].hears and count - told.get(place, 0) > 4:
-                raise Violation("5 silence", [f"{place} says {count - told.get(place, 0)} times that nothing is new"])
+                raise Violation("not quiet", [f"{place} says {count - told.get(place, 0)} times that nothing is new"])
         for node in self.nodes.values():
             for part in node.parts():
                 if node.hears and node.element not in self._closed and not part.is_drained():
-                    raise Violation("5 drained", [f"{node.element} in {part.roster.cluster} keeps something"])
+                    raise Violation("not drained", [f"{node.element} in {part.roster.cluster} keeps something"])
 
     def counts(self) -> dict[str, int]:
         """What the run did, for the campaign's table."""

@@ -168,15 +168,15 @@ class KeysRun:
             if not left:
                 break
         else:
-            raise Violation("K4", [f"after {ROUNDS_MAX} intervals of exchange:", *left])
+            raise Violation("not converged", [f"after {ROUNDS_MAX} intervals of exchange:", *left])
         self.judge.check_newest(self._may_be_lost())
         before = self.medium.sends
         self.advance(self.world.now + QUIET_ROUNDS * interval)
         if self.medium.sends != before:
-            raise Violation("K4", [f"{self.medium.sends - before} packets at rest"])
+            raise Violation("not converged", [f"{self.medium.sends - before} packets at rest"])
         left = self._unsettled()
         if left:
-            raise Violation("K4", ["rest does not last:", *left])
+            raise Violation("not converged", ["rest does not last:", *left])
 
     def _unsettled(self) -> list[str]:
         for number, name in self.judge.members.items():
@@ -195,7 +195,7 @@ class KeysRun:
     def _check_purged(self) -> None:
         left = self.judge.tombstones()
         if left or self._unsettled():
-            raise Violation("K4", ["tombstones are left", *left, *self._unsettled()])
+            raise Violation("not converged", ["tombstones are left", *left, *self._unsettled()])
 
     def _may_be_lost(self) -> list[tuple[str, Version]]:
         """Updates of nodes whose disk went back, or that were removed: nobody else need have had them."""

@@ -166,7 +166,9 @@ class SingleItemRun:
             return
         before = node.stored[-1][1]
         if _age(mes) <= _age(before):
-            raise Violation("went back", [f"node {node.number} stored {mes} over {before} at {self.world.now} us"])
+            raise Violation(
+                "store regressed", [f"node {node.number} stored {mes} over {before} at {self.world.now} us"]
+            )
         node.stored.append((self.world.now, mes))
         self.commits.setdefault(mes, self.world.now)
         self._resume(node, core)
@@ -231,11 +233,11 @@ class SingleItemRun:
         if len({mes for _, mes in stored}) > 1:
             raise Violation("unequal", [f"node {node.number} has {node.stored[-1][1]}" for node in self.nodes])
         if any(node.core is None or node.core.busy for node in self.nodes):
-            raise Violation("no rest", [f"{self.world.now} us"])
+            raise Violation("no quiescence", [f"{self.world.now} us"])
         begin = max(self.power.last_start, *(since for since, _ in stored))
         self.settled = max(0, self._rest_since - begin)
         if self.settled > self.options.settling:
-            raise Violation("no rest", [f"{self.settled} us after all were equal, over {self.options.settling}"])
+            raise Violation("no quiescence", [f"{self.settled} us after all were equal, over {self.options.settling}"])
 
 
 def run_single_item(seed: int, overrides: Mapping[str, Any] | None = None) -> SingleItemResult:

@@ -135,7 +135,7 @@ class LiveRun:
             raise Violation("storm", [f"more than {EVENTS_MAX} events by {self.world.now}"])
         for slot, place in self.judge.places.items():
             if place.waiting or self.nodes[slot].core.waiting:
-                raise Violation("J4", [f"station {slot} keeps {sorted(place.waiting)} back at the end"])
+                raise Violation("held past deadline", [f"station {slot} keeps {sorted(place.waiting)} back at the end"])
 
     def counts(self) -> dict[str, int]:
         """What the run did, for the campaign's table."""

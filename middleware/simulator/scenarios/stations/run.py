@@ -109,7 +109,7 @@ class Simulation:
     def add_station(self, slot: int, sponsor: int) -> None:
         """A newcomer whose JOIN was answered starts for the first time."""
         if slot in self.stations:
-            raise Violation("slot given twice", [f"station {sponsor} lets another one in as {slot}"])
+            raise Violation("slot assigned twice", [f"station {sponsor} lets another one in as {slot}"])
         view = View((*sorted((sponsor, slot)),), serving=False, sponsor=sponsor)
         node = self.stations[slot] = self._station(slot, (), DurableState(view=view))
         node.live_loss, node.live_slow = self.options.live_loss, self.options.live_slow
@@ -321,9 +321,9 @@ class Simulation:
             return late or missing()
 
         try:
-            self._wait("no rest", RETURN_MAX, waiting)
+            self._wait("no quiescence", RETURN_MAX, waiting)
         except Violation as violation:
-            if violation.rule == "no rest":
+            if violation.rule == "no quiescence":
                 self.judge.finish(names)  # it says more of what is missing
             raise
         self.judge.finish(names)
@@ -337,7 +337,7 @@ class Simulation:
             raise Violation("not quiet", noise[:5])
         left = undrained(self) + unsettled(self, living)
         if left:
-            raise Violation("rest does not last", left)
+            raise Violation("quiescence lost", left)
 
     def _wait(self, rule: str, limit: int, what_is_left: Any) -> None:
         end = self.world.now + limit

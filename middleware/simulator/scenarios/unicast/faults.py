@@ -84,7 +84,9 @@ class Accidents:
             if other.core is None or other is node or node.slot not in other.peers:
                 continue
             if self._accuses(other, node) or self._accuses(node, other):
-                raise Violation("accused", [f"station {node.slot} or {other.slot} is said to have gone back"])
+                raise Violation(
+                    "false rollback report", [f"station {node.slot} or {other.slot} is said to have gone back"]
+                )
             other.act(MailStation.link_up, node.slot)
             node.act(MailStation.link_up, other.slot)
 
@@ -161,7 +163,7 @@ class Accidents:
             accused = accused or self._accuses(other, node) or self._accuses(node, other)
         node.core = None
         if can_tell and not accused:
-            raise Violation("went back", [f"nobody noticed it of station {node.slot}"])
+            raise Violation("rollback undetected", [f"nobody noticed it of station {node.slot}"])
         self.found += accused
         self._burn(node)
 

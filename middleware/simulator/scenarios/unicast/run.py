@@ -157,7 +157,7 @@ class UnicastRun:
         end = self.world.now + REST_MAX
         while left := self._unsettled():
             if self.world.now >= end:
-                raise Violation("owed", [f"after {REST_MAX // SECOND} s without faults:", *left])
+                raise Violation("not delivered", [f"after {REST_MAX // SECOND} s without faults:", *left])
             self._advance(self.world.now + SECOND)
         before = self.frames
         self._advance(self.world.now + QUIET)
@@ -165,7 +165,7 @@ class UnicastRun:
             raise Violation("quiet", [f"{self.frames - before} frames at rest"])
         for node in self.living():
             if untold := self.judge.untold(node.slot):
-                raise Violation("untold", untold)
+                raise Violation("loss not reported", untold)
 
     def _unsettled(self) -> list[str]:
         if left := self.judge.undelivered():
