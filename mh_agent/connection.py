@@ -9,7 +9,7 @@ from typing import Final
 
 import zmq
 
-from roamcast.transport.sockets.agent import UNREACHABLE, UP, LinkMonitor
+from roamcast.transport.sockets.monitor import UNREACHABLE, UP, LinkMonitor
 from roamcast.transport.sockets.resolver import Lookup
 
 NEXT_ADDRESS_S: Final = 0.25

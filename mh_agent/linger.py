@@ -7,7 +7,7 @@ from typing import Final
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import ConnectionEvent
 from roamcast.middleware.model.settings import SECOND
-from roamcast.transport.sockets.agent import NO_HANDSHAKE
+from roamcast.transport.sockets.monitor import NO_HANDSHAKE
 
 TOTAL: Final = 30 * SECOND
 CONTACT: Final = 9 * SECOND

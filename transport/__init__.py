@@ -1,1 +1,7 @@
-"""Wire format, codec, keys and sockets: everything between a core and the network."""
+"""The layer between the protocol cores and the outside world, shared by agents, stations and the audit.
+
+- `wire`: CBOR codecs of all frames. `codec` re-exports them.
+- `sockets`: ZeroMQ sockets with CURVE encryption.
+- `identity`: keys, credentials and station addresses.
+- `segment`: the file format of delivery logs and agent journals.
+"""

@@ -1,10 +1,10 @@
-"""The codec as one name: all links. An agent imports `host_codec`, which is its part of it."""
+"""The encoders and decoders of all links. The agent imports only `wire.host`, which keeps its start-up short."""
 
 from __future__ import annotations
 
 from roamcast.transport.wire.host import DOWN, UP, decode_down, encode_down, encode_up
 from roamcast.transport.wire.host_fast import decode_item, decode_up, encode_item, encode_msg
-from roamcast.transport.wire.membership import (
+from roamcast.transport.wire.join import (
     JOIN,
     JOIN_ANSWER,
     decode_join,

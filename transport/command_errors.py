@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 import re
-from typing import Final, NoReturn
+from collections.abc import Sequence
+from typing import Any, Final, NoReturn
 
 from roamcast.transport.url_secrets import HIDDEN, shown
 
@@ -19,6 +20,18 @@ def redact(message: str) -> str:
 
 class RedactingParser(argparse.ArgumentParser):
     """An argument parser whose usage errors show no key, token or URL password."""
+
+    def parse_args(self, args: Sequence[str] | None = None, namespace: Any = None) -> Any:  # type: ignore[override]
+        """Parse the command line. Unrecognized arguments are not shown if they may hold a secret.
+
+        An unquoted credential arrives as separate words, and `redact` cannot recognise its key among them.
+        """
+        options, unrecognized = self.parse_known_args(args, namespace)
+        if any("secret" in argument for argument in unrecognized):
+            self.error("unrecognized arguments (not shown: they may contain a secret); pass a credential by its path")
+        if unrecognized:
+            self.error(f"unrecognized arguments: {' '.join(unrecognized)}")
+        return options
 
     def error(self, message: str) -> NoReturn:
         """Print the usage and the redacted message, and exit with code 2."""

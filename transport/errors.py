@@ -1,4 +1,4 @@
-"""Errors of the transport: bytes that are no frame, files that are not as they must be, a library that is too old."""
+"""Errors for malformed bytes, unusable key files and unusable sockets."""
 
 from __future__ import annotations
 
@@ -6,7 +6,12 @@ from roamcast.middleware.errors import Error, RemoteProtocolError
 
 
 class DecodeError(RemoteProtocolError):
-    """The bytes are not a frame of this link. `offset` is the byte at which that was seen."""
+    """The bytes are not a valid frame or file.
+
+    Attributes:
+        offset: the byte at which the problem was detected.
+        reason: the problem, without the offset.
+    """
 
     code_on_wire = "bad-frame"
 
@@ -17,24 +22,27 @@ class DecodeError(RemoteProtocolError):
 
 
 class UnknownKind(DecodeError):
-    """A well-formed frame of a kind that this version does not know; other frames of that peer still count."""
+    """A well-formed frame of a kind that this version does not know. The connection remains usable."""
 
     code_on_wire = "unknown-kind"
 
 
 class OtherVersion(DecodeError):
-    """A handshake of another major version whose layout this version cannot read."""
+    """A handshake frame of another major protocol version, whose layout this version cannot read."""
 
     code_on_wire = "version"
 
 
 class KeyFileError(Error):
-    """A key, credential or station file is missing, damaged, or readable by others. Never quotes its content."""
+    """A key, credential or station file is missing, damaged, or readable by other users.
+
+    The message never quotes the file's content.
+    """
 
 
 class LibraryTooOld(Error):
-    """The linked libzmq has known remote holes, or no CURVE."""
+    """The linked libzmq has known remote vulnerabilities, or lacks CURVE."""
 
 
 class CannotBind(Error):
-    """An endpoint of this station is taken, or is no address of this machine."""
+    """An endpoint of this station is in use, or is not an address of this machine."""

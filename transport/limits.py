@@ -1,4 +1,4 @@
-"""Sizes and ranges of everything on the wire. `wire.cddl` states the same numbers; a test compares the two."""
+"""Size and range limits of the wire format. `wire.cddl` states the same numbers, and a test compares the two."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ BODY_BYTES_MAX = 256 << 10
 """Body of one message; the setting `message_bytes_max` can only lower it."""
 
 OVERHEAD_BYTES_MAX = 1 << 10
-"""What any frame or item adds to one body: head, names, growth."""
+"""Bytes that a frame or an item may add to one body: array header, names and future fields."""
 
 ITEM_BYTES_MAX = BODY_BYTES_MAX + OVERHEAD_BYTES_MAX
 UP_FRAME_BYTES_MAX = BODY_BYTES_MAX + OVERHEAD_BYTES_MAX
@@ -16,14 +16,14 @@ DOWN_FRAME_BYTES_MAX = ITEM_BYTES_MAX + OVERHEAD_BYTES_MAX
 PEER_FRAME_BYTES_MAX = 4 << 20
 
 CURVE_OVERHEAD_BYTES = 64
-"""What CURVE adds to a frame before MAXMSGSIZE is compared (33 bytes in libzmq 4.3)."""
+"""Bytes that CURVE adds to a frame before libzmq compares it with MAXMSGSIZE (33 in libzmq 4.3)."""
 
 EXTRA_ELEMENTS_MAX = 8
 """Unknown elements at the end of a frame or an item, from a newer minor version."""
 
 EXTRA_BYTES_MAX = 1 << 10
 NESTING_MAX = 4
-"""Arrays within arrays in an unknown element."""
+"""Nesting depth of arrays in an unknown element."""
 
 SLOT_MAX = 1023
 COUNTER_MAX = rows.COUNTER_MAX
@@ -39,20 +39,20 @@ NAME_BYTES_MAX = 64
 """Name of a host, id of a station, name of a group."""
 
 TOPIC_BYTES_MAX = 96
-"""Name of a topic; that of a host's presence is longer than the host's."""
+"""Name of a topic. It is longer than a host's name, because a presence topic contains one."""
 
 ENDED_MAX = 1_000
-"""Subscriptions of one host that have ended and were not told yet."""
+"""Ended subscriptions that have not been reported to their host yet."""
 
 VALUES_MAX = 4_096
-"""Last values of one part of a snapshot."""
+"""Retained messages in one part of a snapshot."""
 
 LIVE_ENTRIES_MAX = 64
-"""Live messages that one, or a row, names as coming before it."""
+"""Live messages that a live message or a log entry lists as its causal predecessors."""
 
 CODE_BYTES_MAX = 64
 TEXT_BYTES_MAX = 512
-"""A sentence for a person; longer ones are cut by the sender."""
+"""Human-readable text. The sender truncates longer ones."""
 
 ENDPOINT_BYTES_MAX = 256
 PORT_MAX = (1 << 16) - 1
@@ -62,16 +62,16 @@ KEY_BYTES = 40
 MSG_ENTRIES_MAX = 8_192
 STATIONS_MAX = SLOT_MAX + 1
 ABSENT_MAX = 8_192
-"""Own numbers told to be absent in one frame: above STORED_MAX and the messages of an outbox together."""
+"""Sequence numbers reported as lost in one frame. It exceeds STORED_MAX plus the size of an outbox."""
 
 ROWS_MAX = 4_096
-"""Rows of one DATA frame between stations; the sender cuts at `nack_rows_max` and `nack_bytes_max`."""
+"""Log entries in one DATA frame between stations. The sender stops at `nack_rows_max` and `nack_bytes_max`."""
 
 NUMBERS_MAX = 4_096
-"""Rows whose bodies one frame asks for, tells of or names."""
+"""Log entries that one PULL, BODY, KEEP or KEPT frame refers to."""
 
 SPOOL_ENTRIES_MAX = 131_072
-"""Entries of one SPOOL_PART: above 1 MiB divided by the smallest item."""
+"""Entries in one SPOOL_PART. It exceeds 1 MiB divided by the size of the smallest item."""
 
 SPOOL_PARTS_MAX = 65_536
 EXT_ENTRIES_MAX = 16
@@ -79,7 +79,7 @@ EXT_KEY_BYTES_MAX = 32
 EXT_VALUE_BYTES_MAX = 1 << 20
 
 PLACE_MAX = (1 << 62) - 1
-"""Positions, and what they are shifted by, where an heir takes one from the other: it still has 64 bits."""
+"""Positions and offsets that a successor station subtracts from each other. The difference fits in 64 bits."""
 
 REPLACED_MAX = 16
 TAKEN_MAX = 16
@@ -89,7 +89,7 @@ MAILS_MAX = 1_024
 """Station mails of one frame; the sender stops at 1 MiB."""
 
 MAIL_RECORDS_MAX = 65_536
-"""s-records of one mail; with the largest body and vector it fits into a frame."""
+"""s-records of one station mail. With the largest body and vector, the mail still fits in a frame."""
 
 MAIL_ACKS_MAX = 4_096
 
@@ -97,7 +97,7 @@ LAN_KEY_BYTES_MAX = 200
 LAN_VALUE_BYTES_MAX = 16 << 10
 LAN_ENTRIES_MAX = 1_000
 LAN_KEYS_MAX = 65_536
-"""Versions, and keys wanted, of one packet: what one bucket holds where a station has millions of keys."""
+"""Versions, or requested keys, in one packet: the size of one bucket at a station with millions of keys."""
 
 SIGNATURE_BYTES = 64
 """Ed25519."""

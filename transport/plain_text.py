@@ -1,15 +1,15 @@
-"""Foreign text on a terminal or in a line of output: nobody forges a line or moves the cursor."""
+"""Escape untrusted text for output, so that it cannot forge a line or move a terminal's cursor."""
 
 from __future__ import annotations
 
 
 def plain(data: bytes) -> str:
-    """The text with every sign escaped that does not print (line ends, escapes, changes of direction), and backslashes.
+    """Decode `data`, escaping backslashes and unprintable characters (line ends, ESC, bidirectional controls).
 
-    A byte that is no UTF-8 is shown as \\xff, and no sign beyond ASCII is: the bytes can be told again.
+    The escaping is reversible: an invalid byte is shown as \\xff, and no non-ASCII character is shown in that form.
     """
     text = data.decode(errors="surrogateescape")
-    return "".join(sign if sign.isprintable() and sign != "\\" else _escaped(sign) for sign in text)
+    return "".join(char if char.isprintable() and char != "\\" else _escaped(char) for char in text)
 
 
 def printable(text: str) -> str:
@@ -17,8 +17,8 @@ def printable(text: str) -> str:
     return text if text.isprintable() else "".join(char if char.isprintable() else _escaped(char) for char in text)
 
 
-def _escaped(sign: str) -> str:
-    code = ord(sign)
-    if 0xDC80 <= code <= 0xDCFF:
+def _escaped(char: str) -> str:
+    code = ord(char)
+    if 0xDC80 <= code <= 0xDCFF:  # a byte that was not valid UTF-8
         return f"\\x{code - 0xDC00:02x}"
-    return f"\\u{code:04x}" if 0x80 <= code <= 0xFF else sign.encode("unicode_escape").decode()
+    return f"\\u{code:04x}" if 0x80 <= code <= 0xFF else char.encode("unicode_escape").decode()

@@ -1,11 +1,11 @@
-"""Throw random and mutated frames at the decoders: every byte string is a frame or a DecodeError, never anything else.
+"""Fuzz the decoders with random and mutated frames: every input must give a frame or a DecodeError.
 
 Run: ``python3 dev.py fuzz [--seconds N] [--seed N]``. Frame i of seed s is the same on every machine, so a failure is
 replayed by ``--seed s --first i --frames 1``. The corpus is the golden vectors of the wire.
 
 Checked for each frame and decoder:
 - the decoder returns a frame, or raises DecodeError with an offset inside the data;
-- what it returned can be encoded, and these bytes decode to the same frame.
+- the result can be encoded, and these bytes decode to the same frame.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ LINKS: dict[str, Link] = {
 }
 EDGES = (0, 1, 23, 24, 255, 256, 65535, 65536, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, (1 << 64) - 1)
 HEADS = bytes((0x18, 0x19, 0x1A, 0x1B, 0x3B, 0x5B, 0x5F, 0x7B, 0x80, 0x9A, 0x9B, 0x9F, 0xBB, 0xC0, 0xF6, 0xFB, 0xFF))
-"""First bytes of CBOR items that decoders stumble over: long forms, huge lengths, indefinite lengths, tags, floats."""
+"""First bytes of troublesome CBOR items: long forms, huge lengths, indefinite lengths, tags and floats."""
 REPORT_SECONDS = 5.0
 
 
 class Finding(Exception):
-    """A decoder did what it must not do."""
+    """A decoder broke its contract."""
 
 
 def corpus() -> list[bytes]:
@@ -106,7 +106,7 @@ def frame(seed: int, index: int, seeds: Sequence[bytes]) -> bytes:
 
 
 def examine(link: Link, data: bytes) -> str:
-    """Return what the decoder made of `data`: a frame's name or a reason. Raises Finding."""
+    """Decode `data` and return the frame's name or the reason for its refusal. Raises Finding."""
     decode, encode = link
     try:
         decoded = decode(data)
@@ -128,7 +128,7 @@ def examine(link: Link, data: bytes) -> str:
 def hunt(
     seed: int, first: int, frames: int | None, seconds: float, links: Mapping[str, Link], seeds: Sequence[bytes]
 ) -> Counter[str]:
-    """Examine `frames` frames (None: as many as `seconds` allow) from `first` on; return how often each outcome came.
+    """Examine `frames` frames (None: as many as `seconds` allow) from `first` on; return the count of each outcome.
 
     Raises Finding with the line that replays it.
     """
@@ -152,7 +152,7 @@ def hunt(
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run the hunt. Return 0, or 1 when something was found."""
+    """Run the fuzzer. Return 0, or 1 if it found a fault."""
     parser = argparse.ArgumentParser(prog="dev.py fuzz", description="Random and mutated frames at the decoders.")
     parser.add_argument("--seconds", type=float, default=60.0, help="how long (default 60)")
     parser.add_argument("--frames", type=int, help="how many frames, instead of --seconds")

@@ -1,4 +1,4 @@
-"""A short hunt over fixed frames, and the proof that the hunter sees what it must see."""
+"""A short fuzzing run with a fixed seed, and a check that the fuzzer detects faulty decoders."""
 
 from __future__ import annotations
 

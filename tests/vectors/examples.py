@@ -1,7 +1,7 @@
-"""One example, or more, of every frame: the golden vectors beside this file are made from them.
+"""At least one example of every frame. The golden vectors in this folder are generated from them.
 
-`python tests/vectors/examples.py` shows what would change; only with `--rewrite` it is written. A changed vector is a
-changed wire: say so in CHANGELOG.md.
+`python -m tests.vectors.examples` writes the vectors of new examples and shows how existing ones would change. Only
+`--rewrite` changes those. A changed .hex file is a change of the wire format, and belongs in CHANGELOG.md.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ ON_TOPIC = SpoolItem(3, 70_002, SPOOLED_VALUE, len(SPOOLED_VALUE), 1 << 31, (5, 
 
 
 class Holders(frozenset[Any]):
-    """Shows its elements in one order."""
+    """A frozenset whose repr is sorted."""
 
     def __repr__(self) -> str:
         return f"{{{', '.join(map(repr, sorted(self)))}}}"
@@ -260,7 +260,7 @@ LINKS: tuple[tuple[Any, dict[str, Any]], ...] = (
 
 
 def readable(frame: Any, data: bytes) -> str:
-    """The example for a person: its fields, then its bytes in lines of 32."""
+    """Return the readable form of a vector: the frame's fields, then its bytes in lines of 32."""
     lines = [f"{type(frame).__name__}, {len(data)} bytes"]
     lines += [f"  {field.name} = {getattr(frame, field.name)!r}" for field in fields(frame)]
     lines += [data[at : at + 32].hex(" ") for at in range(0, len(data), 32)]
@@ -268,7 +268,7 @@ def readable(frame: Any, data: bytes) -> str:
 
 
 def vectors() -> dict[str, str]:
-    """Name of every vector file, and its content as the code of today makes it."""
+    """Return the name and content of every vector file, as the current code generates it."""
     files = {}
     for link, examples in LINKS:
         for name, frame in examples.items():
@@ -284,6 +284,10 @@ def main() -> int:
     for path in sorted({FOLDER / name for name in made} | {*FOLDER.glob("*.hex"), *FOLDER.glob("*.txt")}):
         old, new = path.read_text() if path.exists() else "", made.get(path.name, "")
         if old == new:
+            continue
+        if not old:
+            path.write_text(new)
+            print(f"wrote {path.name}")
             continue
         changed += 1
         sys.stdout.writelines(difflib.unified_diff(old.splitlines(True), new.splitlines(True), path.name, "now"))

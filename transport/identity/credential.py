@@ -1,4 +1,4 @@
-"""The credential of a host: its name, its keys, its stations. `hosts enrol` writes it, the agent reads it."""
+"""A host's credential: its name, key pair and stations. `mss-station hosts enrol` writes it, the agent reads it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SHORTER_THAN_A_KEY = 32
 
 @dataclass(frozen=True, slots=True)
 class StationAddress:
-    """Where hosts find a station."""
+    """The endpoint and public key at which hosts reach a station."""
 
     id: str
     slot: int
@@ -31,7 +31,7 @@ class StationAddress:
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """What a host needs to attach. Its text form shows no secret."""
+    """Everything that a host needs to attach. Its `repr` omits the secret key."""
 
     group: str
     name: str
@@ -42,8 +42,9 @@ class Credential:
 
 
 def read_keys(table: Table) -> CurveKeys:
-    """The pair `public`, `secret` of a private file. Raises KeyFileError."""
-    public, secret = table.key("public"), table.key("secret")
+    """Return the key pair in the fields `public` and `secret`. Raises KeyFileError."""
+    public = table.key("public")
+    secret = table.key("secret")
     try:
         return CurveKeys(public, secret)
     except ValueError as error:
@@ -51,7 +52,7 @@ def read_keys(table: Table) -> CurveKeys:
 
 
 def read_credential(path: Path) -> Credential:
-    """The credential in a file that its owner alone may read. Raises KeyFileError."""
+    """Read a credential file, which must be accessible to its owner only. Raises KeyFileError."""
     if not os.path.lexists(path) and not _is_safe_to_show(path):
         raise KeyFileError(
             "there is no such credential file (the name is not shown, because it may contain a secret); "
@@ -95,7 +96,7 @@ def _credential_of(table: Table) -> Credential:
         for station in table.tables("stations")
     )
     if len({station.slot for station in stations}) != len(stations) or not stations:
-        raise table.wrong("stations", "at least one, each with a slot of its own")
+        raise table.wrong("stations", "a non-empty list in which no slot occurs twice")
     return Credential(
         table.name("group"), table.name("name"), read_keys(table), table.integer("last", 0, SLOT_MAX), stations
     )

@@ -1,4 +1,4 @@
-"""CURVE key pairs (X25519, Z85 text of 40 signs)."""
+"""CURVE key pairs: X25519 keys, written as 40 characters of Z85."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from roamcast.transport.limits import KEY_BYTES
 
 @dataclass(frozen=True, slots=True)
 class CurveKeys:
-    """A key pair. The secret does not show in its text form."""
+    """A key pair. Its `repr` omits the secret key."""
 
     public: str
     secret: str = field(repr=False)
 
     def __post_init__(self) -> None:
         if zmq.curve_public(self.secret.encode()) != self.public.encode():
-            raise ValueError("the public key does not belong to the secret one")
+            raise ValueError("the public key does not match the secret key")
 
 
 def generate() -> CurveKeys:
-    """A new random pair."""
+    """Return a new random key pair."""
     public, secret = zmq.curve_keypair()
     return CurveKeys(public.decode(), secret.decode())
 
 
 def is_key(text: str) -> bool:
-    """Whether `text` is 32 bytes in Z85."""
+    """Return whether `text` is the Z85 encoding of 32 bytes."""
     try:
         return len(text) == KEY_BYTES and len(z85.decode(text.encode("ascii"))) == 32
     except (KeyError, ValueError, struct.error):

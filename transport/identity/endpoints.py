@@ -21,11 +21,11 @@ REACHED_WANTED: Final = (
 )
 FORM_WANTED: Final = f"of the form tcp://ADDRESS:PORT, PORT from 1 to {PORT_MAX}"
 ZERO: Final = re.compile(r"0(?:x0|0)*(?:\.0(?:x0|0)*){0,3}", re.IGNORECASE)
-"""0.0.0.0 in all the forms in which resolvers take it."""
+"""Every spelling of 0.0.0.0 that resolvers accept."""
 
 _TYPED: Final = re.compile(r"(?:tcp://)?(?P<host>[^/]+):(?P<port>[0-9]{1,5})/*", re.IGNORECASE)
 _LABEL: Final = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)")
-"""With underscores, which container names use."""
+"""A DNS label. Underscores are allowed, because container names use them."""
 _NUMBER: Final = re.compile(r"[0-9]+|0x[0-9a-f]*", re.IGNORECASE)
 _ZONE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 
@@ -66,7 +66,7 @@ def normalise(typed: str, *, bind: bool = False) -> str:
 
 
 def advertised(stored: str) -> str:
-    """Return a stored address as hosts may be told it. A malformed one must not make their frames undecodable."""
+    """Return a stored address in a form that is safe to send to hosts: a malformed one must not break their decoder."""
     return printable(stored).encode()[:ENDPOINT_BYTES_MAX].decode(errors="ignore")
 
 
@@ -81,7 +81,7 @@ def at_port(endpoint: str, port: int | None) -> str:
 
 
 def is_wildcard(endpoint: str) -> bool:
-    """Whether an endpoint tcp://ADDRESS:PORT can be bound but not be reached: `*`, 0.0.0.0, [::]."""
+    """Return whether an endpoint can be bound but not connected to: `*`, 0.0.0.0 or [::]."""
     host = host_of(endpoint)
     if host == "*" or ZERO.fullmatch(host):
         return True
@@ -112,6 +112,6 @@ def _is_ipv6(host: str) -> bool:
 
 
 def _is_name(host: str) -> bool:
-    """A name whose last label is a number is a mistyped IPv4 address."""
+    """Return whether `host` is a DNS name. If its last label is a number, it is a mistyped IPv4 address."""
     labels = host.removesuffix(".").split(".")
     return len(host) <= HOST_CHARS_MAX and all(map(_LABEL.fullmatch, labels)) and not _NUMBER.fullmatch(labels[-1])

@@ -1,7 +1,7 @@
-"""The small TOML files that hold keys and addresses: reading, with errors that name the file and the field.
+"""Read the small TOML files that hold keys and addresses, with errors that name the file and the field.
 
-A file with a secret in it must belong to its reader alone (mode 0600 or less) and is refused otherwise. Errors never
-quote a value of such a file.
+A file that holds a secret is refused unless only its owner can access it (mode 0600 or stricter). Errors never quote a
+value from such a file.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from roamcast.transport.identity.curve import is_key
 FORMAT: Final = 1
 FILE_BYTES_MAX: Final = 1 << 20
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-"""Name of a host, a station or a group: it is also the name of a file."""
+"""The name of a host, a station or a group. It must be usable as a file name."""
 
 PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d{2}|655[0-2]\d|6553[0-5])"
 ENDPOINT: Final = re.compile(rf"tcp://[^\s/]{{1,240}}:{PORT}")
@@ -29,7 +29,7 @@ PLACE: Final = re.compile(r"\(at [a-z0-9, ]+\)$")
 
 
 class Table:
-    """One table of a file: `values` as they stand, read field by field."""
+    """A TOML table with validating accessors, each of which raises KeyFileError. `values` holds the raw content."""
 
     def __init__(self, path: Path | str, values: dict[str, Any], where: str = "") -> None:
         self.path = path
@@ -37,40 +37,40 @@ class Table:
         self._where = where
 
     def wrong(self, key: str, wanted: str) -> KeyFileError:
-        """The error for a field that is not what it must be."""
+        """Return the error for an invalid field. `wanted` completes the sentence "KEY must be ..."."""
         return KeyFileError(f"{self.path}: {self._where}{key} must be {wanted}")
 
     def text(self, key: str, pattern: re.Pattern[str], wanted: str) -> str:
-        """A text that matches the whole of `pattern`."""
+        """Return a string that matches the whole of `pattern`."""
         value = self.values.get(key)
         if not isinstance(value, str) or not pattern.fullmatch(value):
             raise self.wrong(key, wanted)
         return value
 
     def name(self, key: str) -> str:
-        """A name: letters, digits, dots, dashes and underscores."""
+        """Return a name made of letters, digits, dots, dashes and underscores."""
         return self.text(key, NAME, NAME_WANTED)
 
     def endpoint(self, key: str) -> str:
-        """A TCP endpoint, tcp://ADDRESS:PORT."""
+        """Return an endpoint of the form tcp://ADDRESS:PORT."""
         return self.text(key, ENDPOINT, ENDPOINT_WANTED)
 
     def key(self, key: str) -> str:
-        """A CURVE key in Z85."""
+        """Return a CURVE key in Z85."""
         value = self.values.get(key)
         if not isinstance(value, str) or not is_key(value):
-            raise self.wrong(key, "a key of 40 signs (Z85)")
+            raise self.wrong(key, "a key of 40 characters (Z85)")
         return value
 
-    def integer(self, key: str, least: int, most: int) -> int:
-        """An integer within least..most."""
+    def integer(self, key: str, minimum: int, maximum: int) -> int:
+        """Return an integer in the inclusive range."""
         value = self.values.get(key)
-        if type(value) is not int or not least <= value <= most:
-            raise self.wrong(key, f"an integer from {least} to {most}")
+        if type(value) is not int or not minimum <= value <= maximum:
+            raise self.wrong(key, f"an integer from {minimum} to {maximum}")
         return value
 
     def tables(self, key: str) -> list[Table]:
-        """The array of tables `key`; none if it is absent."""
+        """Return an array of tables; it is empty if `key` is absent."""
         values = self.values.get(key, [])
         if not isinstance(values, list) or not all(isinstance(value, dict) for value in values):
             raise self.wrong(key, "an array of tables")
@@ -78,13 +78,14 @@ class Table:
 
 
 def read_table(path: Path, *, private: bool = False) -> Table:
-    """The file as a table of format 1.
+    """Read a TOML file with `format = 1`.
 
     Args:
         private: the file holds a secret.
 
     Raises:
-        KeyFileError: missing, unreadable, too large, readable by others though private, no TOML, of another format.
+        KeyFileError: the file is missing, unreadable, too large, not TOML or of another format, or it is private and
+            other users can access it.
     """
     try:
         with path.open("rb") as file:
@@ -98,16 +99,16 @@ def read_table(path: Path, *, private: bool = False) -> Table:
 
 
 def parse_table(content: bytes, path: Path | str) -> Table:
-    """Parse a table of format 1. Errors call it `path`. Raises KeyFileError."""
+    """Parse TOML with `format = 1`. `path` names the content in errors. Raises KeyFileError."""
     if len(content) > FILE_BYTES_MAX:
         raise KeyFileError(f"{path} is larger than {FILE_BYTES_MAX} bytes")
     values = None
     try:
         values = tomllib.loads(content.decode("utf-8-sig"))
     except (ValueError, RecursionError) as error:
-        place = PLACE.search(str(error))  # no more of it: it may quote a secret
+        place = PLACE.search(str(error))  # only the position: the rest of the message may quote a secret
     if values is None:  # raised outside the handler, because the parser's exception holds the whole content
-        raise KeyFileError(f"{path} is damaged: it is no TOML file {place[0] if place else ''}".rstrip())
+        raise KeyFileError(f"{path} is damaged: it is not valid TOML {place[0] if place else ''}".rstrip())
     if not values:
         raise KeyFileError(f"{path} is empty")
     table = Table(path, values)

@@ -1,6 +1,17 @@
-"""Read and write segments, the files of delivery logs and agent journals (format: `transport/segment.cddl`)."""
+"""Read and write segments, the files of delivery logs and agent journals.
+
+A segment is a header, data blocks and a trailer, linked by a hash chain. A data block holds events by column.
+docs/reference/delivery-log.md describes the format, and `transport/segment.cddl` specifies the payloads.
+
+- `format`: blocks, header, trailer and chain.
+- `rows`, `writer`: events to bytes. `tail` is the form in which a station's store buffers them.
+- `columns`, `reader`: bytes to a `Segment`.
+- `files`: a folder of numbered segments.
+- `keys`: signature checks and keys.json. Only this module needs the `cryptography` package.
+"""
 
 from roamcast.transport.segment.columns import Columns
+from roamcast.transport.segment.contents import CLOSED, DAMAGED, FORGED, OPEN, TORN, UNSIGNED, Segment
 from roamcast.transport.segment.format import (
     JOURNAL,
     STATION,
@@ -11,17 +22,7 @@ from roamcast.transport.segment.format import (
     key_id,
     scan,
 )
-from roamcast.transport.segment.reader import (
-    CLOSED,
-    DAMAGED,
-    FORGED,
-    OPEN,
-    TORN,
-    UNSIGNED,
-    Segment,
-    read_header,
-    read_segment,
-)
+from roamcast.transport.segment.reader import read_header, read_segment
 from roamcast.transport.segment.writer import SegmentEncoder, encode_data
 
 __all__ = [

@@ -1,6 +1,6 @@
-"""The payloads of a segment, read as strictly as a frame: header, trailer, and the columns of a data block.
+"""Decode the payloads of a segment as strictly as a frame: header, trailer, and the columns of a data block.
 
-Whatever is no such payload is a DecodeError, before memory is taken for it.
+A malformed payload raises DecodeError before memory is allocated for it.
 """
 
 from __future__ import annotations
@@ -41,36 +41,49 @@ from roamcast.transport.segment.format import (
     SegmentHeader,
     SegmentTrailer,
     columns_of,
-    key_order,
 )
-from roamcast.transport.wire.cbor import ARRAY, BYTES, ENDED, FALSE, MAP, NINT, NULL, TAG, TRUE, Reader, read_whole
+from roamcast.transport.wire.cbor import (
+    ARRAY,
+    BYTES,
+    FALSE,
+    MAP,
+    NINT,
+    NULL,
+    TAG,
+    TRUE,
+    TRUNCATED,
+    Reader,
+    key_order,
+    read_whole,
+)
 from roamcast.transport.wire.cbor import TEXT as TEXT_ITEM
 
 KEYS_MAX: Final = 256
-"""Of one map."""
+"""Keys in one map."""
 CELL_BYTES_MAX: Final = ENDPOINT_BYTES_MAX
-"""One value of a text column."""
+"""Size of one value in a text column."""
 
 Columns = dict[str, Any]
-"""Key -> bytes of an array, or list of text."""
+"""Column name -> numbers (as bytes or an array), or a list of text."""
 
 Read = Callable[[Reader], Any]
 
 
 def _keys(reader: Reader) -> Iterator[str]:
-    """The keys of the map at the cursor, in their order and none twice; the caller takes each value."""
+    """Yield the keys of a map, checking their order. The caller must read each value before taking the next key."""
     before = (-1, b"")
     for _ in range(reader.count(KEYS_MAX, MAP)):
         key = reader.text(1, NAME_BYTES_MAX)
         if key_order(key) <= before:
-            raise reader.refuse("map keys doubled or out of order")
+            raise reader.error("map keys duplicated or out of order")
         before = key_order(key)
         yield key
 
 
 def _skip(reader: Reader, nesting: int = NESTING_MAX) -> None:
-    """Step over a value that this version does not know."""
-    major, size = reader.data[reader.pos] >> 5, len(reader.data)
+    """Skip a value that this version does not know."""
+    major = reader.data[reader.pos] >> 5
+    size = len(reader.data)
     if major <= NINT:
         reader.head(major)
     elif major == BYTES:
@@ -81,13 +94,13 @@ def _skip(reader: Reader, nesting: int = NESTING_MAX) -> None:
         for _ in range(reader.count(size, major) * (2 if major == MAP else 1)):
             _skip(reader, nesting - 1)
     elif major < TAG:
-        raise reader.refuse("an unknown value is nested too deep")
+        raise reader.error("an unknown value is nested too deep")
     else:
         reader.simple((FALSE, TRUE, NULL))
 
 
 def _fields(reader: Reader, known: dict[str, Read]) -> dict[str, Any]:
-    """The known fields of a map."""
+    """Read a map. Return its known fields and skip the others."""
     values: dict[str, Any] = {}
     for key in _keys(reader):
         if key in known:
@@ -116,7 +129,7 @@ def _or_empty(size: int) -> Read:
     def read(reader: Reader) -> bytes:
         value = reader.octets(0, size)
         if len(value) not in (0, size):
-            raise reader.refuse(f"{size} bytes or none expected")
+            raise reader.error(f"{size} bytes or none expected")
         return value
 
     return read
@@ -128,7 +141,7 @@ def _peers(reader: Reader) -> dict[int, tuple[int, bytes]]:
     for _ in range(reader.count(STATIONS_MAX, MAP)):
         slot = reader.integer(before + 1, SLOT_MAX)
         if reader.count(2) != 2:
-            raise reader.refuse("seq and end expected")
+            raise reader.error("seq and end expected")
         peers[slot] = _natural(reader), _hash(reader)
         before = slot
     return peers
@@ -137,33 +150,46 @@ def _peers(reader: Reader) -> dict[int, tuple[int, bytes]]:
 def _schema(reader: Reader) -> int:
     schema: int = reader.integer(1, UINT64_MAX)
     if schema > SCHEMA:
-        raise NewerSegment(reader.pos, f"segment of schema {schema}, at most {SCHEMA} is known here")
+        raise NewerSegment(reader.pos, f"the segment has schema {schema}; this release reads up to {SCHEMA}")
     return schema
 
 
 def _writer(reader: Reader) -> str:
     writer = reader.text(0, NAME_BYTES_MAX)
     if writer not in (STATION, JOURNAL):
-        raise reader.refuse(f"a writer {writer!r} is not known")
+        raise reader.error(f"unknown writer {writer!r}")
     return writer
 
 
 HEADER_FIELDS: Final[dict[str, Read]] = {
-    "schema": _schema, "writer": _writer, "seq": _natural, "prev": _or_empty(HASH_BYTES), "opened": _natural,
-    "group": lambda reader: reader.text(1, NAME_BYTES_MAX), "id": lambda reader: reader.text(1, NAME_BYTES_MAX),
-    "slot": lambda reader: reader.integer(0, SLOT_MAX), "generation": _uint64, "incarnation": _uint64,
-    "key": _or_empty(KEY_ID_BYTES), "software": lambda reader: reader.text(0, TEXT_BYTES_MAX),
-    "note": lambda reader: reader.text(0, TEXT_BYTES_MAX), "peers": _peers,
-}  # fmt: skip
+    "schema": _schema,
+    "writer": _writer,
+    "seq": _natural,
+    "prev": _or_empty(HASH_BYTES),
+    "opened": _natural,
+    "group": lambda reader: reader.text(1, NAME_BYTES_MAX),
+    "id": lambda reader: reader.text(1, NAME_BYTES_MAX),
+    "slot": lambda reader: reader.integer(0, SLOT_MAX),
+    "generation": _uint64,
+    "incarnation": _uint64,
+    "key": _or_empty(KEY_ID_BYTES),
+    "software": lambda reader: reader.text(0, TEXT_BYTES_MAX),
+    "note": lambda reader: reader.text(0, TEXT_BYTES_MAX),
+    "peers": _peers,
+}
 HEADER_NEEDED: Final = {"schema", "writer", "group", "id", "seq", "prev", "key", "opened"}
 STATION_NEEDED: Final = {"slot", "generation"}
 TRAILER_FIELDS: Final[dict[str, Read]] = {
-    "blocks": _natural, "events": _natural, "end": _hash, "closed": _natural, "signature": _or_empty(SIGNATURE_BYTES),
-}  # fmt: skip
+    "blocks": _natural,
+    "events": _natural,
+    "end": _hash,
+    "closed": _natural,
+    "signature": _or_empty(SIGNATURE_BYTES),
+}
 
 
 def decode_header(payload: bytes) -> SegmentHeader:
-    """The header. Raises DecodeError, and NewerSegment among these."""
+    """Decode a header payload. Raises DecodeError, or its subclass NewerSegment."""
 
     def read(reader: Reader) -> SegmentHeader:
         try:
@@ -176,30 +202,30 @@ def decode_header(payload: bytes) -> SegmentHeader:
         schema = values.pop("schema", 0)
         needed = HEADER_NEEDED | (STATION_NEEDED if values.get("writer") == STATION else {"incarnation"})
         if schema == 0 or (missing := sorted(needed - {"schema", *values})):
-            raise reader.refuse(f"header without {'schema' if schema == 0 else ', '.join(missing)}")
+            raise reader.error(f"header without {'schema' if schema == 0 else ', '.join(missing)}")
         return SegmentHeader(**values)
 
     return read_whole(payload, MAP_BYTES_MAX, read)
 
 
 def _refuse_newer(payload: bytes) -> None:
-    """A header of the future may have other fields: that it is one is said first."""
+    """Raise NewerSegment if an unreadable header has a newer schema, which explains its unexpected fields."""
     known: dict[str, Read] = {"schema": _schema}
     try:
         _fields(Reader(payload), known)
     except NewerSegment:
         raise
-    except (DecodeError, *ENDED):
+    except (DecodeError, *TRUNCATED):
         return
 
 
 def decode_trailer(payload: bytes) -> SegmentTrailer:
-    """The trailer. Raises DecodeError."""
+    """Decode a trailer payload. Raises DecodeError."""
 
     def read(reader: Reader) -> SegmentTrailer:
         values = _fields(reader, TRAILER_FIELDS)
         if len(values) < len(TRAILER_FIELDS):
-            raise reader.refuse("trailer without all its fields")
+            raise reader.error("trailer without all its fields")
         return SegmentTrailer(**values)
 
     return read_whole(payload, MAP_BYTES_MAX, read)
@@ -208,23 +234,23 @@ def decode_trailer(payload: bytes) -> SegmentTrailer:
 # ---- data ----
 
 Block = dict[str, Columns]
-"""Event -> its columns in one block. Of events that are not known: `seq` alone."""
+"""Event name -> its columns in one data block. An unknown event has only `seq` and `wall`."""
 
 
-def inflate(payload: bytes, most: int) -> bytes:
-    """The bytes that `payload` is the zlib form of, at most `most`. Raises DecodeError."""
+def inflate(payload: bytes, maximum: int) -> bytes:
+    """Decompress a zlib payload, up to a limit in bytes. Raises DecodeError."""
     stream = zlib.decompressobj()
     try:
-        raw = stream.decompress(payload, most + 1)
+        raw = stream.decompress(payload, maximum + 1)
     except zlib.error as error:
         raise DecodeError(0, f"data block is not deflated: {error}") from error
-    if len(raw) > most or not stream.eof or stream.unused_data:
-        raise DecodeError(len(payload), "data block is too large, cut, or has bytes behind it")
+    if len(raw) > maximum or not stream.eof or stream.unused_data:
+        raise DecodeError(len(payload), "data block is too large, truncated, or followed by extra bytes")
     return raw
 
 
 def array_of(code: str, parts: list[bytes]) -> array[Any]:
-    """The numbers of little-endian arrays, one behind the other."""
+    """Concatenate little-endian arrays into one array with the type code `code`."""
     column: array[Any] = array(code)
     for part in parts:
         column.frombytes(part)
@@ -234,7 +260,7 @@ def array_of(code: str, parts: list[bytes]) -> array[Any]:
 
 
 def decode_columns(raw: bytes, first: int) -> tuple[Block, int]:
-    """The columns of one block, and how many events there are. first: number of its first event. Raises DecodeError."""
+    """Decode a data block whose events are numbered from `first`. Return it and its event count. Raises DecodeError."""
 
     def read(reader: Reader) -> tuple[Block, int]:
         found: Block = {}
@@ -242,41 +268,42 @@ def decode_columns(raw: bytes, first: int) -> tuple[Block, int]:
             found[event] = _read_event(reader, columns_of(event) if event in EVENTS else {SEQ: "q", WALL: "q"})
         parts = [columns[SEQ] for columns in found.values()]
         if sum(map(len, parts)) > 8 * BLOCK_EVENTS_MAX:
-            raise reader.refuse(f"more than {BLOCK_EVENTS_MAX} events in one block")
+            raise reader.error(f"more than {BLOCK_EVENTS_MAX} events in one block")
         numbers = array_of("q", parts)
         expected = array("q", range(first, first + len(numbers)))
         if numbers != expected and array("q", sorted(numbers)) != expected:
-            raise reader.refuse(f"events are not numbered from {first} on")
+            raise reader.error(f"events are not numbered from {first} on")
         return found, len(numbers)
 
     return read_whole(raw, len(raw), read)
 
 
 def _read_event(reader: Reader, types: dict[str, str]) -> Columns:
-    """The columns of one event; all of one length. Raises DecodeError."""
+    """Read the columns of one event type, which must all have the same length. Raises DecodeError."""
     widths = {name + LENGTH: 4 for name, kind in types.items() if kind == INTS}
     widths |= {name: 8 for name, kind in types.items() if kind != TEXT}
-    size, columns = len(reader.data), Columns()
+    size = len(reader.data)
+    columns = Columns()
     for key in _keys(reader):
         if types.get(key) == TEXT:
-            rows_max = len(columns.get(SEQ, b"")) // 8  # its key stands before those of all texts
+            rows_max = len(columns.get(SEQ, b"")) // 8  # `seq` sorts before the keys of all text columns
             columns[key] = [reader.text(0, CELL_BYTES_MAX) for _ in range(reader.count(rows_max))]
         elif key in widths:
             columns[key] = reader.octets(0, size)
             if len(columns[key]) % widths[key]:
-                raise reader.refuse(f"column {key} is cut within a number")
+                raise reader.error(f"column {key} ends inside a number")
         else:
             _skip(reader)
     rows = len(columns.get(SEQ, b"")) // 8
     if WALL not in columns or rows == 0:
-        raise reader.refuse("an event without rows, seq or wall")
+        raise reader.error("an event without rows, seq or wall")
     for name, kind in types.items():
         _check_rows(reader, columns, name, kind, rows)
     return columns
 
 
 def _check_rows(reader: Reader, columns: Columns, name: str, kind: str, rows: int) -> None:
-    """All columns have `rows` rows. One that is missing is, with its lengths, not there at all."""
+    """Check that a column has `rows` values. A list column that lacks its values or its lengths is removed."""
     values = columns.get(name)
     if kind == INTS:
         lengths = columns.get(name + LENGTH)
@@ -288,11 +315,11 @@ def _check_rows(reader: Reader, columns: Columns, name: str, kind: str, rows: in
     else:
         fits = values is None or len(values) == (rows if kind == TEXT else 8 * rows)
     if not fits:
-        raise reader.refuse(f"column {name} does not have one value for each of {rows} events")
+        raise reader.error(f"column {name} does not have one value for each of {rows} events")
 
 
 def join(blocks: list[Columns], event: str) -> Columns:
-    """The columns of a known event over several blocks: arrays and lists of text; None: not every block has it."""
+    """Concatenate an event's columns over several blocks. A column that some block lacks is None."""
     joined = Columns()
     for name, kind in columns_of(event).items():
         for key in (name, name + LENGTH) if kind == INTS else (name,):

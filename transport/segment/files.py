@@ -1,10 +1,9 @@
-"""A folder of segments that one process appends to: files 000001.rclog, 000002.rclog and so on, never signed.
+"""Segments as numbered files in a folder, and a writer for a folder of unsigned segments, such as an agent's journal.
 
-A segment ends when it is full, with the UTC day, and with the life of its writer. One that was not closed stays as it
-is, but for a torn block at its end, which is cut off; the header of the next one says so. What cannot be written is
-counted, never waited for: then too a new segment begins, and says how much is missing before it.
-
-Segments as numbered files of a folder: their names, which are there, and how the last one ends.
+`SegmentFolder` writes 000001.rclog, 000002.rclog and so on. A segment ends when it is full, at the end of the UTC day,
+and when its writer closes. A segment that a crash left open is kept, except that a torn last block is cut off; the next
+header reports this. Events that cannot be written are counted and dropped, so the writer never blocks. The next write
+then starts a new segment, whose header reports how many are missing.
 """
 
 from __future__ import annotations
@@ -24,38 +23,40 @@ from roamcast.transport.segment.rows import Event, pack
 from roamcast.transport.segment.writer import SegmentEncoder
 
 NAME: Final = re.compile(r"(\d{6,18})\.rclog")
+DIGITS: Final = 6
+FOLDER_SEGMENT_BYTES: Final = 16 << 20
+DAY_US: Final = 86_400_000_000
 
 
 def segment_file(folder: Path, seq: int, digits: int) -> Path:
-    """File of segment `seq`."""
+    """Return the path of segment `seq`, whose number is padded to `digits`."""
     return folder / f"{seq:0{digits}d}.rclog"
 
 
 def segments_in(folder: Path, digits: int) -> list[int]:
-    """Numbers of the segments that are there, ascending. Raises OSError, but not if there is no folder."""
+    """Return the numbers of a folder's segments, ascending. A missing folder has none. Raises OSError."""
     try:
         names = os.listdir(folder)
     except FileNotFoundError:
         return []
     found = (int(match[1]) for name in names if (match := NAME.fullmatch(name)))
-    there = set(names)
-    return sorted(seq for seq in found if segment_file(folder, seq, digits).name in there)
+    present = set(names)
+    return sorted(seq for seq in found if segment_file(folder, seq, digits).name in present)
 
 
 def end_of(data: bytes) -> tuple[bytes, int, bool]:
-    """(chain end, bytes of the whole blocks, whether it is closed) of a file, without a look at what the blocks hold.
+    """Scan a segment's blocks without decoding their payloads.
 
-    The chain end is empty if there is no whole header.
+    Returns:
+        The chain hash (empty without a complete header), the size of the intact part in bytes, and whether the segment
+        is closed.
     """
-    end, whole, kind = b"", 0, 0
-    for start, whole, kind in scan(data) if data.startswith(MAGIC) else ():
-        end = chained(end, data[start:whole]) if kind != TRAILER else end
-    return end, whole, kind == TRAILER and whole == len(data)
-
-
-DIGITS: Final = 6
-FOLDER_SEGMENT_BYTES: Final = 16 << 20
-DAY_US: Final = 86_400_000_000
+    chain = b""
+    intact_bytes = 0
+    kind = 0
+    for start, intact_bytes, kind in scan(data) if data.startswith(MAGIC) else ():
+        chain = chained(chain, data[start:intact_bytes]) if kind != TRAILER else chain
+    return chain, intact_bytes, kind == TRAILER and intact_bytes == len(data)
 
 
 class FolderInUse(Error):
@@ -63,12 +64,14 @@ class FolderInUse(Error):
 
 
 class SegmentFolder:
-    """The writer of one folder, which is made if it is not there.
+    """The only writer of a folder of segments. It creates the folder if necessary.
 
     Args:
-        header: makes the header of a segment of (seq, prev, note, opened).
+        header: returns the header of a new segment, given its `seq`, `prev`, `note` and `opened`.
 
-    Raises: FolderInUse, OSError.
+    Raises:
+        FolderInUse: another process holds the folder's lock.
+        OSError: the folder cannot be used.
     """
 
     def __init__(self, path: Path, header: Callable[[int, bytes, str, int], SegmentHeader]) -> None:
@@ -78,13 +81,13 @@ class SegmentFolder:
         self._owner: Any = None
         self._file = -1
         self._whole = 0
-        """Bytes that it holds for sure."""
+        """Bytes of the open file that were written completely."""
         self.problem: str | None = None
-        """Why the last events could not be written; None: they were."""
+        """The reason why the last write failed; None if it succeeded."""
         self.unwritten = 0
-        """Events of this life that could not be written."""
+        """Events that this writer could not write."""
         self._missing = 0
-        """Of these: not told yet by a header."""
+        """Unwritten events that no header has reported yet."""
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = open_private(path / ".lock", os.O_RDWR | os.O_CREAT)
         try:
@@ -96,7 +99,7 @@ class SegmentFolder:
             raise
 
     def _resume(self) -> tuple[int, bytes, str]:
-        """Number of the next segment, chain end before it, and what its header has to say of that one."""
+        """Inspect the last segment. Return `seq`, `prev` and `note` for the next header."""
         last = max(segments_in(self._path, DIGITS), default=0)
         if not last:
             return 1, b"", ""
@@ -109,7 +112,7 @@ class SegmentFolder:
             return last + 1, end, ""
         if not end:
             return last + 1, b"", f"segment {last} has no header"
-        note = f"segment {last} was not closed: what came last may be missing"
+        note = f"segment {last} was not closed: its last events may be missing"
         if whole < len(data):
             os.truncate(self._file_of(last), whole)
             note += f"; {len(data) - whole} bytes of a torn block were cut off"
@@ -119,9 +122,12 @@ class SegmentFolder:
         return segment_file(self._path, number, DIGITS)
 
     def write(self, events: Sequence[Event], wall: int, owner: Any = None) -> None:
-        """Append the events as one block; none: begin a segment if there is none. Never raises OSError: see `problem`.
+        """Append the events as one block, starting a segment if none is open. An OSError is recorded in `problem`.
 
-        wall: now, microseconds UTC. owner: what the header depends on; with another one a new segment begins.
+        Args:
+            events: may be empty, to start a segment only.
+            wall: the present time, in microseconds since the Unix epoch.
+            owner: the value that the header depends on. A new segment starts when it changes.
         """
         try:
             if self._encoder is not None and (owner != self._owner or self._is_over(self._encoder, wall)):
@@ -137,7 +143,7 @@ class SegmentFolder:
             self.problem = None
 
     def close(self, wall: int, whole: bool = True) -> None:
-        """End the segment, and let others in. whole: nothing of what happened is missing at its end."""
+        """Release the folder. The segment gets its trailer only if `whole`, meaning that no final event is missing."""
         try:
             if self._encoder is not None and whole:
                 self._close_segment(self._encoder, wall)
@@ -151,7 +157,7 @@ class SegmentFolder:
         return encoder.size >= FOLDER_SEGMENT_BYTES or encoder.full or encoder.header.opened // DAY_US != wall // DAY_US
 
     def _append(self, events: Sequence[Event], wall: int) -> None:
-        """Write one block, behind a header if there is no segment yet: a file with less is never there."""
+        """Write one block. A new segment's header goes into the same write."""
         head = b""
         if self._encoder is None:
             missing = f"{self._missing} events before this could not be written" if self._missing else ""
@@ -169,7 +175,8 @@ class SegmentFolder:
         if packed:
             self._encoder.accept(data)
         if head:
-            self._note, self._missing = "", 0
+            self._note = ""
+            self._missing = 0
 
     def _write(self, data: bytes) -> None:
         if os.write(self._file, data) < len(data):
@@ -182,7 +189,7 @@ class SegmentFolder:
         self._leave_segment()
 
     def _leave_segment(self) -> None:
-        """Close the file, with its whole blocks; without any it is not there."""
+        """Close the file, keeping only its complete blocks. Remove it if there are none."""
         encoder, self._encoder = self._encoder, None
         file, self._file = self._file, -1
         if file < 0:

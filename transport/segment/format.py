@@ -1,7 +1,6 @@
-"""What a segment of a delivery log or journal is made of: blocks, their chain, header, trailer, what is signed.
+"""The building blocks of a segment: block framing, hash chain, header, trailer and signed message.
 
-Source: docs/reference/delivery-log.md, 'Segments'; payloads: segment.cddl. All of it is deterministic CBOR as on the
-wire. Nothing here touches a file or a key.
+Payloads are deterministic CBOR, as on the wire. This module uses neither files nor keys.
 """
 
 from __future__ import annotations
@@ -18,122 +17,120 @@ from cbor2 import dumps
 from roamcast.middleware.model.delivery_log import EVENTS, INT, INTS, WORD
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import TEXT_BYTES_MAX
+from roamcast.transport.wire.cbor import key_order
 
 MAGIC: Final = b"RCLOG1\n"
 SCHEMA: Final = 1
-STATION, JOURNAL = "station", "journal"
+STATION: Final = "station"
+JOURNAL: Final = "journal"
 HEAD: Final = struct.Struct("<IIB")
-"""Of a block: length and CRC-32 of all behind these two; type."""
+"""A block's head: length, CRC-32 and type. Length and CRC cover the type and the payload."""
 COVERED: Final = 8
-"""Bytes of a block that its length does not count."""
+"""The offset in a block from which its length and CRC apply."""
 
 HEADER, DATA, TRAILER = b"HDT"
-"""Types of blocks."""
+"""Block types."""
 
 RAW_BYTES_MAX: Final = 1 << 28
-"""Of one data block, inflated. An encoder makes blocks of less than RAW_BYTES_WANTED, unless one event is larger."""
+"""The largest decompressed data block that a reader accepts."""
 RAW_BYTES_WANTED: Final = 1 << 24
+"""An encoder splits data blocks above this size, unless they hold a single event."""
 BLOCK_EVENTS_MAX: Final = 1 << 20
-"""Events of one data block; an encoder puts at most a quarter of that into one."""
+"""Events in one data block. An encoder writes at most a quarter of this."""
 SEGMENT_RAW_MAX: Final = 1 << 30
-"""Of all data blocks of a segment, inflated."""
+"""Decompressed size of all data blocks of a segment."""
 SEGMENT_BYTES: Final = 64 << 20
-"""A segment of this size is full: a writer begins the next one."""
+"""The file size at which a writer starts the next segment."""
 MAP_BYTES_MAX: Final = 1 << 20
-"""Header and trailer."""
+"""Size of a header or trailer payload."""
 KEY_ID_BYTES: Final = 8
 HASH_BYTES: Final = 32
 
-SEQ, WALL = "seq", "wall"
+SEQ: Final = "seq"
+WALL: Final = "wall"
 CODES: Final = {INT: "q", WORD: "Q", INTS: "q"}
-"""Type of column -> type code of an array."""
+"""Column type -> type code of the `array` module."""
 LENGTH_CODE: Final = "I"
 LENGTH: Final = "_len"
-"""What follows the name of a list column in the name of the column of its lengths."""
+"""The suffix of the column that holds a list column's lengths."""
 
 
 class NewerSegment(DecodeError):
-    """A segment of a larger schema: only a newer release can read it."""
+    """The segment has a newer schema, which only a newer release can read."""
 
 
 class CutHeader(DecodeError):
-    """The bytes end before a whole header: no event was ever logged in them."""
+    """The file ends before its header is complete, so it never held an event."""
 
 
 def columns_of(event: str) -> dict[str, str]:
-    """All columns of an event and their types."""
+    """Return the names and types of all columns of an event."""
     return {SEQ: INT, WALL: INT, **EVENTS[event]}
-
-
-def key_order(key: str) -> tuple[int, bytes]:
-    """The order of map keys (RFC 8949 section 4.2.1)."""
-    return len(key.encode()), key.encode()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentHeader:
-    """Who writes the segment, and what stands before it."""
+    """The first block of a segment, which identifies its writer and links it to the previous segment."""
 
     writer: str
     """STATION or JOURNAL."""
     group: str
     id: str
-    """Of the station; name of the host."""
+    """The station's id, or the host's name."""
     seq: int
-    """Of the segment, from 1."""
+    """The segment's number, from 1."""
     prev: bytes
-    """Chain end of the one before, 32 bytes; empty: there is none."""
+    """The final chain hash of the previous segment, 32 bytes; empty if there is none."""
     opened: int
-    """Microseconds, UTC."""
+    """Microseconds since the Unix epoch."""
     slot: int = 0
+    """Stations only."""
     generation: int = 0
-    """Both of a station."""
+    """Stations only."""
     incarnation: int = 0
-    """Of a host."""
+    """Journals only."""
     key: bytes = b""
-    """First 8 bytes of SHA-256 of the public signing key; empty: not signed."""
+    """The `key_id` of the signing key; empty if the segment is not signed."""
     software: str = ""
     note: str = ""
-    """What was found wrong at the start; cut at 512 bytes."""
+    """Problems found when the segment was started, truncated to 512 bytes."""
     peers: Mapping[int, tuple[int, bytes]] = field(default_factory=dict)
-    """Slot -> (seq, chain end) of the newest closed segment of that station, as far as the writer knows."""
+    """Slot -> (seq, final chain hash) of that station's newest closed segment, as far as the writer knows."""
 
 
 @dataclass(frozen=True, slots=True)
 class SegmentTrailer:
-    """The end of a closed segment."""
+    """The last block of a closed segment."""
 
     blocks: int
-    """Data blocks."""
+    """The number of data blocks."""
     events: int
     end: bytes
-    """Chain behind the last data block."""
+    """The chain hash after the last data block."""
     closed: int
-    """Microseconds, UTC."""
+    """Microseconds since the Unix epoch."""
     signature: bytes
-    """64 bytes; empty: not signed."""
+    """64 bytes; empty if the segment is not signed."""
 
 
 def key_id(public: bytes) -> bytes:
-    """How a header names a public signing key (32 bytes)."""
+    """Return the id by which a header names a public signing key: the first 8 bytes of its SHA-256."""
     return hashlib.sha256(public).digest()[:KEY_ID_BYTES]
 
 
 def signed_message(header: SegmentHeader, events: int, end: bytes, closed: int) -> bytes:
-    """What the signature is of (`signed-segment`)."""
-    return dumps(
-        ["RCLOG1", header.group, header.id, header.generation, header.seq, header.prev, end, events, closed]
-    )  # fmt: skip
+    """Return the bytes that a trailer's signature covers (`signed-segment` in segment.cddl)."""
+    return dumps(["RCLOG1", header.group, header.id, header.generation, header.seq, header.prev, end, events, closed])
 
 
 def block(type: int, payload: bytes) -> bytes:
-    """One block."""
+    """Frame a payload as a block."""
     checksum = zlib.crc32(payload, zlib.crc32(bytes((type,))))
     return HEAD.pack(len(payload) + 1, checksum, type) + payload
 
 
 def scan(data: bytes) -> Iterator[tuple[int, int, int]]:
-    """The whole blocks with a good checksum, in order: (start, end, type). Ends silently at the first other one."""
+    """Yield (start, end, type) of each block, stopping at the first that is incomplete or fails its checksum."""
     at = len(MAGIC)
     while len(data) - at >= HEAD.size:
         length, checksum, type = HEAD.unpack_from(data, at)
@@ -145,19 +142,26 @@ def scan(data: bytes) -> Iterator[tuple[int, int, int]]:
 
 
 def chained(end: bytes, data: bytes) -> bytes:
-    """The chain behind block `data`; `end` is the chain before it, empty for the header."""
+    """Return the chain hash after the block `data`. `end` is the hash before it, and is empty for the header."""
     digest = hashlib.sha256(end)
     digest.update(data)
     return digest.digest()
 
 
 def encode_header(header: SegmentHeader) -> bytes:
-    """The beginning of a file: magic and header block."""
+    """Return the start of a segment file: the magic bytes and the header block."""
     plain: dict[str, Any] = {
-        "schema": SCHEMA, "writer": header.writer, "group": header.group, "id": header.id, "seq": header.seq,
-        "prev": header.prev, "key": header.key, "opened": header.opened, "software": header.software,
+        "schema": SCHEMA,
+        "writer": header.writer,
+        "group": header.group,
+        "id": header.id,
+        "seq": header.seq,
+        "prev": header.prev,
+        "key": header.key,
+        "opened": header.opened,
+        "software": header.software,
         "note": header.note.encode()[:TEXT_BYTES_MAX].decode(errors="ignore"),
-    }  # fmt: skip
+    }
     if header.writer == STATION:
         peers = {slot: list(header.peers[slot]) for slot in sorted(header.peers)}
         plain |= {"slot": header.slot, "generation": header.generation, "peers": peers}
@@ -167,14 +171,17 @@ def encode_header(header: SegmentHeader) -> bytes:
 
 
 def encode_trailer(trailer: SegmentTrailer) -> bytes:
-    """The trailer block."""
+    """Return the trailer block."""
     plain = {
-        "blocks": trailer.blocks, "events": trailer.events, "end": trailer.end, "closed": trailer.closed,
+        "blocks": trailer.blocks,
+        "events": trailer.events,
+        "end": trailer.end,
+        "closed": trailer.closed,
         "signature": trailer.signature,
-    }  # fmt: skip
+    }
     return block(TRAILER, encode_sorted(plain))
 
 
 def encode_sorted(values: Mapping[str, Any]) -> bytes:
-    """A map with its keys in their order."""
+    """Encode a map with its keys in deterministic order."""
     return dumps({key: values[key] for key in sorted(values, key=key_order)})

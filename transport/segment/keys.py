@@ -1,6 +1,6 @@
-"""The public keys that have signed segments: checking signatures, and the file keys.json that goes with uploaded logs.
+"""Check segment signatures, and read and write keys.json, the list of public keys beside uploaded logs.
 
-Source: docs/reference/delivery-log.md, 'Keys'; security.md. Only stations and audits use this module.
+See "Keys" in docs/reference/delivery-log.md. Only stations and the audit import this module.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ KEYS_NAME: Final = "keys.json"
 SCHEMA: Final = 1
 FILE_BYTES_MAX: Final = 1 << 22
 KEYS_MAX: Final = 64
-"""Of one station."""
+"""Keys of one station."""
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 HEX32: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class SignedBy:
-    """A `transport.segment.Verify`: signatures by these keys (32 bytes each) hold, and no other. Can be pickled."""
+    """A `Verify` function that accepts signatures by the given public keys (32 bytes each). It can be pickled."""
 
     def __init__(self, publics: Iterable[bytes]) -> None:
         self._publics = {key_id(public): public for public in publics}
 
     def __call__(self, key: bytes, message: bytes, signature: bytes) -> bool:
-        """Whether the key of this id has signed the message."""
+        """Return whether the key with the id `key` has signed the message."""
         public = self._publics.get(key)
         if public is None:
             return False
@@ -48,7 +48,7 @@ class SignedBy:
 
 @dataclass(frozen=True, slots=True)
 class StationKeys:
-    """The keys with which a station has ever signed."""
+    """All keys with which a station has ever signed."""
 
     id: str
     slot: int
@@ -58,38 +58,38 @@ class StationKeys:
 
 @dataclass(frozen=True, slots=True)
 class KeysFile:
-    """What a station says of the keys of its group."""
+    """One station's list of the signing keys of its group."""
 
     group: str
     station: str
-    """Whose word it is."""
+    """The station that wrote the list."""
     written: int
-    """Microseconds, UTC."""
+    """Microseconds since the Unix epoch."""
     stations: tuple[StationKeys, ...]
 
 
 def keys_text(file: KeysFile) -> str:
-    """As JSON."""
+    """Return the content of keys.json. The dataclasses' field names are its keys."""
     return json.dumps({"schema": SCHEMA, **asdict(file)}, indent=1) + "\n"
 
 
 def read_keys(data: bytes) -> KeysFile:
-    """The file that `data` is. Raises DecodeError, and nothing else, whatever the bytes are."""
+    """Parse the content of keys.json. Any invalid input raises DecodeError."""
     if len(data) > FILE_BYTES_MAX:
         raise DecodeError(0, f"more than {FILE_BYTES_MAX} bytes")
     try:
         plain = json.loads(data)
     except (ValueError, RecursionError):
-        raise DecodeError(0, "no JSON") from None
+        raise DecodeError(0, "invalid JSON") from None
     if not isinstance(plain, dict) or plain.get("schema") != SCHEMA:
-        raise DecodeError(0, "no list of keys of a schema that is known here")
-    stations = plain.get("stations")
-    if not isinstance(stations, list) or len(stations) > STATIONS_MAX:
+        raise DecodeError(0, f"not a key list of schema {SCHEMA}")
+    listed = plain.get("stations")
+    if not isinstance(listed, list) or len(listed) > STATIONS_MAX:
         raise DecodeError(0, "stations must be a list")
-    made = tuple(_station(each) for each in stations)
-    if len({each.id for each in made}) < len(made) or len({each.slot for each in made}) < len(made):
+    stations = tuple(_station(each) for each in listed)
+    if len({each.id for each in stations}) < len(stations) or len({each.slot for each in stations}) < len(stations):
         raise DecodeError(0, "a station or a slot is named twice")
-    return KeysFile(_name(plain, "group"), _name(plain, "station"), _integer(plain, "written", INT64_MAX), made)
+    return KeysFile(_name(plain, "group"), _name(plain, "station"), _integer(plain, "written", INT64_MAX), stations)
 
 
 def _station(plain: Any) -> StationKeys:
@@ -112,13 +112,13 @@ def _name(plain: dict[str, Any], field: str) -> str:
     return value
 
 
-def _integer(plain: dict[str, Any], field: str, most: int) -> int:
+def _integer(plain: dict[str, Any], field: str, maximum: int) -> int:
     value = plain.get(field)
-    if type(value) is not int or not 0 <= value <= most:
-        raise DecodeError(0, f"{field} must be an integer from 0 to {most}")
+    if type(value) is not int or not 0 <= value <= maximum:
+        raise DecodeError(0, f"{field} must be an integer from 0 to {maximum}")
     return value
 
 
 def publics(keys: Sequence[str]) -> list[bytes]:
-    """The keys as bytes."""
+    """Convert hexadecimal public keys to bytes."""
     return [bytes.fromhex(key) for key in keys]

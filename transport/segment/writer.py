@@ -1,21 +1,23 @@
-"""Writing a segment: events to data blocks, and the encoder that keeps count and chain.
+"""Encode a segment: turn events into data blocks, and maintain the counts and the hash chain.
 
-An encoder makes bytes and the caller keeps them: `accept` says that they are safe in the file, and only then do they
-count. Bytes that were not kept are simply made anew.
+The encoder returns bytes and the caller writes them. The encoder's state advances only when the caller confirms the
+write with `accept`, so after a failed write the caller simply encodes the events again.
 """
 
 from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final, NamedTuple
 
 from cbor2 import dumps
 
 from roamcast.middleware.errors import ensure
+from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.format import (
     BLOCK_EVENTS_MAX,
     DATA,
+    MAGIC,
     RAW_BYTES_MAX,
     RAW_BYTES_WANTED,
     SEGMENT_BYTES,
@@ -30,92 +32,112 @@ from roamcast.transport.segment.format import (
 )
 from roamcast.transport.segment.rows import Packed, Rows, columns, pack_all
 
-if TYPE_CHECKING:
-    from roamcast.transport.segment.reader import Segment
-
 ZLIB_LEVEL: Final = 1
 
 
 def encode_columns(events: Rows) -> bytes:
-    """The map of columns that a data block holds. What is no such row raises struct.error, TypeError or an Error."""
+    """Return the uncompressed payload of a data block. Raises as `rows.pack`."""
     return dumps(columns(pack_all(events)))
 
 
 def encode_data(events: Rows) -> bytes:
-    """One data block."""
+    """Return one data block that holds the events."""
     return block(DATA, zlib.compress(encode_columns(events), ZLIB_LEVEL))
 
 
+class _Pending(NamedTuple):
+    """Bytes that were encoded but not accepted yet, and the encoder's state after them."""
+
+    data: bytes
+    events: int
+    blocks: int
+    raw: int
+    end: bytes
+
+
 class SegmentEncoder:
-    """One segment on its way into a file: `head`, any `data`, `trailer`; each is `accept`ed once the file has it."""
+    """The encoder of one segment. Call `head`, `data` any number of times, and `trailer`; `accept` each result."""
 
     def __init__(self, header: SegmentHeader) -> None:
         self.header = header
         self.events = 0
-        """Events so far, the number of the next one."""
+        """The number of events so far, which is also the number of the next event."""
         self.blocks = 0
-        """Data blocks."""
+        """The number of data blocks."""
         self.size = 0
-        """Bytes of the file."""
+        """The size of the file in bytes."""
         self.raw = 0
-        """Bytes of the data blocks, inflated."""
+        """The decompressed size of the data blocks in bytes."""
         self.end = b""
-        """Chain behind the last data block (or the header)."""
-        self._made: tuple[bytes, int, int, int, bytes] | None = None
-        """What was made last, and events, blocks, raw, end with it."""
+        """The chain hash after the last data block, or after the header."""
+        self._pending: _Pending | None = None
 
     @classmethod
     def resume(cls, segment: Segment) -> SegmentEncoder:
-        """The encoder of a segment that has no trailer. What is behind its whole blocks must be cut off."""
-        ensure(segment.trailer is None, "a closed segment does not go on")
+        """Return an encoder that continues an unclosed segment. Truncate its file to `segment.whole_bytes` first."""
+        ensure(segment.trailer is None, "a closed segment cannot be resumed")
         encoder = cls(segment.header)
-        encoder.events, encoder.blocks, encoder.end = segment.events, segment.blocks, segment.end
-        encoder.size, encoder.raw = segment.whole_bytes, segment.raw_bytes
+        encoder.events = segment.events
+        encoder.blocks = segment.blocks
+        encoder.end = segment.end
+        encoder.size = segment.whole_bytes
+        encoder.raw = segment.raw_bytes
         return encoder
 
     @property
     def full(self) -> bool:
-        """Whether the next events belong into the next segment."""
+        """Whether further events belong in a new segment."""
         return self.size >= SEGMENT_BYTES or self.raw >= SEGMENT_RAW_MAX // 2
 
     def head(self) -> bytes:
-        """Magic and header."""
+        """Return the magic bytes and the header block."""
         data = encode_header(self.header)
-        self._made = data, 0, 0, 0, chained(b"", data[7:])
+        self._pending = _Pending(data, events=0, blocks=0, raw=0, end=chained(b"", data[len(MAGIC) :]))
         return data
 
     def data(self, events: Rows | Sequence[Packed]) -> bytes:
-        """Data blocks with these events: one, or more where it would be very large. Their numbers go on at `events`."""
-        made = bytearray()
-        count, blocks, raw, end = self.events, self.blocks, self.raw, self.end
-        waiting = [pack_all(events) if isinstance(events, Mapping) else events]
-        while waiting:
-            part = waiting.pop()
-            rows = len(part)
-            body = dumps(columns(part)) if rows <= BLOCK_EVENTS_MAX // 4 else b""
+        """Return one data block, or several if it would be very large. Number the events from `self.events` on."""
+        encoded = bytearray()
+        count = self.events
+        blocks = self.blocks
+        raw = self.raw
+        end = self.end
+        batches = [pack_all(events) if isinstance(events, Mapping) else events]
+        while batches:
+            batch = batches.pop()
+            rows = len(batch)
+            body = dumps(columns(batch)) if rows <= BLOCK_EVENTS_MAX // 4 else b""
             if not body or (len(body) > RAW_BYTES_WANTED and rows > 1):
-                waiting += [part[rows // 2 :], part[: rows // 2]]
+                batches += [batch[rows // 2 :], batch[: rows // 2]]
                 continue
             ensure(len(body) <= RAW_BYTES_MAX, f"an event of {len(body)} bytes is too large for a log")
             data = block(DATA, zlib.compress(body, ZLIB_LEVEL))
-            count, blocks, raw, end = count + rows, blocks + 1, raw + len(body), chained(end, data)
-            made += data
-        self._made = bytes(made), count, blocks, raw, end
-        return self._made[0]
+            encoded += data
+            count += rows
+            blocks += 1
+            raw += len(body)
+            end = chained(end, data)
+        self._pending = _Pending(bytes(encoded), count, blocks, raw, end)
+        return self._pending.data
 
     def trailer(self, closed: int, sign: Callable[[bytes], bytes] | None = None) -> bytes:
-        """The trailer. closed: microseconds UTC. sign: None where the header names no key."""
+        """Return the trailer block.
+
+        Args:
+            closed: the closing time, in microseconds since the Unix epoch.
+            sign: returns the signature of a message. Required exactly if the header names a key.
+        """
         ensure((sign is None) == (not self.header.key), "a segment is signed iff its header names a key")
         message = signed_message(self.header, self.events, self.end, closed)
         signature = b"" if sign is None else sign(message)
         data = encode_trailer(SegmentTrailer(self.blocks, self.events, self.end, closed, signature))
-        self._made = data, self.events, self.blocks, self.raw, self.end
+        self._pending = _Pending(data, self.events, self.blocks, self.raw, self.end)
         return data
 
     def accept(self, data: bytes) -> None:
-        """`data`, made last, is in the file."""
-        made, self._made = self._made, None
-        ensure(made is not None and made[0] is data, "only what was made last can be accepted")
-        if made is not None:
-            _, self.events, self.blocks, self.raw, self.end = made
+        """Confirm that `data`, the most recent result of this encoder, has been written to the file."""
+        pending, self._pending = self._pending, None
+        ensure(pending is not None and pending.data is data, "only the most recently encoded bytes can be accepted")
+        if pending is not None:
+            _, self.events, self.blocks, self.raw, self.end = pending
             self.size += len(data)

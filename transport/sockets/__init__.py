@@ -1,1 +1,8 @@
-"""ZeroMQ sockets with CURVE, authentication and name resolution."""
+"""ZeroMQ sockets with CURVE encryption.
+
+- `common`: the context and the options that all sockets share.
+- `agent`, `station`, `pubsub`: the sockets of each role.
+- `monitor`: connection events, and readable reasons for failures.
+- `zap`: authentication of incoming connections.
+- `resolver`, `address_cycle`, `listener`: name resolution and binding, outside libzmq.
+"""

@@ -9,7 +9,7 @@ from typing import Final
 from roamcast.transport.sockets.resolver import Lookup, is_ipv6
 
 LOOKUP_INTERVAL_S: Final = 2.0
-"""The least time between the starts of two lookups of one name."""
+"""The minimum time between the starts of two lookups of one name."""
 
 
 class AddressCycle:

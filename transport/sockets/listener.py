@@ -59,7 +59,7 @@ def new_listener(context: zmq.Context[zmq.Socket[bytes]], kind: int) -> Listener
 
 
 def bind_candidates(endpoint: str) -> tuple[str, ...]:
-    """Return what `Listener.listen` takes for an endpoint. This waits for a name lookup, so call it before serving.
+    """Return the addresses to pass to `Listener.listen`. This blocks on a name lookup, so call it before serving.
 
     Raises:
         CannotBind: the lookup failed.

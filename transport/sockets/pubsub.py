@@ -1,8 +1,8 @@
-"""PUB and SUB between stations: one PUB socket for all peers, one SUB socket to each of them (station-link.md).
+"""PUB/SUB between stations: one PUB socket for all peers, and one SUB socket to each of them.
 
-A frame on them begins with a prefix, by which libzmq filters at the publisher: token (8 bytes) and number of the
-audience (4 bytes), both big-endian. Behind it stands a frame as on all links between stations, or nothing: a beat.
-CURVE proves the publisher's key to the subscriber, ZAP that of the subscriber to the publisher.
+Every message starts with a prefix that libzmq filters on at the publisher: the publisher's token (8 bytes) and the
+audience number (4 bytes), both big-endian. A station-link frame follows; a message without one is a heartbeat. CURVE
+authenticates the publisher, and ZAP the subscriber. See docs/reference/station-link.md.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import zmq
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import PEER_FRAME_BYTES_MAX
-from roamcast.transport.sockets.agent import HANDSHAKE_MS, KEEPALIVE
+from roamcast.transport.sockets.common import HANDSHAKE_MS, KEEPALIVE
 from roamcast.transport.sockets.listener import new_listener
 from roamcast.transport.sockets.station import BACKLOG, PEER_QUEUE_FRAMES, connect_socket
 
@@ -26,23 +26,23 @@ PUBLISH: Final = "publish"
 _PREFIX: Final = struct.Struct(">QI")
 PREFIX_BYTES: Final = _PREFIX.size
 INBOUND_BYTES_MAX: Final = 1 << 10
-"""Subscriptions have a few bytes, the handshake of CURVE some hundreds."""
+"""The largest message that a publisher accepts. A subscription has a few bytes, a CURVE handshake a few hundred."""
 
 
 def prefix(token: int, number: int) -> bytes:
-    """What every frame of this audience begins with."""
+    """Return the prefix of all messages to an audience."""
     return _PREFIX.pack(token, number)
 
 
 def read_prefix(data: bytes) -> tuple[int, int] | None:
-    """(token, number of the audience) of what came; None: it is too short."""
+    """Return the token and audience number of a message, or None if it is too short."""
     return _PREFIX.unpack_from(data) if len(data) >= PREFIX_BYTES else None
 
 
 def bind_publisher(
     context: zmq.Context[zmq.Socket[bytes]], addresses: Sequence[str], keys: CurveKeys
 ) -> tuple[zmq.Socket[bytes], int]:
-    """A PUB socket, and the port at which it is. A subscriber whose queue is full misses frames. Raises CannotBind."""
+    """Bind a PUB socket; return it and its port. A subscriber whose queue is full misses frames. Raises CannotBind."""
     socket = new_listener(context, zmq.PUB)
     socket.curve_server = True
     socket.curve_secretkey = keys.secret.encode()
@@ -73,7 +73,7 @@ def connect_subscriber(
     token: int,
     numbers: Iterable[int],
 ) -> zmq.Socket[bytes]:
-    """A SUB socket to one peer, for these audiences. It reconnects by itself, unless the peer has refused the key."""
+    """Connect a SUB socket to a peer for these audiences. It reconnects by itself, unless the peer refuses the key."""
     socket = context.socket(zmq.SUB)
     for number in numbers:
         socket.setsockopt(zmq.SUBSCRIBE, prefix(token, number))

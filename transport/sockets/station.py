@@ -1,12 +1,7 @@
-"""The sockets of a station: a ROUTER for hosts, one for stations, two DEALERs to each peer (overview section 3).
+"""The sockets of a station: one ROUTER for hosts, one ROUTER for peers, and two DEALERs to each peer.
 
-ROUTER_HANDOVER stays 0: no connection takes the routing id of one that stands. The ZAP domain is enforced: a ROUTER for
-which nobody answers ZAP lets nobody in.
-
-Change the CURVE keys of a bound socket.
-
-libzmq copies a socket's keys when it binds, so the socket is unbound and bound again. All connections under the old
-keys end when the socket is next used, and what was queued on them is lost.
+ROUTER_HANDOVER is off, so a new connection cannot take over the routing id of an existing one. The ZAP domain is
+enforced, so a ROUTER without a running ZAP handler accepts no connections.
 """
 
 from __future__ import annotations
@@ -26,40 +21,10 @@ from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, PEER_FRAME_BYTES_MAX, UP_FRAME_BYTES_MAX
 from roamcast.transport.plain_text import printable
-from roamcast.transport.sockets.agent import HANDSHAKE_MS, KEEPALIVE, LinkMonitor, Monitor, set_client
+from roamcast.transport.sockets.common import HANDSHAKE_MS, KEEPALIVE, set_client
 from roamcast.transport.sockets.listener import NOT_LOCAL, Listener, bind_candidates, new_listener
+from roamcast.transport.sockets.monitor import LinkMonitor, Monitor
 from roamcast.transport.sockets.resolver import is_ipv6
-
-BIND_TRIES: Final = 1_000
-BIND_PAUSE_S: Final = 0.001
-"""libzmq's thread closes the old listener a little later than `unbind` returns."""
-
-
-def rekey_router(socket: Listener, keys: CurveKeys) -> None:
-    """Let a bound ROUTER serve under other keys, at the same endpoint.
-
-    Raises:
-        CannotBind: within a second its endpoint has not become free; nobody can connect any more.
-    """
-    for address in socket.addresses:
-        socket.unbind(address)
-    socket.curve_secretkey = keys.secret.encode()
-    for address in socket.addresses:
-        _bind_when_free(socket, address)
-
-
-def _bind_when_free(socket: Listener, endpoint: str) -> None:
-    for _ in range(BIND_TRIES):
-        try:
-            socket.bind_address(endpoint)
-        except zmq.ZMQError as error:
-            if error.errno != zmq.EADDRINUSE:
-                raise CannotBind(f"{endpoint} under the new key: {error.strerror}") from error
-            time.sleep(BIND_PAUSE_S)
-        else:
-            return
-    raise CannotBind(f"{endpoint} under the new key: the address does not become free")
-
 
 HOSTS: Final = "hosts"
 STATIONS: Final = "stations"
@@ -73,13 +38,16 @@ REASONS: Final[dict[int, str]] = {
 }
 FILES_MAX: Final = 65_536
 HOST_QUEUE_FRAMES: Final = 64
-"""Each way, per host: with a window of entries on top (hot-path.md rule 10); a flooding host holds 16 MiB at most."""
+"""Frames that libzmq queues per host and direction. A host that floods the station occupies at most 16 MiB."""
 
 PEER_QUEUE_FRAMES: Final = 256
 LIVE_QUEUE_FRAMES: Final = 64
-"""To each peer; what is behind more than that would be late."""
+"""Live frames queued per peer. Frames behind a longer queue would miss their deadline."""
 BACKLOG: Final = 1_024
-"""All hosts of a station may come back at once."""
+"""The TCP listen backlog. All hosts of a station may reconnect at once."""
+BIND_TRIES: Final = 1_000
+BIND_PAUSE_S: Final = 0.001
+"""libzmq's I/O thread closes a listener shortly after `unbind` has returned."""
 
 RECONNECT_MS: Final = 100
 RECONNECT_MAX_MS: Final = 2_000
@@ -88,23 +56,23 @@ PEER_KEEPALIVE: Final = (
     (zmq.TCP_KEEPALIVE_INTVL, 5),
     (zmq.TCP_KEEPALIVE_CNT, 2),
 )
-"""A peer that is gone is noticed after 20 s. No heartbeats of ZMTP: see middleware/links.py."""
+"""TCP keepalive detects a dead peer in 20 s. ZMTP heartbeats stay off: they can abort libzmq 4.3.5 (its issue 4364)."""
 
 
 def seed_ids() -> None:
-    """Let the routing ids that libzmq counts up start anywhere. Call it before the first socket of the process.
+    """Randomise libzmq's first automatic routing id. Call this before the process creates a socket.
 
-    libzmq draws the start from the C library's rand() and never seeds it, so that every station would start with the
-    same one. A client that brings the id which is due next ends the process by an assertion of libzmq (see `zap`).
+    libzmq draws that id from the C library's rand() without seeding it, so it would be predictable. A client that
+    presents the next id triggers an assertion in libzmq, which aborts the process (see `zap`).
     """
     ctypes.CDLL(None).srand(ctypes.c_uint(secrets.randbits(32)))
 
 
 def raise_limits(context: zmq.Context[zmq.Socket[bytes]]) -> int:
-    """Take as many files and sockets as the system gives. Call it before the first socket.
+    """Raise the limits on open files and ZeroMQ sockets as far as allowed. Call this before creating a socket.
 
     Returns:
-        The number of files, connections among them, that this process may have open: refuse hosts before it is reached.
+        The number of file descriptors that the process may use. Refuse new hosts before it is reached.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = FILES_MAX if hard == resource.RLIM_INFINITY else min(hard, FILES_MAX)
@@ -159,41 +127,70 @@ def _bind_failure(error: zmq.ZMQError | CannotBind, endpoint: str, domain: str) 
 
 
 def bind_hosts(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> Listener:
-    """The ROUTER to which hosts connect. Raises CannotBind."""
+    """Bind the ROUTER that hosts connect to. Raises CannotBind."""
     return _bind_router(context, endpoint, keys, HOSTS, UP_FRAME_BYTES_MAX, HOST_QUEUE_FRAMES)
 
 
 def bind_stations(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> Listener:
-    """The ROUTER to which peers connect. Raises CannotBind."""
+    """Bind the ROUTER that peers connect to. Raises CannotBind."""
     return _bind_router(context, endpoint, keys, STATIONS, PEER_FRAME_BYTES_MAX, PEER_QUEUE_FRAMES)
 
 
+def rekey_router(socket: Listener, keys: CurveKeys) -> None:
+    """Change the CURVE keys of a bound ROUTER, keeping its addresses.
+
+    libzmq copies a socket's keys when it binds, so the socket is unbound and bound again. All connections under the old
+    keys end when the socket is next used, and the frames queued on them are lost.
+
+    Raises:
+        CannotBind: an address did not become free within a second. The socket no longer accepts connections there.
+    """
+    for address in socket.addresses:
+        socket.unbind(address)
+    socket.curve_secretkey = keys.secret.encode()
+    for address in socket.addresses:
+        _bind_when_free(socket, address)
+
+
+def _bind_when_free(socket: Listener, endpoint: str) -> None:
+    for _ in range(BIND_TRIES):
+        try:
+            socket.bind_address(endpoint)
+        except zmq.ZMQError as error:
+            if error.errno != zmq.EADDRINUSE:
+                raise CannotBind(f"{endpoint} under the new key: {error.strerror}") from error
+            time.sleep(BIND_PAUSE_S)
+        else:
+            return
+    raise CannotBind(f"{endpoint} under the new key: the address does not become free")
+
+
 class HandshakeMonitor(Monitor):
-    """Counts the handshakes that failed at a bound socket, before or without ZAP, and the connections that ended."""
+    """Counters for a bound socket: handshakes that failed for reasons other than ZAP, and closed connections."""
 
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched, sum(REASONS) | zmq.EVENT_DISCONNECTED)
         self.ended = 0
         """Includes those that libzmq dropped for an oversize frame; it does not report why a connection ended."""
         self.failed: dict[str, int] = {}
-        """By reason, since the start."""
+        """Failed handshakes by reason."""
 
     def count(self) -> int:
-        """Take what has happened since the last call; returns how many connections failed."""
-        taken = 0
+        """Count the events since the last call. Return the number of failed handshakes among them."""
+        failures = 0
         for event, _ in itertools.islice(self.events(), HANDSHAKES_MAX):
             if event == zmq.EVENT_DISCONNECTED:
                 self.ended += 1
                 continue
-            taken += 1
+            failures += 1
             self.failed[REASONS[event]] = self.failed.get(REASONS[event], 0) + 1
-        return taken
+        return failures
 
 
 def connect_peer(
     context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, peer_key: str
 ) -> tuple[zmq.Socket[bytes], LinkMonitor]:
-    """A DEALER to a peer. It reconnects by itself, once the system or `Links` has found it dead.
+    """Connect a DEALER to a peer. libzmq reconnects it whenever the TCP connection breaks.
 
     Raises:
         zmq.ZMQError: the address is unusable, or the process is out of files. Nothing is left open.
@@ -209,7 +206,7 @@ def connect_peer(
 def connect_live(
     context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, peer_key: str
 ) -> zmq.Socket[bytes]:
-    """The same for live messages alone; nobody watches it."""
+    """Connect the DEALER that carries only live messages to a peer. It has a short queue and no monitor."""
     socket = context.socket(zmq.DEALER)
     connect_socket(socket, endpoint, keys, peer_key, LIVE_QUEUE_FRAMES)
     return socket
@@ -223,7 +220,7 @@ def connect_socket(
     queue: int,
     frame_bytes: int = PEER_FRAME_BYTES_MAX,
 ) -> None:
-    """Connect a socket to a peer's numeric address for as long as it is open: it comes back by itself."""
+    """Connect a socket to a peer's numeric address, with automatic reconnection. `queue` is in frames."""
     set_client(socket, keys, peer_key)
     for option, value in (
         (zmq.IPV6, is_ipv6(endpoint)),

@@ -1,12 +1,13 @@
-"""ZAP (RFC 27) answered inside the station's poll loop: if the loop stops, nobody gets in.
+"""Authenticate CURVE connections with ZAP (ZeroMQ RFC 27), inside the station's poll loop.
 
-libzmq asks over inproc whether a CURVE key may come in. The answer is the connection's User-Id, or 400. A request that
-is not as it must be is answered 400 too, or not at all: then its handshake times out.
+For each handshake, libzmq asks over inproc whether the client's key is allowed. The reply is the connection's User-Id,
+or status 400. A malformed request gets 400 or no reply, in which case its handshake times out. If the poll loop stops,
+no connection is accepted.
 
-The answer also gives the connection its routing id, as the property "Identity": random, and unknown to the client.
-libzmq takes it instead of what the client brought, unless the answer is there before it has read that; so the answer is
-held back for an instant. A client that chooses its id could take the one which the ROUTER counts up to next; libzmq
-(4.3.5 and before) then ends the process by an assertion. It could also take that of a former connection of another.
+The reply also assigns a random routing id, in the property "Identity". A client must not choose its own: it could pick
+the ROUTER's next automatic id, which aborts libzmq (4.3.5 and older) with an assertion, or the id of another client's
+former connection. Our id overrides the client's only if libzmq has already read the client's when the reply arrives,
+so replies are delayed briefly.
 """
 
 from __future__ import annotations
@@ -26,24 +27,25 @@ REPORT_S: Final = 10.0
 KEY_BYTES: Final = 32
 ADDRESS_CHARS_MAX: Final = 64
 ANSWERS_MAX: Final = 512
-HELD_BACK_S: Final = 0.0005
-"""libzmq's thread needs a microsecond, but may lose its turn by asking: unheld, it came too late 4 times of 5."""
+REPLY_DELAY_S: Final = 0.0005
+"""libzmq's thread needs a microsecond but may be descheduled. Without this delay, 4 of 5 replies came too early."""
 ID_BYTES: Final = 8
 
 TRY_LATER: Final = ""
 Allow = Callable[[str, str, str], str | None]
-"""(domain, key in Z85, address) -> User-Id, TRY_LATER, or None: refused."""
+"""(domain, client key in Z85, client address) -> the User-Id, TRY_LATER, or None to refuse the key."""
 
 Report = Callable[[str, int, str, str], None]
-"""(domain, refusals since the last report, key of the last one, its address)."""
+"""Called with the domain, the number of refusals since the last report, and the key and address of the latest."""
 
 
 class ZapResponder:
-    """The one who answers. Make it before any socket binds; poll `socket`, then call `answer`.
+    """The ZAP handler. Create it before any socket binds; poll `socket`, then call `answer`.
 
     Args:
-        report: told of refusals, at most once in ten seconds for each domain.
-        clock: seconds, monotonic.
+        allow: decides on each key.
+        report: notified of refusals, at most once in ten seconds for each domain.
+        clock: returns monotonic seconds.
     """
 
     def __init__(
@@ -65,29 +67,29 @@ class ZapResponder:
         self.socket.bind(ENDPOINT)
 
     def answer(self) -> int:
-        """Answer what waits, at most 512 requests; returns how many there were."""
-        answers: list[list[bytes]] = []
-        taken = 0
-        while taken < ANSWERS_MAX:
+        """Answer up to ANSWERS_MAX pending requests. Return the number of requests read."""
+        replies: list[list[bytes]] = []
+        requests = 0
+        while requests < ANSWERS_MAX:
             try:
                 parts = self.socket.recv_multipart(zmq.NOBLOCK)
             except zmq.Again:
                 break
-            taken += 1
+            requests += 1
             if len(parts) >= 4 and parts[1] == b"":
-                answers.append([parts[0], b"", VERSION, parts[3], *_verdict(self._user(parts[2:]))])
-        if any(answer[4] == b"200" for answer in answers):
-            time.sleep(HELD_BACK_S)
-        for answer in answers:
-            self.socket.send_multipart(answer, zmq.NOBLOCK)
-        return taken
+                replies.append([parts[0], b"", VERSION, parts[3], *_reply_fields(self._user(parts[2:]))])
+        if any(reply[4] == b"200" for reply in replies):
+            time.sleep(REPLY_DELAY_S)
+        for reply in replies:
+            self.socket.send_multipart(reply, zmq.NOBLOCK)
+        return requests
 
     def close(self) -> None:
-        """Nobody gets in from now on."""
+        """Close the handler. No handshake succeeds afterwards."""
         self.socket.close()
 
     def _user(self, request: list[bytes]) -> str | None:
-        """User-Id for version, request id, domain, address, routing id, mechanism, credentials."""
+        """Decide on a request: [version, request id, domain, address, routing id, mechanism, key]. See `Allow`."""
         domain = request[2].decode("ascii", "replace") if len(request) > 2 else ""
         if len(request) != 7 or request[0] != VERSION or request[5] != b"CURVE" or len(request[6]) != KEY_BYTES:
             self._count(domain, "", "malformed request")
@@ -108,11 +110,12 @@ class ZapResponder:
             self._report(domain, self._unreported.pop(domain), key, address)
 
 
-def _verdict(user: str | None) -> tuple[bytes, bytes, bytes, bytes]:
-    """Status, its text, User-Id, properties of the connection."""
+def _reply_fields(user: str | None) -> tuple[bytes, bytes, bytes, bytes]:
+    """Return the status code, status text, User-Id and connection metadata of a reply."""
     if user is None:
         return (b"400", b"refused", b"", b"")
     if user == TRY_LATER:
-        return (b"500", b"try again later", b"", b"")  # after 300, libzmq lets the client wait for its time-out
-    name, value = b"Identity", secrets.token_hex(ID_BYTES).encode()
+        return (b"500", b"try again later", b"", b"")  # not 300: libzmq would leave the client waiting for its timeout
+    name = b"Identity"
+    value = secrets.token_hex(ID_BYTES).encode()
     return (b"200", b"", user.encode(), struct.pack(">B8sI", len(name), name, len(value)) + value)

@@ -1,12 +1,13 @@
-"""The strict reader of the CBOR subset that is on our wire: one pass over the bytes, nothing built that is not wanted.
+"""A strict, single-pass reader for the subset of CBOR that Roamcast uses.
 
-Accepted: integers of 64 bits in their shortest form, byte strings, UTF-8 text, arrays and maps of definite length,
-true, false, null. All else is a DecodeError with its offset: tags, floats, open-ended items, longer forms, a length
-beyond the end or beyond the field's limit (compared before anything is taken out), and whatever is not the type that
-the layout asks for. Nesting is that of the layout, so hostile depth cannot arise.
+It accepts 64-bit integers in their shortest form, byte strings, UTF-8 text, definite-length arrays and maps, true,
+false and null. Everything else raises DecodeError with its offset: tags, floats, indefinite lengths, non-minimal
+encodings, a type other than the one requested, and a length beyond the field's limit or the end of the input. Lengths
+are checked before anything is allocated. The caller's layout determines the nesting, so input cannot force recursion.
 
-Why not cbor2 for reading: it takes tags, trailing bytes, doubled keys and long forms, 5.9 and 6.x differ in what they
-refuse, and the checks afterwards cost as much as this reader. On 5.9 in pure Python this reader is faster than `loads`.
+cbor2 is used for encoding only. Its decoder accepts tags, trailing bytes, duplicate keys and non-minimal encodings,
+versions 5.9 and 6.x reject different inputs, and validating its result costs as much as this reader. This reader is
+faster than the pure-Python `loads` of cbor2 5.9.
 """
 
 from __future__ import annotations
@@ -28,14 +29,20 @@ FALSE, TRUE, NULL = 0xF4, 0xF5, 0xF6
 _U16 = Struct(">H").unpack_from
 _U32 = Struct(">I").unpack_from
 _U64 = Struct(">Q").unpack_from
-ENDED: Final = (IndexError, StructError)
-"""What a Reader raises where the bytes end within an item."""
+TRUNCATED: Final = (IndexError, StructError)
+"""The exceptions that a Reader raises when its input ends inside a value. `read_whole` converts them."""
 
 _SHORTEST: Final = (24, 1 << 8, 1 << 16, 1 << 32)
+"""The smallest argument that needs 1, 2, 4 and 8 additional bytes."""
+
+
+def key_order(key: str) -> tuple[int, bytes]:
+    """Return the sort key of a map key in deterministic CBOR (RFC 8949, section 4.2.1)."""
+    return len(key.encode()), key.encode()
 
 
 class Reader:
-    """A cursor over one frame. A method takes the next item or raises DecodeError (one of ENDED: the bytes ended)."""
+    """A cursor over one frame. Each method consumes the next value, or raises DecodeError or one of TRUNCATED."""
 
     __slots__ = ("data", "pos")
 
@@ -43,33 +50,34 @@ class Reader:
         self.data = data
         self.pos = pos
 
-    def refuse(self, reason: str) -> DecodeError:
-        """The error to raise for what stands at, or just before, the cursor."""
+    def error(self, reason: str) -> DecodeError:
+        """Return a DecodeError at the current offset, for the caller to raise."""
         return DecodeError(self.pos, reason)
 
     def head(self, major: int) -> int:
-        """Argument of the next item, which must be of type `major`: a value, a length or a count."""
+        """Read the head of a value of major type `major`. Return its argument: a value, a length or a count."""
         data, pos = self.data, self.pos
         first = data[pos]
         if first >> 5 != major:
-            raise self.refuse(f"{MAJOR_NAMES[major]} expected, {MAJOR_NAMES[first >> 5]} found")
+            raise self.error(f"{MAJOR_NAMES[major]} expected, {MAJOR_NAMES[first >> 5]} found")
         low = first & 31
         pos += 1
         if low >= 24:
             if low > 27:
-                raise self.refuse("open-ended or reserved length")
+                raise self.error("indefinite or reserved length")
             end = pos + (1 << (low - 24))
             if end > len(data):
                 raise IndexError
-            low, shortest = int.from_bytes(data[pos:end]), _SHORTEST[low - 24]
+            shortest = _SHORTEST[low - 24]
+            low = int.from_bytes(data[pos:end])
             if low < shortest:
-                raise self.refuse("integer not in its shortest form")
+                raise self.error("integer not in its shortest form")
             pos = end
         self.pos = pos
         return low
 
     def integers(self, count: int) -> list[int]:
-        """The next `count` integers, -2^64 .. 2^64-1: the hot loop of acknowledgements, rows and items."""
+        """Read `count` integers from -2^64 to 2^64-1. This is the decoder's hot loop, so `head` is inlined."""
         data, pos = self.data, self.pos
         values = []
         for _ in range(count):
@@ -79,52 +87,55 @@ class Reader:
                 major, low = low >> 5, low & 31
                 if major > NINT:
                     self.pos = pos - 1
-                    raise self.refuse(f"integer expected, {MAJOR_NAMES[major]} found")
+                    raise self.error(f"integer expected, {MAJOR_NAMES[major]} found")
                 if low >= 24:
                     shortest = 24
                     if low == 24:
                         low = data[pos]
                         pos += 1
                     elif low == 25:
-                        (low,), shortest = _U16(data, pos), 1 << 8
+                        (low,) = _U16(data, pos)
+                        shortest = 1 << 8
                         pos += 2
                     elif low == 26:
-                        (low,), shortest = _U32(data, pos), 1 << 16
+                        (low,) = _U32(data, pos)
+                        shortest = 1 << 16
                         pos += 4
                     elif low == 27:
-                        (low,), shortest = _U64(data, pos), 1 << 32
+                        (low,) = _U64(data, pos)
+                        shortest = 1 << 32
                         pos += 8
                     else:
-                        shortest = 32
+                        shortest = 32  # 28 to 31 are reserved or indefinite, and fail the check below
                     if low < shortest:
                         self.pos = pos - 1
-                        raise self.refuse("integer not in its shortest form, or open-ended")
+                        raise self.error("integer not in its shortest form, or of indefinite length")
                 if major:
                     low = -1 - low
             values.append(low)
         self.pos = pos
         return values
 
-    def integer(self, least: int, most: int) -> int:
-        """One integer within least..most."""
+    def integer(self, minimum: int, maximum: int) -> int:
+        """Read an integer in the inclusive range."""
         (value,) = self.integers(1)
-        if not least <= value <= most:
-            raise self.refuse(f"{value} is not within {least}..{most}")
+        if not minimum <= value <= maximum:
+            raise self.error(f"{value} is not within {minimum}..{maximum}")
         return value
 
-    def count(self, most: int, major: int = ARRAY) -> int:
-        """Elements (pairs) of the array (map) that begins here: at most `most`, and no more than bytes are left."""
+    def count(self, maximum: int, major: int = ARRAY) -> int:
+        """Read the head of an array or map. Return its length, which exceeds neither the limit nor the bytes left."""
         count = self.head(major)
-        if count > most:
-            raise self.refuse(f"{count} elements, at most {most} allowed")
+        if count > maximum:
+            raise self.error(f"{count} elements, at most {maximum} allowed")
         if count > len(self.data) - self.pos:
             raise IndexError
         return count
 
-    def _string(self, major: int, least: int, most: int) -> bytes:
+    def _string(self, major: int, minimum: int, maximum: int) -> bytes:
         length = self.head(major)
-        if not least <= length <= most:
-            raise self.refuse(f"length {length} is not within {least}..{most}")
+        if not minimum <= length <= maximum:
+            raise self.error(f"length {length} is not within {minimum}..{maximum}")
         end = self.pos + length
         if end > len(self.data):
             raise IndexError
@@ -132,37 +143,37 @@ class Reader:
         self.pos = end
         return value
 
-    def octets(self, least: int, most: int) -> bytes:
-        """A byte string of least..most bytes."""
-        return self._string(BYTES, least, most)
+    def octets(self, minimum: int, maximum: int) -> bytes:
+        """Read a byte string whose length is in the inclusive range."""
+        return self._string(BYTES, minimum, maximum)
 
-    def text(self, least: int, most: int) -> str:
-        """A text of least..most bytes of valid UTF-8."""
-        value = self._string(TEXT, least, most)
+    def text(self, minimum: int, maximum: int) -> str:
+        """Read UTF-8 text whose length in bytes is in the inclusive range."""
+        value = self._string(TEXT, minimum, maximum)
         try:
             return value.decode()
         except UnicodeDecodeError as error:
-            raise self.refuse("text is not UTF-8") from error
+            raise self.error("text is not UTF-8") from error
 
     def simple(self, allowed: tuple[int, ...]) -> int:
-        """One byte out of `allowed`: FALSE, TRUE, NULL."""
+        """Read one of the `allowed` simple values: FALSE, TRUE or NULL."""
         value = self.data[self.pos]
         if value not in allowed:
-            raise self.refuse("true, false or null expected")
+            raise self.error("true, false or null expected")
         self.pos += 1
         return value
 
     def extras(self, count: int) -> None:
-        """Step over `count` elements of a newer minor version: short, shallow, and still strict."""
+        """Skip `count` trailing elements added by a newer minor version, limiting their size and depth."""
         if count > EXTRA_ELEMENTS_MAX:
-            raise self.refuse(f"{count} unknown elements, at most {EXTRA_ELEMENTS_MAX} allowed")
+            raise self.error(f"{count} unknown elements, at most {EXTRA_ELEMENTS_MAX} allowed")
         limit = self.pos + EXTRA_BYTES_MAX
         for _ in range(count):
             self._skip(NESTING_MAX, limit)
 
     def _skip(self, nesting: int, limit: int) -> None:
         if self.pos >= limit:
-            raise self.refuse(f"unknown elements of more than {EXTRA_BYTES_MAX} bytes")
+            raise self.error(f"unknown elements of more than {EXTRA_BYTES_MAX} bytes")
         major = self.data[self.pos] >> 5
         if major <= NINT:
             self.head(major)
@@ -178,17 +189,17 @@ class Reader:
 
 
 def read_whole(data: bytes, bytes_max: int, read: Callable[[Reader], T]) -> T:
-    """What `read` makes of all of `data`.
+    """Apply `read` to `data` and return its result.
 
     Raises:
-        DecodeError: for every byte string that is not exactly one such value of at most `bytes_max` bytes.
+        DecodeError: `data` is longer than `bytes_max`, or is not exactly one value that `read` accepts.
     """
     if len(data) > bytes_max:
         raise DecodeError(bytes_max, f"frame of {len(data)} bytes, at most {bytes_max} allowed")
     reader = Reader(data)
     try:
         value = read(reader)
-    except ENDED as error:
+    except TRUNCATED as error:
         raise DecodeError(len(data), "frame ends too early") from error
     if reader.pos != len(data):
         raise DecodeError(reader.pos, "bytes after the frame")

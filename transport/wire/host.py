@@ -1,6 +1,6 @@
-"""Codec of the host link: frames of `middleware.host_frames` to bytes and back. All that an agent needs of CBOR.
+"""Codec of the host link, whose frames are in `middleware/model/host_frames.py`. An agent needs no other codec.
 
-What a station does with them so often that it has a short way of its own is in `serving_codec`.
+An *item* is one message as a host receives it. `host_fast` has the station's fast paths for items, MSG and ACK.
 """
 
 from __future__ import annotations
@@ -37,17 +37,22 @@ from roamcast.transport.wire.schema import (
     text,
 )
 
-ITEM_ELEMENTS, TOPIC_ELEMENTS = 7, 9
+ITEM_ELEMENTS: Final = 7
+TOPIC_ELEMENTS: Final = 9
+"""Array lengths of an item without and with a topic."""
 PLAIN_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.REFUSED)
 ITEM_KINDS: Final = {int(kind): kind for kind in PLAIN_KINDS + tuple(Kind)[Kind.TOPIC :]}
-"""What a host can be given, by the number on the wire."""
+"""The kinds that a host can receive, by their number on the wire."""
+LIVE_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
+DATA_KINDS: Final = (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
+"""The kinds that a host can send in TOPIC_DATA."""
 
 
 def read_item(reader: Reader) -> Item:
-    """The message at the cursor. Raises DecodeError."""
+    """Read an item. Raises DecodeError."""
     extra = reader.count(TOPIC_ELEMENTS + limits.EXTRA_ELEMENTS_MAX) - ITEM_ELEMENTS
     if extra < 0:
-        raise reader.refuse(f"item of fewer than {ITEM_ELEMENTS} elements")
+        raise reader.error(f"item of fewer than {ITEM_ELEMENTS} elements")
     slot, n = reader.integers(2)
     sender = reader.text(1, limits.NAME_BYTES_MAX)
     incarnation32, number, kind = reader.integers(3)
@@ -59,19 +64,21 @@ def read_item(reader: Reader) -> Item:
         and 0 <= number <= INT64_MAX
         and kind in ITEM_KINDS
     ):
-        raise reader.refuse("a number of the item is out of range")
-    topic, hlc = "", 0
+        raise reader.error("a number of the item is out of range")
+    topic = ""
+    hlc = 0
     if kind >= Kind.TOPIC:
         extra -= TOPIC_ELEMENTS - ITEM_ELEMENTS
         if extra < 0:
-            raise reader.refuse(f"item on a topic of fewer than {TOPIC_ELEMENTS} elements")
-        topic, hlc = reader.text(1, limits.TOPIC_BYTES_MAX), reader.integer(0, INT64_MAX)
+            raise reader.error(f"item on a topic of fewer than {TOPIC_ELEMENTS} elements")
+        topic = reader.text(1, limits.TOPIC_BYTES_MAX)
+        hlc = reader.integer(0, INT64_MAX)
     reader.extras(extra)
     return Item(slot, n, sender, incarnation32, number, ITEM_KINDS[kind], body, topic, hlc)
 
 
 def plain_item(item: Item) -> list[Any]:
-    """The message, for an encoder."""
+    """Return the plain form of an item."""
     plain = [item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), item.body]
     return [*plain, item.topic, item.hlc] if item.kind >= Kind.TOPIC else plain
 
@@ -79,43 +86,41 @@ def plain_item(item: Item) -> list[Any]:
 def _read_entries(reader: Reader) -> list[tuple[int, Item]]:
     count = reader.count(2 * limits.MSG_ENTRIES_MAX)
     if count & 1:
-        raise reader.refuse("a step without its item")
+        raise reader.error("a step without its item")
     entries: list[tuple[int, Item]] = []
     for _ in range(count // 2):
         (step,) = reader.integers(1)
         item = read_item(reader)
-        if step < 1 and not (step == 0 and entries and _goes_with(entries[-1][1], item)):
-            raise reader.refuse("positions do not ascend")
+        if step < 1 and not (step == 0 and entries and _may_share_position(entries[-1][1], item)):
+            raise reader.error("positions do not ascend")
         entries.append((step, item))
     return entries
 
 
-def _goes_with(before: Item, item: Item) -> bool:
-    """Whether they may have one position: a subscription, and the last value of its topic."""
+def _may_share_position(before: Item, item: Item) -> bool:
+    """Return whether the two are a subscription and its topic's retained message, which share a position."""
     return before.kind is Kind.SUB and item.topic == before.topic and item.kind in VALUE_KINDS
 
 
 def _read_data_kind(reader: Reader) -> Kind:
     kind = reader.integer(0, limits.UINT32_MAX)
     if kind not in DATA_KINDS:
-        raise reader.refuse(f"a host sends nothing of kind {kind} on a topic")
+        raise reader.error(f"kind {kind} is not allowed on a topic")
     return Kind(kind)
 
 
 def _read_live_kind(reader: Reader) -> Kind:
     kind = reader.integer(0, limits.UINT32_MAX)
     if kind not in LIVE_KINDS:
-        raise reader.refuse(f"nothing live is of kind {kind}")
+        raise reader.error(f"kind {kind} is not allowed in a live message")
     return Kind(kind)
 
 
-LIVE_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 LIVE_KIND: Final = Field(_read_live_kind, int)
-DATA_KINDS: Final = (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
 
 
 class _MsgLayout(Layout[frames.Msg]):
-    """MSG: its entries are one flat array step, item, step, item ...; a step counts from the position before."""
+    """MSG, whose entries are the flat array [step, item, step, item, ...]. A step is the increase in position."""
 
     def read(self, reader: Reader) -> frames.Msg:
         prev, last, steps = (part.read(reader) for part in self.parts)
@@ -125,7 +130,7 @@ class _MsgLayout(Layout[frames.Msg]):
             at += step
             entries.append((at, item))
         if at > last:
-            raise reader.refuse(f"position {at} is above the frame's last {last}")
+            raise reader.error(f"position {at} is above the frame's last {last}")
         return frames.Msg(prev, last, tuple(entries))
 
     def encode(self, frame: frames.Msg) -> bytes:
@@ -140,13 +145,16 @@ class _MsgLayout(Layout[frames.Msg]):
 _BODY = octets(0, BODY_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
 _BODY_SIZE = integer(0, BODY_BYTES_MAX)
-_ENDPOINT, _KEY = text(1, limits.ENDPOINT_BYTES_MAX), octets(limits.KEY_BYTES, limits.KEY_BYTES)
+_ENDPOINT = text(1, limits.ENDPOINT_BYTES_MAX)
+_KEY = octets(limits.KEY_BYTES, limits.KEY_BYTES)
 _STATIONS = array(group(NAME, SLOT, _ENDPOINT, _KEY), limits.STATIONS_MAX)
 _PING_S = integer(0, limits.PING_S_MAX)
 _TOPIC = text(1, limits.TOPIC_BYTES_MAX)
 _ENDED = array(group(SLOT, COUNTER, text(0, limits.TOPIC_BYTES_MAX)), limits.ENDED_MAX)
-_UINT32, _ON_TOPIC = integer(0, limits.UINT32_MAX), text(0, limits.TOPIC_BYTES_MAX)
-_STORED, _ABSENT = array(NATURAL, frames.STORED_MAX), array(NATURAL, limits.ABSENT_MAX)
+_UINT32 = integer(0, limits.UINT32_MAX)
+_ON_TOPIC = text(0, limits.TOPIC_BYTES_MAX)
+_STORED = array(NATURAL, frames.STORED_MAX)
+_ABSENT = array(NATURAL, limits.ABSENT_MAX)
 _FRAGMENT = octets(1, FRAGMENT_BYTES)
 
 UP: Final[Link[frames.UpFrame]] = Link(
@@ -217,4 +225,5 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
 )
 
 encode_up = UP.encode
-encode_down, decode_down = DOWN.encode, DOWN.decode
+encode_down = DOWN.encode
+decode_down = DOWN.decode

@@ -1,7 +1,7 @@
-"""The station's short ways through the host link's codec, for what comes or goes once per message or acknowledgement.
+"""The station's fast paths through the host-link codec, for work done once per message or acknowledgement.
 
-Items are encoded once, where a message enters the system; `encode_msg` only splices those bytes behind a head
-(hot-path.md rule 4), so a MSG frame costs a station the same whatever the bodies are.
+An item is encoded once, at the station where the message enters the system. `encode_msg` only concatenates such bytes
+behind a header, so building a MSG frame involves no per-body encoding.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from roamcast.middleware.model.rows import Item
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import INT64_MAX, INT64_MIN
-from roamcast.transport.wire.cbor import ENDED, Reader, read_whole
+from roamcast.transport.wire.cbor import TRUNCATED, Reader, read_whole
 from roamcast.transport.wire.host import UP, plain_item, read_item
 
 _ACK_HEAD: Final = b"\x83\x02"
@@ -26,23 +26,24 @@ _SMALL: Final = [dumps(n) for n in range(256)]
 
 
 def encode_item(item: Item) -> bytes:
-    """The final bytes of a message as hosts receive it: made once, stored, spliced, never decoded by a station."""
+    """Encode a message as hosts will receive it. Stations store and forward these bytes without decoding them."""
     data = dumps(plain_item(item))
-    ensure(len(data) <= limits.ITEM_BYTES_MAX, f"own item of {len(data)} bytes is too large")
+    ensure(len(data) <= limits.ITEM_BYTES_MAX, f"outgoing item of {len(data)} bytes is too large")
     return data
 
 
 def decode_item(data: bytes) -> Item:
-    """The message in the bytes of `encode_item`. Raises DecodeError."""
+    """Decode the result of `encode_item`. Raises DecodeError."""
     return read_whole(data, limits.ITEM_BYTES_MAX, read_item)
 
 
 def encode_msg(prev: int, last: int, entries: Sequence[tuple[int, bytes]]) -> bytes:
-    """A MSG frame from items that are encoded already.
+    """Build a MSG frame from encoded items.
 
     Args:
-        prev, last: positions; the frame holds what its hosts are owed in (prev, last].
-        entries: (position, bytes of the item), positions ascending within (prev, last].
+        prev: the position up to which earlier frames reached.
+        last: the position up to which this frame reaches.
+        entries: (position, encoded item) of the recipients' messages in (prev, last], in ascending order.
     """
     parts = [_MSG_HEAD, dumps(prev), dumps(last), _array_head(2 * len(entries))]
     at = prev
@@ -54,7 +55,7 @@ def encode_msg(prev: int, last: int, entries: Sequence[tuple[int, bytes]]) -> by
     data = b"".join(parts)
     ensure(
         len(entries) <= limits.MSG_ENTRIES_MAX and len(data) <= limits.DOWN_FRAME_BYTES_MAX,
-        f"own MSG of {len(entries)} entries, {len(data)} bytes is too large",
+        f"outgoing MSG of {len(entries)} entries, {len(data)} bytes is too large",
     )
     return data
 
@@ -66,16 +67,16 @@ def _array_head(count: int) -> bytes:
 
 
 def decode_up(data: bytes) -> UpFrame:
-    """The frame that a host sent. Raises DecodeError.
+    """Decode a frame from a host. Raises DecodeError.
 
-    ACK is the hot case and has one form of at most 20 bytes, read at once; whatever is odd about it, the table tells.
+    ACK is by far the most frequent frame and is read directly. An unusual ACK falls back to the general decoder.
     """
     if data[:2] == _ACK_HEAD and len(data) <= 20:
         reader = Reader(data, 2)
         try:
-            e, c = reader.integers(2)
-        except (DecodeError, *ENDED):
+            epoch, cursor = reader.integers(2)
+        except (DecodeError, *TRUNCATED):
             return UP.decode(data)
-        if reader.pos == len(data) and 0 <= e <= INT64_MAX and INT64_MIN <= c <= INT64_MAX:
-            return Ack(e, c)
+        if reader.pos == len(data) and 0 <= epoch <= INT64_MAX and INT64_MIN <= cursor <= INT64_MAX:
+            return Ack(epoch, cursor)
     return UP.decode(data)

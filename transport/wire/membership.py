@@ -1,9 +1,4 @@
-"""Codec of what stations say of the group: the view in CLAIMS, records for an heir, slots, the snapshot.
-
-Codec of the link between a newcomer and its sponsor: frames of `middleware.membership.frames`.
-
-A table for each direction: what comes from the newcomer is small, and nothing else counts on its connection.
-"""
+"""Layouts of the membership frames: the view in CLAIMS, custody records for a successor, slots and snapshots."""
 
 from __future__ import annotations
 
@@ -14,14 +9,12 @@ from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model import station_frames as frames
-from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
 from roamcast.transport import limits
-from roamcast.transport.limits import ENDPOINT_BYTES_MAX, KEY_BYTES, PLACE_MAX, SLOT_MAX, STATIONS_MAX
+from roamcast.transport.limits import PLACE_MAX, SLOT_MAX, STATIONS_MAX
 from roamcast.transport.wire.cbor import BYTES, Reader
-from roamcast.transport.wire.config import ENTRY
 from roamcast.transport.wire.fields import (
     EXT,
     MEMBER,
@@ -39,44 +32,16 @@ from roamcast.transport.wire.fields import (
 from roamcast.transport.wire.schema import (
     COUNTER,
     FLAG,
-    NAME,
     NATURAL,
     SLOT,
     UINT64,
-    VERSION,
     Field,
     Layout,
-    Link,
     array,
     group,
     integer,
     optional,
-    sentence,
-    text,
 )
-
-JOIN_BYTES_MAX: Final = 2_048
-"""A Join: two endpoints, three keys, an id, and what a newer minor version may add."""
-
-SIGNING_KEY_SIGNS: Final = 64
-"""An Ed25519 public key in hexadecimal."""
-
-_ENDPOINT, _KEY = text(1, ENDPOINT_BYTES_MAX), text(KEY_BYTES, KEY_BYTES)
-_SIGNING_KEY = text(SIGNING_KEY_SIGNS, SIGNING_KEY_SIGNS)
-_CODE, _TEXT = sentence(limits.CODE_BYTES_MAX), sentence(limits.TEXT_BYTES_MAX)
-
-JOIN: Final[Link[Join]] = Link(
-    JOIN_BYTES_MAX, Layout(80, Join, VERSION, NAME, UINT64, _ENDPOINT, _ENDPOINT, _KEY, _KEY, _SIGNING_KEY)
-)
-JOIN_ANSWER: Final[Link[Joined | JoinRefused]] = Link(
-    limits.PEER_FRAME_BYTES_MAX,
-    Layout(81, Joined, MEMBER, NAME, array(ENTRY, limits.STATIONS_MAX)),
-    Layout(82, JoinRefused, _CODE, _TEXT, FLAG),
-)
-
-encode_join, decode_join = JOIN.encode, JOIN.decode
-encode_join_answer, decode_join_answer = JOIN_ANSWER.encode, JOIN_ANSWER.decode
-
 
 RECORD_STATES: Final = ("open", "moved", "done", "tomb")
 """Indexed by the number on the wire."""
@@ -85,10 +50,10 @@ RECORD_STATES: Final = ("open", "moved", "done", "tomb")
 # ---- the view in CLAIMS ----
 
 
-def _check(reader: Reader, *sets: Iterable[int]) -> None:
-    """Each set holds all of the next one."""
+def _check_nested(reader: Reader, *sets: Iterable[int]) -> None:
+    """Raise DecodeError unless each set contains the next."""
     if not all(set(inner).issubset(outer) for outer, inner in pairwise(sets)):
-        raise reader.refuse("a view that contradicts itself")
+        raise reader.error("a view that contradicts itself")
 
 
 _CLOSING = record(Closing, MEMBER, SLOT, COUNTER, COUNTER, VECTOR)
@@ -101,10 +66,10 @@ def _read_view(reader: Reader) -> GroupView:
         return GroupView(SLOTS.read(reader))
     view: GroupView = _WHOLE_VIEW.read(reader)
     if view == GroupView(view.members):
-        raise reader.refuse("a view that says no more than its members")
-    _check(reader, view.members, view.closed, view.final)
-    _check(reader, view.closed, view.released, view.off)
-    _check(reader, view.closed, [closing.slot for closing in view.closings])
+        raise reader.error("a view with only members must use the short form")
+    _check_nested(reader, view.members, view.closed, view.final)
+    _check_nested(reader, view.closed, view.released, view.off)
+    _check_nested(reader, view.closed, [closing.slot for closing in view.closings])
     return view
 
 
@@ -117,7 +82,7 @@ def _plain_view(view: GroupView | None) -> Any:
 GROUP_VIEW = Field(_read_view, _plain_view)
 
 
-# ---- records for an heir ----
+# ---- custody records for a successor ----
 
 
 def _read_state(reader: Reader) -> str:
@@ -163,12 +128,12 @@ _IMAGE = record(
 _SPOOL = ascending(group(_PLACE, SPOOL_ITEM), limits.SPOOL_ENTRIES_MAX, itemgetter(0))
 
 
-# ---- the snapshot for a newcomer ----
+# ---- the snapshot for a joining station ----
 
 
 def _read_placed(reader: Reader) -> tuple[int, Row]:
     if reader.count(3) != 3:
-        raise reader.refuse("array of 3 expected")
+        raise reader.error("array of 3 expected")
     return NATURAL.read(reader), read_row(reader, SLOT.read(reader))
 
 
@@ -178,7 +143,7 @@ def _plain_placed(placed: tuple[int, Row]) -> list[Any]:
 
 
 def _by_slot(value: Field) -> Field:
-    """Slot and value, slots ascending; a dict in Python."""
+    """Return a field for a dict keyed by slot, encoded as [slot, value] pairs in ascending order."""
     lines = ascending(group(MEMBER, value), STATIONS_MAX, itemgetter(0))
     return Field(lambda reader: dict(lines.read(reader)), lambda values: lines.plain(values.items()))
 
@@ -195,8 +160,8 @@ _VIEW = record(View, SLOTS, _CLOSED, _FINAL, _SLOT_SET, _SLOT_SET, FLAG, SLOT, S
 
 def _read_durable_view(reader: Reader) -> View:
     view: View = _VIEW.read(reader)
-    _check(reader, view.members, view.closed, view.final, view.dropped)
-    _check(reader, view.closed, view.released)
+    _check_nested(reader, view.members, view.closed, view.final, view.dropped)
+    _check_nested(reader, view.closed, view.released)
     return view
 
 
@@ -205,7 +170,7 @@ def _read_taken(reader: Reader) -> tuple[tuple[int, int], ...]:
     before = 0
     for first, last in ranges:
         if not before < first <= last:
-            raise reader.refuse("ranges are not ascending, or not apart")
+            raise reader.error("ranges are not ascending, or they touch")
         before = last + 1
     return ranges
 

@@ -1,4 +1,4 @@
-"""Codec of the station link: frames of `middleware.station_frames` to bytes and back."""
+"""Codec of the station link, whose frames are in `middleware/model/station_frames.py`."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ from roamcast.transport.wire.schema import (
 
 
 class _BatchLayout(Layout[frames.DataBatch]):
-    """DATA: the origin stands once in the frame; the rows carry the rest, their numbers as differences."""
+    """DATA, which states the origin once, and the numbers of its log entries as differences."""
 
     def read(self, reader: Reader) -> frames.DataBatch:
         origin = SLOT.read(reader)
@@ -68,10 +68,11 @@ class _BatchLayout(Layout[frames.DataBatch]):
 
 
 class _BodyLayout(Layout[frames.Body]):
-    """BODY: the origin stands once in the frame."""
+    """BODY, which states the origin once for all its bodies."""
 
     def read(self, reader: Reader) -> frames.Body:
-        origin, since = SLOT.read(reader), NATURAL.read(reader)
+        origin = SLOT.read(reader)
+        since = NATURAL.read(reader)
         bodies = tuple([SpoolItem(origin, n, item, len(item)) for n, item in _BODIES.read(reader)])
         return frames.Body(origin, since, bodies, NUMBERS.read(reader))
 
@@ -83,7 +84,7 @@ def _plain_body(body: SpoolItem) -> tuple[int, bytes]:
 
 AUDIENCES_MAX = 64
 MARK_MAX = (1 << 48) - 1
-"""Of a layout of clusters and its members."""
+"""The largest digest of a cluster layout and its members."""
 
 _BODY = group(COUNTER, octets(1, limits.ITEM_BYTES_MAX))
 _BODIES = ascending(_BODY, limits.NUMBERS_MAX, itemgetter(0))
@@ -94,12 +95,13 @@ def _plain_rows(rows: tuple[Row, ...]) -> list[Any]:
     return [plain_row(row, rows[at - 1].n if at else 0) for at, row in enumerate(rows)]
 
 
-_ROWS = Field(lambda reader: (), _plain_rows)
+_ROWS = Field(lambda reader: (), _plain_rows)  # read by _BatchLayout
 _WANT = array(SLOT, limits.STATIONS_MAX)
 _BEYOND = optional(record(Beyond, integer(1, MARK_MAX), PAIRS, PAIRS, PAIRS, SLOTS))
 _AUDIENCES = ascending(integer(0, limits.UINT32_MAX), AUDIENCES_MAX, int)
 _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
-_CODE, _TEXT = sentence(limits.CODE_BYTES_MAX), sentence(limits.TEXT_BYTES_MAX)
+_CODE = sentence(limits.CODE_BYTES_MAX)
+_TEXT = sentence(limits.TEXT_BYTES_MAX)
 
 PEER: Final[Link[frames.StationFrame]] = Link(
     limits.PEER_FRAME_BYTES_MAX,
@@ -120,8 +122,16 @@ PEER: Final[Link[frames.StationFrame]] = Link(
     Layout(
         47,
         LiveCast,
-        *(NATURAL, NATURAL, LIVE_PAST, PAIRS, NATURAL, NATURAL, integer(0, limits.UINT32_MAX)),
-        *(LIVE_KIND, NATURAL, octets(0, limits.BODY_BYTES_MAX)),
+        NATURAL,
+        NATURAL,
+        LIVE_PAST,
+        PAIRS,
+        NATURAL,
+        NATURAL,
+        integer(0, limits.UINT32_MAX),
+        LIVE_KIND,
+        NATURAL,
+        octets(0, limits.BODY_BYTES_MAX),
     ),
     Layout(48, frames.HandoffReq, MH, NATURAL, NATURAL, POSITION, NATURAL, array(PART, limits.SPOOL_PARTS_MAX)),
     Layout(49, frames.State, MH, NATURAL, VECTOR, VECTOR, NATURAL, MESSAGE, FLAG, NATURAL, PART, EXT),
@@ -147,4 +157,5 @@ PEER: Final[Link[frames.StationFrame]] = Link(
     *GROUP_LAYOUTS,
 )
 
-encode_peer, decode_peer = PEER.encode, PEER.decode
+encode_peer = PEER.encode
+decode_peer = PEER.decode

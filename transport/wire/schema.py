@@ -1,8 +1,13 @@
-"""How frames stand on the wire, for both directions at once.
+"""Declarative frame layouts, from which both encoder and decoder follow.
 
-A frame is a CBOR array: its kind, the fields of its dataclass in their order, then at most eight elements of a newer
-minor version, which are ignored. A `Field` says how one value is read (type, range, size) and how it is made plain for
-the encoder; a `Layout` is one frame, a `Link` the table of all frames that may come one way.
+A frame is a CBOR array: its kind number, the fields of its dataclass in order, then up to eight elements of a newer
+minor version, which are skipped.
+
+- A `Field` describes one value: its type and limits.
+- A `Layout` describes one frame.
+- A `Link` is the table of all frames that may travel in one direction on a connection.
+
+A *plain* value consists only of types that cbor2 encodes directly: integers, strings, bytes, lists and the like.
 """
 
 from __future__ import annotations
@@ -17,64 +22,66 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
-from roamcast.transport.wire.cbor import ENDED, FALSE, NULL, TRUE, Reader, read_whole
+from roamcast.transport.wire.cbor import FALSE, NULL, TRUE, TRUNCATED, Reader, read_whole
 
 F = TypeVar("F")
 
 
-def _as_it_is(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value
 
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """How one value is read, and what the encoder is given for it."""
+    """The codec of one value."""
 
     read: Callable[[Reader], Any]
-    plain: Callable[[Any], Any] = _as_it_is
+    """Reads and validates the value."""
+    plain: Callable[[Any], Any] = _identity
+    """Converts the value to its plain form, for the encoder."""
 
 
-def integer(least: int, most: int) -> Field:
-    """An integer within least..most."""
-    return Field(lambda reader: reader.integer(least, most))
+def integer(minimum: int, maximum: int) -> Field:
+    """Return a field for an integer in the inclusive range."""
+    return Field(lambda reader: reader.integer(minimum, maximum))
 
 
-def text(least: int, most: int) -> Field:
-    """A text of least..most bytes."""
-    return Field(lambda reader: reader.text(least, most))
+def text(minimum: int, maximum: int) -> Field:
+    """Return a field for UTF-8 text whose length in bytes is in the inclusive range."""
+    return Field(lambda reader: reader.text(minimum, maximum))
 
 
-def sentence(most: int) -> Field:
-    """A text for a person; the sender cuts it at `most` bytes."""
-    return Field(lambda reader: reader.text(0, most), lambda value: value.encode()[:most].decode(errors="ignore"))
+def sentence(maximum: int) -> Field:
+    """Return a field for human-readable text, which the encoder truncates to the limit in bytes."""
+    return Field(lambda reader: reader.text(0, maximum), lambda value: value.encode()[:maximum].decode(errors="ignore"))
 
 
-def octets(least: int, most: int) -> Field:
-    """A byte string of least..most bytes."""
-    return Field(lambda reader: reader.octets(least, most))
+def octets(minimum: int, maximum: int) -> Field:
+    """Return a field for a byte string whose length is in the inclusive range."""
+    return Field(lambda reader: reader.octets(minimum, maximum))
 
 
 def group(*parts: Field) -> Field:
-    """An array of exactly these parts, a tuple in Python."""
+    """Return a field for a tuple, encoded as an array of exactly these parts."""
 
     def read(reader: Reader) -> tuple[Any, ...]:
         if reader.count(len(parts)) != len(parts):
-            raise reader.refuse(f"array of {len(parts)} expected")
+            raise reader.error(f"array of {len(parts)} expected")
         return tuple([part.read(reader) for part in parts])
 
     return Field(read, lambda values: [part.plain(value) for part, value in zip(parts, values, strict=True)])
 
 
-def array(element: Field, most: int) -> Field:
-    """An array of at most `most` elements, a tuple in Python."""
+def array(element: Field, maximum: int) -> Field:
+    """Return a field for a tuple of limited length, encoded as an array."""
     return Field(
-        lambda reader: tuple([element.read(reader) for _ in range(reader.count(most))]),
+        lambda reader: tuple([element.read(reader) for _ in range(reader.count(maximum))]),
         lambda values: [element.plain(value) for value in values],
     )
 
 
 def optional(field: Field) -> Field:
-    """The field, or null for None."""
+    """Return a field that also allows None, encoded as null."""
 
     def read(reader: Reader) -> Any:
         if reader.data[reader.pos] == NULL:
@@ -86,19 +93,19 @@ def optional(field: Field) -> Field:
 
 
 def _read_pairs(reader: Reader) -> tuple[tuple[int, int], ...]:
-    """Flat array slot, n, slot, n ... as pairs; slots strictly ascending."""
+    """Read the flat array [slot, n, slot, n, ...] as pairs. Slots must be strictly ascending."""
     count = reader.count(2 * limits.STATIONS_MAX)
     if count & 1:
-        raise reader.refuse("slot without a number")
+        raise reader.error("slot without a number")
     values = reader.integers(count)
     pairs = tuple(zip(values[::2], values[1::2], strict=True))
     before = -1
     for slot, n in pairs:
         if slot <= before or not 0 <= n <= limits.COUNTER_MAX:
-            raise reader.refuse("slots not ascending, or a number out of range")
+            raise reader.error("slots not ascending, or a number out of range")
         before = slot
     if before > limits.SLOT_MAX:
-        raise reader.refuse(f"slot {before} is not within 0..{limits.SLOT_MAX}")
+        raise reader.error(f"slot {before} is not within 0..{limits.SLOT_MAX}")
     return pairs
 
 
@@ -114,7 +121,7 @@ VERSION = group(integer(0, limits.VERSION_MAX), integer(0, limits.VERSION_MAX))
 
 
 class Layout(Generic[F]):
-    """One frame: its kind number, its dataclass, its fields in the order of the dataclass."""
+    """The encoding of one frame: its kind number, its dataclass, and one `Field` per dataclass field, in order."""
 
     def __init__(self, kind: int, frame: type[F], *parts: Field) -> None:
         self.kind = kind
@@ -124,17 +131,17 @@ class Layout(Generic[F]):
         ensure(len(self._names) == len(parts), f"{frame.__name__}: one layout part for each field")
 
     def read(self, reader: Reader) -> F:
-        """The frame whose kind has just been read."""
+        """Read the frame's fields. The cursor is just past the kind number."""
         return self.frame(*[part.read(reader) for part in self.parts])
 
     def encode(self, frame: F) -> bytes:
-        """The bytes of the frame."""
+        """Return the encoded frame."""
         plain = [part.plain(getattr(frame, name)) for part, name in zip(self.parts, self._names, strict=True)]
         return dumps([self.kind, *plain])
 
 
 class Link(Generic[F]):
-    """All frames that may come one way over one kind of connection."""
+    """The codec of all frames that may travel in one direction on a connection."""
 
     def __init__(self, bytes_max: int, *layouts: Layout[Any]) -> None:
         self.layouts = layouts
@@ -144,20 +151,20 @@ class Link(Generic[F]):
         self._elements_max = 1 + max(len(layout.parts) for layout in layouts) + limits.EXTRA_ELEMENTS_MAX
 
     def mark(self, frame: type[F]) -> bytes:
-        """What every frame of this type has from its second byte on."""
+        """Return the encoded kind number, which follows the first byte of every frame of this type."""
         return dumps(self._by_frame[frame].kind)
 
     def encode(self, frame: F) -> bytes:
-        """The bytes of one of our own frames."""
+        """Return the encoded frame. Raises InvariantError if it exceeds the link's size limit."""
         data = self._by_frame[type(frame)].encode(frame)
-        ensure(len(data) <= self._bytes_max, f"own {type(frame).__name__} of {len(data)} bytes is too large")
+        ensure(len(data) <= self._bytes_max, f"outgoing {type(frame).__name__} of {len(data)} bytes is too large")
         return data
 
     def decode(self, data: bytes) -> F:
-        """The frame that `data` is.
+        """Return the frame that `data` encodes.
 
         Raises:
-            DecodeError: for every byte string that is no frame of this link (`UnknownKind`, `OtherVersion` among them).
+            DecodeError: `data` is not a frame of this link. `UnknownKind` and `OtherVersion` are special cases.
         """
         return read_whole(data, self._bytes_max, self._read)
 
@@ -170,9 +177,9 @@ class Link(Generic[F]):
         start = reader.pos
         try:
             if count <= len(layout.parts):
-                raise reader.refuse(f"{count} elements, {1 + len(layout.parts)} expected")
+                raise reader.error(f"{count} elements, {1 + len(layout.parts)} expected")
             frame: F = layout.read(reader)
-        except (DecodeError, *ENDED):
+        except (DecodeError, *TRUNCATED):
             if VERSION in layout.parts:
                 _refuse_other_major(Reader(reader.data, start))
             raise
@@ -181,8 +188,8 @@ class Link(Generic[F]):
 
 
 def _refuse_other_major(reader: Reader) -> None:
-    """A handshake begins with its version, so that even a layout of the future can be told what is spoken here."""
-    theirs = VERSION.read(reader)
-    if theirs[0] != PROTOCOL_VERSION[0]:
-        ours, other = (".".join(map(str, version)) for version in (PROTOCOL_VERSION, theirs))
-        raise OtherVersion(reader.pos, f"version {other} is spoken there, {ours} here")
+    """Raise OtherVersion if an unreadable handshake is of another major version. Every handshake starts with that."""
+    version = VERSION.read(reader)
+    if version[0] != PROTOCOL_VERSION[0]:
+        ours, theirs = (".".join(map(str, numbers)) for numbers in (PROTOCOL_VERSION, version))
+        raise OtherVersion(reader.pos, f"unsupported protocol version {theirs}; this side speaks {ours}")

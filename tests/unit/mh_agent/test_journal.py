@@ -18,8 +18,9 @@ from roamcast.mh_agent.cli import main
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.delivery_log import GAP, GIVEN, LOST, SENT
 from roamcast.middleware.model.host_frames import Ack, Data, Hello, Reset, Uack
+from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.files import FolderInUse
-from roamcast.transport.segment.reader import Segment, read_segment
+from roamcast.transport.segment.reader import read_segment
 
 ORDER = {GIVEN: ("e", "c", "slot", "n", "host32", "number"), SENT: ("number", "e", "c", "addressee"), GAP: ("e", "c")}
 

@@ -1,4 +1,4 @@
-"""The codec: both directions, and refusal of everything that is not exactly one frame."""
+"""Every frame survives a round trip, and anything that is not exactly one frame is refused."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ every_frame = pytest.mark.parametrize(("decode", "data", "frame"), CASES)
 
 
 @every_frame
-def test_a_frame_comes_back_as_it_was(decode: Any, data: bytes, frame: Any) -> None:
+def test_round_trip(decode: Any, data: bytes, frame: Any) -> None:
     assert decode(data) == frame
 
 
@@ -58,14 +58,14 @@ def test_every_truncation_is_refused(decode: Any, data: bytes, frame: Any) -> No
 
 
 @every_frame
-def test_bytes_behind_a_frame_are_refused(decode: Any, data: bytes, frame: Any) -> None:
+def test_trailing_bytes_are_refused(decode: Any, data: bytes, frame: Any) -> None:
     for more in (b"\x00", b"\xf6", b"\xff", data):
         with pytest.raises(DecodeError, match="bytes after the frame"):
             decode(data + more)
 
 
 @every_frame
-def test_elements_of_a_newer_minor_version_are_stepped_over(decode: Any, data: bytes, frame: Any) -> None:
+def test_elements_of_a_newer_minor_version_are_skipped(decode: Any, data: bytes, frame: Any) -> None:
     plain = loads(data)
     for extra in ([7], [None, "new", b"x" * 900, -1, True, [1, [2, [3, [4]]]], 0, 1 << 63]):
         assert decode(dumps(plain + extra)) == frame
@@ -75,7 +75,7 @@ def test_elements_of_a_newer_minor_version_are_stepped_over(decode: Any, data: b
 
 
 @every_frame
-def test_a_field_too_few_is_refused(decode: Any, data: bytes, frame: Any) -> None:
+def test_a_missing_field_is_refused(decode: Any, data: bytes, frame: Any) -> None:
     plain = loads(data)
     if len(plain) > 1:
         with pytest.raises(DecodeError):
@@ -93,9 +93,7 @@ def test_integers_not_in_their_shortest_form_are_refused(decode: Any, data: byte
 
 
 @every_frame
-def test_a_changed_byte_gives_a_decode_error_or_the_one_form_of_another_frame(
-    decode: Any, data: bytes, frame: Any
-) -> None:
+def test_a_changed_byte_gives_a_decode_error_or_another_canonical_frame(decode: Any, data: bytes, frame: Any) -> None:
     link = next(link for link, examples in golden.LINKS if frame in examples.values())
     for at, old in enumerate(data):
         for value in {old ^ 1 << bit for bit in range(8)} | {0x18, 0x19, 0x1A, 0x1B, 0x1F, 0x9F, 0xFF} - {old}:
@@ -105,11 +103,11 @@ def test_a_changed_byte_gives_a_decode_error_or_the_one_form_of_another_frame(
             except DecodeError as error:
                 assert 0 <= error.offset <= len(data)
                 continue
-            if loads(again) == loads(changed):  # else elements of a newer version were stepped over
-                assert again == changed
+            # Different bytes must mean different content: elements of a newer version were skipped.
+            assert again == changed or loads(again) != loads(changed)
 
 
-def test_the_error_says_where_and_why_and_has_a_code_for_the_wire() -> None:
+def test_the_error_has_offset_reason_and_wire_code() -> None:
     with pytest.raises(DecodeError) as caught:
         decode_up(dumps([3, 1, 2, 3, 4, b"body"]))
     assert isinstance(caught.value, RemoteProtocolError)
@@ -118,7 +116,7 @@ def test_the_error_says_where_and_why_and_has_a_code_for_the_wire() -> None:
     assert caught.value.offset == 5
 
 
-def test_an_unknown_kind_is_told_apart_from_a_broken_frame() -> None:
+def test_an_unknown_kind_has_its_own_error() -> None:
     for data in (dumps([7, 1]), dumps([200]), dumps([1 << 63, "x"])):
         with pytest.raises(UnknownKind) as caught:
             decode_up(data)
@@ -127,7 +125,7 @@ def test_an_unknown_kind_is_told_apart_from_a_broken_frame() -> None:
         decode_up(encode_down(hf.Left()))  # a frame of the other direction
 
 
-def test_handshakes_of_another_major_version_are_told_apart() -> None:
+def test_a_handshake_of_another_major_version_has_its_own_error() -> None:
     hello = hf.Hello((2, 3), "anna", 1, False, 1, 1, 0, 0, 1, 5)
     assert decode_up(encode_up(hello)) == hello  # the layout still fits: the core answers
     for data, decode in (
@@ -137,7 +135,7 @@ def test_handshakes_of_another_major_version_are_told_apart() -> None:
         (dumps([8, [2, 0]]), decode_down),
         (dumps([32, [2, 0], "group"]), decode_peer),
     ):
-        with pytest.raises(OtherVersion, match=r"version \d\.\d is spoken there, 1\.1 here") as caught:
+        with pytest.raises(OtherVersion, match=r"version \d\.\d; this side speaks 1\.1") as caught:
             decode(data)
         assert caught.value.code == "version"
     for data in (dumps([1, 2, "anna"]), dumps([1, [1, 0], "anna"]), dumps([1])):  # no version; ours, but broken
@@ -170,7 +168,7 @@ def test_the_largest_message_fits_every_link() -> None:
     subscribed = replace(value, kind=Kind.SUB, body=b"")
     both = ((limits.INT64_MAX, subscribed), (limits.INT64_MAX, value))
     pair = encode_msg(limits.INT64_MIN, top, [(at, encode_item(one)) for at, one in both])
-    assert decode_down(pair) == hf.Msg(limits.INT64_MIN, top, both), "they cannot be parted"
+    assert decode_down(pair) == hf.Msg(limits.INT64_MIN, top, both), "the two must fit in one frame"
     stamp = tuple((slot, limits.COUNTER_MAX) for slot in range(1024))
     row = Row(1, 1, stamp, top, Kind.MAIL, top, limits.UINT64_MAX, top, (top, top), top, coded, len(coded))
     batch = sf.DataBatch(1, (row,))
@@ -182,7 +180,7 @@ def test_a_body_above_the_limit_is_refused() -> None:
         decode_up(dumps([3, 1, 1, 0, None, bytes(262_145)]))
 
 
-def test_an_own_frame_above_the_limit_is_a_bug_of_ours() -> None:
+def test_an_oversize_outgoing_frame_is_an_invariant_error() -> None:
     with pytest.raises(InvariantError):
         encode_up(hf.Data(1, 1, 0, None, bytes(limits.UP_FRAME_BYTES_MAX)))
     with pytest.raises(InvariantError):
@@ -219,7 +217,7 @@ def test_msg_of_any_number_of_entries(count: int) -> None:
     assert decode_down(data) == frame
 
 
-def test_positions_that_do_not_ascend_are_never_sent_as_others() -> None:
+def test_positions_that_do_not_ascend_are_not_encoded_as_valid_ones() -> None:
     coded = encode_item(BROADCAST)
     for position in (100, 99, -200):
         with pytest.raises(DecodeError):
@@ -233,7 +231,7 @@ def test_positions_that_do_not_ascend_are_never_sent_as_others() -> None:
         [-1, [3, 1, "anna", 1, 1, 0, b""]],
         [11, [3, 1, "anna", 1, 1, 0, b""]],  # above last
         [1],
-        [1, [3, 1, "anna", 1, 1, 3, b""]],  # no host is given a row of that kind
+        [1, [3, 1, "anna", 1, 1, 3, b""]],  # hosts never receive that kind
         [1, [3, 0, "anna", 1, 1, 0, b""]],
         [1, [3, 1, "", 1, 1, 0, b""]],
         [1, [3, 1, "anna", 1 << 32, 1, 0, b""]],
@@ -246,7 +244,7 @@ def test_msg_with_a_bad_entry_is_refused(entries: list[Any]) -> None:
         decode_down(dumps([9, 100, 110, entries]))
 
 
-def test_msg_that_goes_back_is_refused() -> None:
+def test_msg_with_last_below_prev_is_refused() -> None:
     with pytest.raises(DecodeError, match="above the frame's last"):
         decode_down(dumps([9, 100, 99, []]))
 
@@ -277,7 +275,7 @@ def test_a_bad_row_is_refused(rows: list[Any]) -> None:
         decode_peer(dumps([40, 3, rows, []]))
 
 
-def test_ext_keys_have_one_order_and_none_comes_twice() -> None:
+def test_ext_keys_are_sorted_and_unique() -> None:
     state = sf.State((1, 1), 1, (), (), 0, (0, 0), False, 0, 0, {"b": b"1", "aa": b"2", "a": b"3"})
     data = encode_peer(state)
     assert list(loads(data)[-1]) == ["a", "b", "aa"]
@@ -285,11 +283,11 @@ def test_ext_keys_have_one_order_and_none_comes_twice() -> None:
     plain = loads(data)[:-1]
     head = dumps([*plain, None])[:-1]
     for pairs in ((b"\x61b\x40", b"\x61a\x40"), (b"\x61a\x40", b"\x61a\x40"), (b"\x62aa\x40", b"\x61b\x40")):
-        with pytest.raises(DecodeError, match="doubled or out of order"):
+        with pytest.raises(DecodeError, match="duplicated or out of order"):
             decode_peer(head + b"\xa2" + b"".join(pairs))
 
 
-def test_a_long_sentence_is_cut_by_the_sender_between_two_signs() -> None:
+def test_long_text_is_truncated_at_a_character_boundary() -> None:
     frame = decode_down(encode_down(hf.Refused("c" * 100, "\u96ea" * 400)))
     assert frame == hf.Refused("c" * 64, "\u96ea" * 170)
 
@@ -332,18 +330,18 @@ stamps = st.dictionaries(slots, counters, max_size=6).map(lambda entries: tuple(
 
 
 @given(items)
-def test_any_item_comes_back(item: Item) -> None:
+def test_any_item_round_trips(item: Item) -> None:
     assert decode_item(encode_item(item)) == item
 
 
 @given(naturals, naturals, positions, st.none() | names, st.binary(max_size=300))
-def test_any_data_comes_back(e: int, number: int, c: int, to: str | None, body: bytes) -> None:
+def test_any_data_round_trips(e: int, number: int, c: int, to: str | None, body: bytes) -> None:
     frame = hf.Data(e, number, c, to, body)
     assert decode_up(encode_up(frame)) == frame
 
 
 @given(positions, st.lists(st.tuples(st.integers(1, 1 << 50), items), max_size=8))
-def test_any_msg_comes_back(prev: int, steps: list[tuple[int, Item]]) -> None:
+def test_any_msg_round_trips(prev: int, steps: list[tuple[int, Item]]) -> None:
     entries, at = [], prev
     for step, item in steps:
         at += step
@@ -357,13 +355,13 @@ def test_any_msg_comes_back(prev: int, steps: list[tuple[int, Item]]) -> None:
 @given(
     slots, st.lists(counters, unique=True, max_size=5), stamps, st.sampled_from(Kind), st.binary(max_size=50), positions
 )
-def test_any_batch_comes_back(origin: int, numbers: list[int], stamp: Any, kind: Kind, item: bytes, c: int) -> None:
+def test_any_batch_round_trips(origin: int, numbers: list[int], stamp: Any, kind: Kind, item: bytes, c: int) -> None:
     rows = tuple(Row(origin, n, stamp, 5, kind, 7, 1 << 63, 9, (3, c), 1, item, len(item)) for n in sorted(numbers))
     assert decode_peer(encode_peer(sf.DataBatch(origin, rows))) == sf.DataBatch(origin, rows)
 
 
 def test_an_agent_reads_a_message_in_30_microseconds() -> None:
-    """Overview 11, on pure-Python CBOR as on any other. A budget of ten times what was measured (3 us)."""
+    """The budget is ten times the measured 3 us, and holds with pure-Python cbor2 too."""
     frame = encode_msg(0, 300, [(position, encode_item(BROADCAST)) for position in range(1, 301)])
     best = float("inf")
     for _ in range(5):

@@ -1,4 +1,4 @@
-"""Key pairs and the credential: what an agent reads, and what it refuses without showing a secret."""
+"""Key pairs and credentials are validated, and errors never show a secret."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def test_a_secret_that_others_can_read_is_refused(tmp_path: Path, mode: int) -> 
         ("format = 1\n", "", "format must be 1"),
         ('group = "fleet"', 'group = "../x"', "group must be a name"),
         ('name = "ann"', "name = 7", "name must be a name"),
-        (f'public = "{KEYS.public}"', f'public = "{OTHER.public}"', "does not belong"),
-        (f'public = "{KEYS.public}"', 'public = "short"', "public must be a key of 40 signs"),
+        (f'public = "{KEYS.public}"', f'public = "{OTHER.public}"', "does not match"),
+        (f'public = "{KEYS.public}"', 'public = "short"', "public must be a key of 40 characters"),
         (f'secret = "{KEYS.secret}"', f"secret = '{'~' * 40}'", "secret must be a key"),
         (f'secret = "{KEYS.secret}"', f"secret = '{'#' * 40}'", "secret must be a key"),
         ("last = 3", "last = 1024", "last must be an integer from 0 to 1023"),
@@ -61,7 +61,7 @@ def test_a_secret_that_others_can_read_is_refused(tmp_path: Path, mode: int) -> 
         ("slot = 3", 'slot = "3"', "stations 1: slot must be an integer"),
         ("tcp://10.0.0.3:7001", "ipc:///tmp/x", "stations 1: endpoint must be of the form tcp://ADDRESS:PORT"),
         ("[[stations]]", "[stations]", "stations must be an array"),
-        ("[[stations]]", "[[others]]", "stations must be at least one"),
+        ("[[stations]]", "[[others]]", "stations must be a non-empty list"),
         ("last = 3", "last = ", "is damaged"),
     ],
     ids=range(15),
@@ -76,11 +76,11 @@ def test_a_wrong_field_is_named_and_no_secret_is_shown(tmp_path: Path, old: str,
 
 
 def test_two_stations_with_one_slot_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(KeyFileError, match="a slot of its own"):
+    with pytest.raises(KeyFileError, match="no slot occurs twice"):
         read_credential(write(tmp_path / "ann", GOOD + GOOD[GOOD.index("[[stations]]") :]))
 
 
-def test_a_file_that_is_missing_too_large_or_no_text_is_refused(tmp_path: Path) -> None:
+def test_a_missing_oversize_or_binary_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(KeyFileError, match="No such file"):
         read_credential(tmp_path / "none")
     with pytest.raises(KeyFileError, match="larger than"):
@@ -91,18 +91,18 @@ def test_a_file_that_is_missing_too_large_or_no_text_is_refused(tmp_path: Path) 
         read_credential(binary)
 
 
-def test_the_text_form_of_keys_shows_no_secret() -> None:
+def test_repr_of_keys_omits_the_secret() -> None:
     assert KEYS.secret not in repr(KEYS)
     assert KEYS.public in repr(KEYS)
 
 
-def test_a_pair_belongs_together() -> None:
+def test_the_keys_of_a_pair_must_match() -> None:
     assert curve.CurveKeys(KEYS.public, KEYS.secret) == KEYS
-    with pytest.raises(ValueError, match="does not belong"):
+    with pytest.raises(ValueError, match="does not match"):
         curve.CurveKeys(OTHER.public, KEYS.secret)
 
 
-def test_what_is_a_key() -> None:
+def test_is_key() -> None:
     assert curve.is_key(KEYS.public)
     for text in ("", KEYS.public[:-1], KEYS.public + "0", "\u00e9" * 40, '"' * 40, "#" * 40):
         assert not curve.is_key(text)

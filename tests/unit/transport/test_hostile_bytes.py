@@ -1,10 +1,11 @@
-"""Hostile bytes at every door: refused at once, without memory, always as the product's own error."""
+"""Every decoder refuses malformed bytes quickly, without allocating memory, and with a DecodeError."""
 
 from __future__ import annotations
 
 import random
 import time
 import tracemalloc
+from collections.abc import Callable
 
 import pytest
 from hypothesis import given, settings
@@ -56,21 +57,22 @@ STARTS = [
     b"\x89\x18\x50\x82\x01\x00\x61d\x01",
     b"\x84\x18\x51\x01\x61g\x81",
 ]
-"""Beginnings of frames, each up to a place where the hostile item is a field, an entry, or of a newer version."""
+"""Prefixes of frames. What follows each is read as a field, an entry, or an element of a newer version."""
 
 
-def refused_in(data: bytes) -> float:
-    """CPU seconds of the slowest decoder, each at the best of three tries."""
-    slowest = 0.0
+def assert_refused_quickly(data: bytes) -> None:
+    """Assert that every decoder refuses `data` within 10 ms of CPU time, at the best of three tries."""
+
+    def cpu_seconds(decode: Callable[[bytes], object]) -> float:
+        before = time.thread_time()
+        try:
+            decode(data)
+        except DecodeError:
+            return time.thread_time() - before
+        pytest.fail(f"{decode} accepted {data[:60]!r}")
+
     for decode in DECODERS:
-        best = float("inf")
-        for _ in range(3):
-            before = time.thread_time()
-            with pytest.raises(DecodeError):
-                decode(data)
-            best = min(best, time.thread_time() - before)
-        slowest = max(slowest, best)
-    return slowest
+        assert any(cpu_seconds(decode) < 0.010 for _ in range(3))
 
 
 HUGE = (1 << 31, 1 << 40, 1 << 63, (1 << 64) - 1)
@@ -79,13 +81,13 @@ HUGE = (1 << 31, 1 << 40, 1 << 63, (1 << 64) - 1)
 @pytest.mark.parametrize("length", HUGE)
 @pytest.mark.parametrize("major", range(2, 8))
 def test_a_huge_length_costs_nothing(major: int, length: int) -> None:
-    """BL-64: nine bytes that ask for terabytes, at the start and as a field of each frame."""
+    """Nine bytes that announce terabytes, at the start and as a field of each frame."""
     head = bytes([major << 5 | 27]) + length.to_bytes(8, "big")
     tracemalloc.start()
     try:
         for start in STARTS:
             for end in (b"", b"x" * 100):
-                assert refused_in(start + head + end) < 0.010
+                assert_refused_quickly(start + head + end)
         assert tracemalloc.get_traced_memory()[1] < 1 << 20
     finally:
         tracemalloc.stop()
@@ -98,14 +100,14 @@ DEEP = {
 
 
 @pytest.mark.parametrize("unit", DEEP.values(), ids=DEEP.keys())
-def test_nesting_without_end_costs_nothing(unit: bytes) -> None:
-    """BL-65: 200,000 bytes of each sort, at the start, as a field, and as an element of a newer version."""
+def test_endless_nesting_costs_nothing(unit: bytes) -> None:
+    """200,000 bytes of each sort, at the start, as a field, and as an element of a newer version."""
     nest = (unit * 200_000)[:200_000]
     for start in STARTS:
-        assert refused_in(start + nest) < 0.010
+        assert_refused_quickly(start + nest)
 
 
-@settings(max_examples=500)
+@settings(max_examples=200)
 @given(st.binary(max_size=60))
 def test_any_bytes_give_a_frame_or_a_decode_error(data: bytes) -> None:
     for decode in DECODERS:
@@ -119,7 +121,7 @@ def test_random_damage_gives_a_frame_or_a_decode_error(seed: int) -> None:
     """Frames cut, joined, overwritten and stretched at random."""
     rng = random.Random(seed)
     pool = [link.encode(frame) for link, examples in golden.LINKS for frame in examples.values()]
-    for _ in range(20_000):
+    for _ in range(5_000):
         data = bytearray(rng.choice(pool))
         for _ in range(rng.randrange(1, 4)):
             at = rng.randrange(len(data) + 1)

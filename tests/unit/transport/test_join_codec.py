@@ -1,4 +1,4 @@
-"""Frames between a newcomer and its sponsor: what is sent comes back, and all else is refused."""
+"""Frames between a joining station and its sponsor survive a round trip, and invalid ones are refused."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ uint64s = st.integers(0, limits.UINT64_MAX)
 
 
 @given(texts, uint64s, texts, st.text("aZ9#", min_size=40, max_size=40))
-def test_any_join_comes_back(name: str, generation: int, endpoint: str, key: str) -> None:
+def test_any_join_round_trips(name: str, generation: int, endpoint: str, key: str) -> None:
     frame = Join((1, 7), name, generation, endpoint, endpoint, key, key, "0f" * 32)
     assert decode_join(encode_join(frame)) == frame
 
 
 @given(st.integers(1, limits.SLOT_MAX), texts, st.booleans())
-def test_any_answer_comes_back(slot: int, text: str, wait: bool) -> None:
+def test_any_answer_round_trips(slot: int, text: str, wait: bool) -> None:
     for frame in (Joined(slot, text, (golden.LIVE, golden.DELETED)), JoinRefused(text, text, wait)):
         assert decode_join_answer(encode_join_answer(frame)) == frame
 
@@ -67,7 +67,7 @@ def test_a_bad_answer_is_refused(plain: list[Any]) -> None:
         decode_join_answer(dumps(plain))
 
 
-def test_each_direction_takes_its_own_frames_alone() -> None:
+def test_each_direction_accepts_only_its_own_frames() -> None:
     for frame in golden.PEER_EXAMPLES.values():
         with pytest.raises(DecodeError):
             decode_join(encode_peer(frame))
@@ -78,7 +78,7 @@ def test_each_direction_takes_its_own_frames_alone() -> None:
         decode_join(encode_join_answer(JoinRefused("", "", True)))
 
 
-def test_a_join_is_small_and_leaves_a_newer_minor_version_its_room() -> None:
+def test_a_join_is_small_and_has_room_for_a_newer_minor_version() -> None:
     longest = Join((1, 0), "x" * 64, limits.UINT64_MAX, "x" * 256, "x" * 256, "k" * 40, "k" * 40, "0" * 64)
     data = encode_join(longest)
     assert decode_join(data) == longest
@@ -87,13 +87,13 @@ def test_a_join_is_small_and_leaves_a_newer_minor_version_its_room() -> None:
         decode_join(data + bytes(2_048))
 
 
-def test_a_newcomer_of_another_major_version_is_told_apart() -> None:
+def test_a_join_of_another_major_version_has_its_own_error() -> None:
     assert decode_join(encode_join(replace(JOIN, version=(2, 0)))).version == (2, 0)
-    with pytest.raises(OtherVersion, match=r"version 2\.0 is spoken there"):
+    with pytest.raises(OtherVersion, match=r"unsupported protocol version 2\.0"):
         decode_join(dumps([80, [2, 0], {"id": "dale"}]))
 
 
-def test_everybody_that_was_ever_a_member_fits_an_answer() -> None:
+def test_all_present_and_former_members_fit_in_an_answer() -> None:
     entry = replace(golden.LIVE, value=bytes(2_000))
     answer = Joined(1, "fleet", (entry,) * limits.SLOT_MAX)
     assert decode_join_answer(encode_join_answer(answer)) == answer

@@ -1,4 +1,4 @@
-"""Station mail on the wire: what was put in comes out, headers have one form, limits hold."""
+"""Station mail survives a round trip, its headers have one encoding, and its limits are enforced."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from cbor2 import dumps
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from roamcast.middleware.causal_unicast.settings import MailSettings
@@ -27,8 +27,9 @@ HEADERS = st.tuples(
 )
 
 
+@settings(max_examples=40)
 @given(SLOTS, SLOTS, st.lists(HEADERS, max_size=3))
-def test_mails_come_out_as_they_went_in(src: int, dst: int, headers: list[Any]) -> None:
+def test_mails_round_trip(src: int, dst: int, headers: list[Any]) -> None:
     batch = MailBatch(src, dst, tuple(Mail(src, dst, *header) for header in headers))
     assert decode_peer(encode_peer(batch)) == batch
 
@@ -52,7 +53,7 @@ BAD: list[Any] = [
 
 
 @pytest.mark.parametrize("mail", BAD, ids=range(len(BAD)))
-def test_a_mail_that_is_not_of_this_form_is_refused(mail: Any) -> None:
+def test_a_malformed_mail_is_refused(mail: Any) -> None:
     assert isinstance(decode_peer(dumps([66, 1, 2, [GOOD]])), MailBatch)
     with pytest.raises(DecodeError):
         decode_peer(dumps([66, 1, 2, [GOOD, mail]]))

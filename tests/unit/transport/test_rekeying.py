@@ -1,4 +1,4 @@
-"""Other keys for sockets in use, on loopback: old connections end, new ones stand, the endpoint stays."""
+"""Rekeying a bound socket ends its old connections, accepts new ones and keeps its endpoint."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ import zmq
 
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets.agent import UP, WRONG_KEY, new_context
+from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.monitor import UP, WRONG_KEY
 from roamcast.transport.sockets.station import bind_stations, connect_peer, rekey_router
 from roamcast.transport.sockets.zap import ZapResponder
 
@@ -35,7 +36,7 @@ class Pair:
         self._turn(lambda: seen.extend(self.monitor.changes()) or change in seen)
 
     def passes(self, data: bytes) -> None:
-        """What the DEALER sends arrives."""
+        """Assert that a frame from the DEALER arrives."""
         self.dealer.send(data, zmq.NOBLOCK)
         self._turn(lambda: self.router.poll(0))
         _, part = self.router.recv_multipart(copy=False)
@@ -62,7 +63,7 @@ def pair() -> Iterator[Pair]:
     context.destroy(0)
 
 
-def test_a_router_under_a_new_key_lets_in_only_who_knows_it(pair: Pair) -> None:
+def test_a_rekeyed_router_accepts_only_clients_with_the_new_key(pair: Pair) -> None:
     pair.passes(b"before")
     rekey_router(pair.router, pair.new)
     pair.until(WRONG_KEY)
@@ -73,8 +74,8 @@ def test_a_router_under_a_new_key_lets_in_only_who_knows_it(pair: Pair) -> None:
     pair.passes(b"after")
 
 
-def test_an_endpoint_that_another_one_has_taken_is_told(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Between the end of the old listener and the new one: any program may have come in there."""
+def test_losing_the_endpoint_while_rekeying_raises_cannot_bind(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another program can bind the address between the old listener and the new one."""
     monkeypatch.setattr("roamcast.transport.sockets.station.BIND_TRIES", 3)
     context = new_context()
     taken = context.socket(zmq.ROUTER)

@@ -1,4 +1,4 @@
-"""Ids of connections: chosen by the station whatever a client brings, and counted from a random start."""
+"""The station chooses routing ids regardless of what a client presents, and libzmq's own ids start at random."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ import pytest
 import zmq
 
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.sockets.agent import new_context, set_client
+from roamcast.transport.sockets.common import new_context, set_client
 from roamcast.transport.sockets.station import bind_hosts
 from roamcast.transport.sockets.zap import ZapResponder
 
 CLIENTS = 20
 CHOSEN_LEAST = 15
-"""Where the answer of ZAP comes too early the client's id holds, which takes a very busy machine (see `zap`)."""
+"""The client's id wins if the ZAP reply arrives too early, which takes a very busy machine (see `zap`)."""
 
 FIRST_ID = """
 import zmq
@@ -33,8 +33,8 @@ print(router.recv().hex())
 Socket = zmq.Socket[bytes]
 
 
-class Door:
-    """A station's socket for hosts, and one key that fits."""
+class HostSocket:
+    """A station's socket for hosts, and one accepted key."""
 
     def __init__(self, context: zmq.Context[Socket]) -> None:
         self._context = context
@@ -43,7 +43,7 @@ class Door:
         self.router = bind_hosts(context, "tcp://127.0.0.1:*", self._keys)
 
     def client(self, routing_id: bytes) -> Socket:
-        """A client that brings `routing_id`, let in."""
+        """Connect a client that presents `routing_id`, and wait until it is accepted."""
         link = self._context.socket(zmq.DEALER)
         set_client(link, self._host, self._keys.public)
         if routing_id:
@@ -53,7 +53,7 @@ class Door:
         return link
 
     def hear(self) -> tuple[bytes, zmq.Frame]:
-        """Channel and frame of the next message."""
+        """Return the channel and frame of the next message."""
         self._turn(lambda: bool(self.router.poll(0)))
         channel, part = self.router.recv_multipart(copy=False)
         return channel.bytes, part
@@ -67,20 +67,20 @@ class Door:
 
 
 @pytest.fixture
-def door() -> Iterator[Door]:
+def host_socket() -> Iterator[HostSocket]:
     context = new_context()
-    yield Door(context)
+    yield HostSocket(context)
     context.destroy(0)
 
 
 @pytest.mark.parametrize("brought", [b"", b"mine", b"\0abcd"])
-def test_the_station_chooses_the_id(door: Door, brought: bytes) -> None:
-    """All bring the same one, one after the other."""
+def test_the_station_chooses_the_id(host_socket: HostSocket, brought: bytes) -> None:
+    """Successive clients present the same id."""
     channels: set[bytes] = set()
     for _ in range(CLIENTS):
-        client = door.client(brought)
+        client = host_socket.client(brought)
         client.send(b"x")
-        channel, part = door.hear()
+        channel, part = host_socket.hear()
         client.close()
         if channel == str(part.get("Identity")).encode():
             channels.add(channel)

@@ -1,4 +1,4 @@
-"""Segments: what was written is read again, and nothing of it can be altered, left out, forged or cut off unnoticed."""
+"""Segments survive a round trip, and every alteration, omission, forgery or truncation is detected."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cbor2 import loads
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.delivery_log import ACK, EVENTS, GIVEN, HOST, INTS, ORDER, SESSION, TEXT, WORD
 from roamcast.transport.errors import DecodeError
+from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.format import (
     MAGIC,
     RAW_BYTES_MAX,
@@ -29,7 +30,7 @@ from roamcast.transport.segment.format import (
     scan,
     signed_message,
 )
-from roamcast.transport.segment.reader import Segment, read_header, read_segment
+from roamcast.transport.segment.reader import read_header, read_segment
 from roamcast.transport.segment.writer import SegmentEncoder
 
 KEY, OTHER_KEY = b"the key of station north", b"the key of somebody else"
@@ -50,7 +51,7 @@ def verify(named: bytes, message: bytes, signature: bytes) -> bool:
 
 
 def a_row(rng: random.Random, event: str, number: int) -> tuple[Any, ...]:
-    """Any row, with the bounds of every type among them."""
+    """Return a random row; the bounds of every type occur among its values."""
 
     def integer() -> int:
         return rng.choice([0, 1, -1, rng.getrandbits(40), (1 << 63) - 1, -(1 << 63)])
@@ -75,7 +76,7 @@ def some_rows(rng: random.Random, first: int, count: int, events: Iterable[str] 
 
 
 def written(header: SegmentHeader, *batches: dict[str, list[Any]], key: bytes | None = KEY) -> list[bytes]:
-    """Head, data, trailer."""
+    """Return the header, data blocks and trailer of a segment."""
     encoder = SegmentEncoder(header)
     parts = [encoder.head()]
     encoder.accept(parts[-1])
@@ -88,7 +89,7 @@ def written(header: SegmentHeader, *batches: dict[str, list[Any]], key: bytes | 
 
 
 def rows_of(segment: Segment, event: str) -> list[tuple[Any, ...]]:
-    """The rows, from the columns."""
+    """Rebuild the rows from the columns."""
     columns = segment.columns(event)
     if not columns:
         return []
@@ -118,18 +119,18 @@ def small() -> list[bytes]:
     return written(HEADER, *(some_rows(rng, first, 2, (ACK, HOST, SESSION)) for first in (0, 2, 4)))
 
 
-# ---- what was written is read ----
+# ---- round trips ----
 
 
 @pytest.mark.parametrize("event", EVENTS)
-def test_rows_of_every_event_come_back(event: str, rng: random.Random) -> None:
+def test_rows_of_every_event_round_trip(event: str, rng: random.Random) -> None:
     batches = [{event: [a_row(rng, event, first + i) for i in range(50)]} for first in (0, 50)]
     segment = read_segment(b"".join(written(HEADER, *batches)), verify)
     assert (segment.status, segment.events, segment.blocks, segment.names) == ("closed", 100, 2, {event})
     assert rows_of(segment, event) == batches[0][event] + batches[1][event]
 
 
-def test_events_of_a_block_come_back_with_their_places(rng: random.Random) -> None:
+def test_events_keep_their_numbers(rng: random.Random) -> None:
     batches = [some_rows(rng, first, 200) for first in (0, 200)]
     segment = read_segment(b"".join(written(HEADER, *batches)), verify)
     for event in EVENTS:
@@ -144,16 +145,16 @@ def test_columns_are_buffers_of_little_endian_numbers(small: list[bytes]) -> Non
 
 
 @pytest.mark.parametrize("header", [HEADER, JOURNAL, replace(HEADER, prev=b"", peers={}, note="", software="")])
-def test_header_comes_back(header: SegmentHeader) -> None:
+def test_header_round_trips(header: SegmentHeader) -> None:
     assert read_header(encode_header(header)) == header
     assert read_segment(encode_header(header)).header == header
 
 
-def test_note_is_cut_and_not_refused() -> None:
+def test_a_long_note_is_truncated() -> None:
     assert read_header(encode_header(replace(HEADER, note="\u00e4" * 400))).note == "\u00e4" * 256
 
 
-def test_trailer_says_what_it_signs(small: list[bytes]) -> None:
+def test_trailer_and_signed_message(small: list[bytes]) -> None:
     segment = read_segment(b"".join(small), verify)
     end = b""
     for part in [small[0].removeprefix(MAGIC), *small[1:-1]]:
@@ -165,7 +166,7 @@ def test_trailer_says_what_it_signs(small: list[bytes]) -> None:
     assert loads(signed_message(HEADER, 6, end, HEADER.opened + 1)) == message
 
 
-def test_blocks_that_were_not_kept_do_not_count(rng: random.Random) -> None:
+def test_blocks_that_were_not_accepted_do_not_count(rng: random.Random) -> None:
     encoder = SegmentEncoder(HEADER)
     encoder.accept(encoder.head())
     lost = encoder.data(some_rows(rng, 0, 3))
@@ -179,7 +180,7 @@ def test_blocks_that_were_not_kept_do_not_count(rng: random.Random) -> None:
         encoder.accept(kept)
 
 
-def test_an_open_segment_goes_on(rng: random.Random) -> None:
+def test_an_open_segment_can_be_resumed(rng: random.Random) -> None:
     first, second = some_rows(rng, 0, 20), some_rows(rng, 20, 20)
     parts = written(HEADER, first, second)
     encoder = SegmentEncoder.resume(read_segment(b"".join(parts[:2])))
@@ -189,7 +190,7 @@ def test_an_open_segment_goes_on(rng: random.Random) -> None:
     assert [data, encoder.trailer(HEADER.opened + 1, signer(KEY))] == parts[2:]
 
 
-def test_what_is_too_much_for_a_block_becomes_several() -> None:
+def test_an_oversize_block_is_split() -> None:
     spool = tuple(range(1 << 20))
     rows = [(i, 1, 1, 1, 1, 0, 0, 0, 0, (), spool) for i in range(3)]
     acks = [(i, 1, 1, 1, 1, i) for i in range(3, 10)]
@@ -203,7 +204,7 @@ def test_what_is_too_much_for_a_block_becomes_several() -> None:
 
 
 @pytest.mark.parametrize("rows", [{ACK: [(0, 1, 1)]}, {"nothing": [(0, 1)]}, {ACK: [(0, 1, 1, 1, 1, 1 << 63)]}])
-def test_rows_that_are_none_are_refused(rows: dict[str, list[Any]]) -> None:
+def test_invalid_rows_are_refused(rows: dict[str, list[Any]]) -> None:
     with pytest.raises((Error, struct.error)):
         SegmentEncoder(HEADER).data(rows)
 
@@ -258,7 +259,7 @@ def test_dropped_swapped_and_doubled_blocks_are_noticed(small: list[bytes], orde
     assert segment.blocks <= 3
 
 
-def test_bytes_behind_the_trailer_are_noticed(small: list[bytes]) -> None:
+def test_bytes_after_the_trailer_are_noticed(small: list[bytes]) -> None:
     for behind in (b"\0", small[1], small[-1], b"x" * 100):
         assert read_segment(b"".join(small) + behind, verify).status == "damaged"
 
@@ -267,7 +268,7 @@ def test_bytes_behind_the_trailer_are_noticed(small: list[bytes]) -> None:
 
 
 def forged(small: list[bytes], header: SegmentHeader, key: bytes | None, order: tuple[int, ...] = (1, 2, 3)) -> bytes:
-    """The blocks behind another header, with a chain and a trailer that fit."""
+    """Return the blocks under another header, with a matching chain and trailer."""
     end = chained(b"", encode_header(header)[len(MAGIC) :])
     for i in order:
         end = chained(end, small[i])
@@ -292,7 +293,7 @@ def test_the_owner_of_the_key_could_have_written_it(small: list[bytes]) -> None:
         (HEADER, None),
     ],
 )
-def test_who_does_not_have_the_key_cannot_sign(small: list[bytes], header: SegmentHeader, key: bytes | None) -> None:
+def test_a_signature_by_another_key_is_forged(small: list[bytes], header: SegmentHeader, key: bytes | None) -> None:
     segment = read_segment(forged(small, header, key), verify)
     assert segment.status == "forged" and segment.reason
 
@@ -318,7 +319,7 @@ def test_counts_and_time_of_the_trailer_are_signed(small: list[bytes]) -> None:
         assert read_segment(b"".join([*small[:-1], encode_trailer(replace(trailer, **other))]), verify).status == status
 
 
-def test_signatures_are_not_looked_at_unless_asked_for(small: list[bytes]) -> None:
+def test_signatures_are_checked_only_on_request(small: list[bytes]) -> None:
     assert read_segment(forged(small, HEADER, OTHER_KEY)).status == "closed"
     assert read_segment(forged(small, replace(HEADER, key=b""), None)).status == "unsigned"
 
@@ -335,7 +336,7 @@ def test_a_signature_belongs_to_a_header_with_a_key() -> None:
         encoder.trailer(1)
 
 
-def test_blocks_can_be_seen_without_reading_them(small: list[bytes]) -> None:
+def test_scan_lists_blocks_without_decoding_them(small: list[bytes]) -> None:
     data = b"".join(small)
     assert [data[start:end] for start, end, _ in scan(data)] == [small[0].removeprefix(MAGIC), *small[1:]]
     assert bytes(type for *_, type in scan(data)) == b"HDDDT"

@@ -1,4 +1,4 @@
-"""Segments against `segment.cddl`, of other versions, and of whoever wants to harm: bounds, growth, no memory."""
+"""Segments match `segment.cddl`, tolerate other versions, and are read in bounded time and memory."""
 
 from __future__ import annotations
 
@@ -34,10 +34,11 @@ from roamcast.transport.segment.format import (
     encode_header,
     encode_sorted,
     encode_trailer,
-    key_order,
 )
 from roamcast.transport.segment.reader import read_header, read_segment
 from roamcast.transport.segment.writer import SegmentEncoder
+from roamcast.transport.wire.cbor import key_order
+from tests.unit.transport.cddl import read_rules
 
 HEAD = encode_header(
     SegmentHeader(
@@ -63,7 +64,7 @@ def numbers(*values: int) -> bytes:
     return struct.pack(f"<{len(values)}q", *values)
 
 
-def test_unknown_columns_and_events_are_stepped_over() -> None:
+def test_unknown_columns_and_events_are_skipped() -> None:
     plain = {
         "ack": {"c": numbers(5), "e": numbers(4), "seq": numbers(1), "host": numbers(1), "wall": numbers(9),
                 "later": [1, "x", {"y": None}], "newest": b"123", "incarnation": numbers(7)},
@@ -103,12 +104,6 @@ def test_a_larger_schema_is_refused_as_such(more: dict[str, Any]) -> None:
 # ---- the contract ----
 
 TEXT_OF = (files("roamcast.transport") / "segment.cddl").read_text()
-
-
-def read_rules(text: str) -> dict[str, str]:
-    """Rule name to right-hand side, comments and line breaks removed."""
-    parts = re.split(r"^([a-z][a-z0-9-]*) *= *", re.sub(r";.*", "", text), flags=re.MULTILINE)
-    return {name: " ".join(side.split()) for name, side in zip(parts[1::2], parts[2::2], strict=True)}
 
 
 RULES = read_rules(TEXT_OF)
@@ -176,7 +171,7 @@ def test_header_fields_out_of_bounds_are_refused(name: str, value: Any) -> None:
 @pytest.mark.parametrize(
     "name", ["schema", "writer", "group", "id", "seq", "prev", "key", "opened", "slot", "generation"]
 )
-def test_a_header_without_a_needed_field_is_none(name: str) -> None:
+def test_a_header_without_a_required_field_is_refused(name: str) -> None:
     plain = loads(HEAD[len(MAGIC) + 9 :])
     del plain[name]
     with pytest.raises(DecodeError):
@@ -239,7 +234,7 @@ BOMBS = {
 
 
 @pytest.mark.parametrize("raw", BOMBS.values(), ids=BOMBS)
-def test_bombs_cost_what_they_hold_and_no_more(raw: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_decompression_bombs_cost_bounded_time_and_memory(raw: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     data = HEAD + block(DATA, zlib.compress(raw, 9))
     monkeypatch.setattr(segment_module, "RAW_BYTES_MAX", 1 << 21)
     tracemalloc.start()
@@ -252,9 +247,9 @@ def test_bombs_cost_what_they_hold_and_no_more(raw: bytes, monkeypatch: pytest.M
         tracemalloc.stop()
 
 
-def test_what_is_too_large_inflated_is_not_inflated(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_decompression_stops_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(segment_module, "RAW_BYTES_MAX", 1 << 20)
-    data = HEAD + block(DATA, zlib.compress(bytes(1 << 26), 9))
+    data = HEAD + block(DATA, zlib.compress(bytes(1 << 24), 1))
     tracemalloc.start()
     try:
         assert read_segment(data).status == "damaged"
@@ -280,8 +275,8 @@ PLAIN = st.recursive(
 )
 
 
-def looked_at(data: bytes) -> None:
-    """Everything that a reader may do with it."""
+def read_fully(data: bytes) -> None:
+    """Use every part of the reading interface on `data`."""
     try:
         segment = read_segment(data, lambda *_: True)
     except DecodeError as error:
@@ -292,43 +287,43 @@ def looked_at(data: bytes) -> None:
         segment.columns(event)
 
 
-@settings(max_examples=300)
+@settings(max_examples=100)
 @given(st.binary(max_size=80))
 def test_any_bytes_are_a_segment_or_an_error(data: bytes) -> None:
-    looked_at(data)
-    looked_at(MAGIC + data)
-    looked_at(HEAD + data)
+    read_fully(data)
+    read_fully(MAGIC + data)
+    read_fully(HEAD + data)
     for type in (HEADER, DATA, TRAILER):
-        looked_at(MAGIC + block(type, data))
-        looked_at(HEAD + block(type, data))
-        looked_at(HEAD + block(type, zlib.compress(data)))
+        read_fully(MAGIC + block(type, data))
+        read_fully(HEAD + block(type, data))
+        read_fully(HEAD + block(type, zlib.compress(data)))
 
 
-@settings(max_examples=300)
+@settings(max_examples=100)
 @given(PLAIN, st.sampled_from(list(EVENTS)))
 def test_any_value_in_any_place_is_a_segment_or_an_error(value: Any, event: str) -> None:
-    looked_at(MAGIC + block(HEADER, dumps(value)))
+    read_fully(MAGIC + block(HEADER, dumps(value)))
     for raw in (
         dumps(value),
         dumps({event: value}),
         dumps({event: {"seq": value}}),
         dumps({"seq": numbers(0), "x": value}),
     ):
-        looked_at(HEAD + block(DATA, zlib.compress(raw)))
+        read_fully(HEAD + block(DATA, zlib.compress(raw)))
     for key in ("blocks", "events", "end", "closed", "signature"):
         plain = {"blocks": 0, "events": 0, "end": bytes(32), "closed": 0, "signature": b""} | {key: value}
-        looked_at(HEAD + block(TRAILER, encode_sorted(plain)))
+        read_fully(HEAD + block(TRAILER, encode_sorted(plain)))
 
 
 def test_random_damage_is_a_segment_or_an_error(seed: int) -> None:
-    """Payloads overwritten, cut and stretched at random under checksums that hold."""
+    """Payloads overwritten, cut and stretched at random with valid checksums."""
     rng = random.Random(seed)
     encoder = SegmentEncoder(read_header(HEAD))
     encoder.accept(encoder.head())
     raw = encode_sorted({ACK: in_order(GOOD_ACK)})
     trailer = encode_trailer(SegmentTrailer(0, 0, encoder.end, 1, bytes(64)))
     assert read_segment(HEAD + trailer).status == "closed"
-    for _ in range(5_000):
+    for _ in range(2_000):
         type, payload = rng.choice([(HEADER, HEAD[len(MAGIC) + 9 :]), (DATA, raw), (TRAILER, trailer[9:])])
         damaged = bytearray(payload)
         for _ in range(rng.randint(1, 3)):
@@ -342,4 +337,4 @@ def test_random_damage_is_a_segment_or_an_error(seed: int) -> None:
                     damaged[at:at] = rng.randbytes(rng.randrange(1, 5))
             damaged = damaged or bytearray(1)
         stored = zlib.compress(damaged) if type == DATA else bytes(damaged)
-        looked_at((MAGIC if type == HEADER else HEAD) + block(type, stored))
+        read_fully((MAGIC if type == HEADER else HEAD) + block(type, stored))

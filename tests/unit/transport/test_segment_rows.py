@@ -1,4 +1,4 @@
-"""Packed events: what goes in comes out, of the tail and of a data block; and bytes that nobody wrote are refused."""
+"""Packed events survive a round trip through the log tail and through a data block; invalid bytes are refused."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from roamcast.middleware.model.delivery_log import EVENTS, INT, INTS, LOST, TEXT
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.reader import read_segment
-from roamcast.transport.segment.rows import LAYOUTS, Event, Packed, decode_tail, encode_tail, numbered, pack
+from roamcast.transport.segment.rows import LAYOUTS, Event, Packed, numbered, pack
+from roamcast.transport.segment.tail import decode_tail, encode_tail
 from roamcast.transport.segment.writer import SegmentEncoder
 
 HEADER = SegmentHeader(writer="station", group="g", id="s", seq=1, prev=b"", opened=1, slot=1, generation=1)
@@ -39,7 +40,7 @@ def packed(events: list[Event], first: int) -> list[Packed]:
 
 
 def as_columns(events: list[Event], data: bytes) -> None:
-    """A segment with this data block says just that."""
+    """Assert that a segment with this data block holds exactly these events."""
     encoder = SegmentEncoder(HEADER)
     head = encoder.head()
     segment = read_segment(head + data)
@@ -58,7 +59,7 @@ def as_columns(events: list[Event], data: bytes) -> None:
                 assert list(columns.get(name, ())) == told
 
 
-def test_what_goes_in_comes_out(seed: int) -> None:
+def test_events_round_trip(seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(30):
         events = drawn(rng, rng.randrange(1, 60))
@@ -72,7 +73,7 @@ def test_what_goes_in_comes_out(seed: int) -> None:
         as_columns(events, encoder.data([numbered(each, number) for number, each in enumerate(found)]))
 
 
-def test_bytes_that_nobody_wrote(seed: int) -> None:
+def test_a_damaged_tail_decodes_or_raises_decode_error(seed: int) -> None:
     rng = random.Random(seed)
     assert decode_tail(encode_tail(3, 4, [])) == (3, 4, [], 4)
     for _ in range(300):
@@ -84,23 +85,23 @@ def test_bytes_that_nobody_wrote(seed: int) -> None:
         try:
             decode_tail(bytes(data))
         except DecodeError as error:
-            assert "no tail of a log" in error.reason
+            assert "invalid log tail" in error.reason
 
 
 @pytest.mark.parametrize(
     ("event", "values"),
     [("order", (1,) * 11), ("order", (1,) * 12), ("session", (1,) * 7), ("ack", (1,) * 5), ("ack", (1 << 63, 0, 0, 0))],
 )
-def test_what_is_no_such_event(event: str, values: tuple[int, ...]) -> None:
+def test_invalid_events_are_refused(event: str, values: tuple[int, ...]) -> None:
     with pytest.raises(struct.error):
         pack(event, 0, 1, values)
-    with pytest.raises(InvariantError, match="no event"):
+    with pytest.raises(InvariantError, match="not in delivery_log"):
         pack("nothing", 0, 1, values)
     assert pack(LOST, 0, 1, ())[2] == b""
 
 
-def test_an_event_keeps_its_code_for_stores_hold_it() -> None:
-    """Format 3 had the first eleven; whatever came since is behind them."""
+def test_event_codes_are_stable() -> None:
+    """Stores hold these codes. Store format 3 had the first eleven, and later ones are appended."""
     codes = {layout.event: layout.code[0] for layout in LAYOUTS.values()}
     events = [
         "ack",

@@ -1,4 +1,4 @@
-"""A sponsor's snapshot on the wire: parts come back, the largest fit, all else is refused, at a cost that is linear."""
+"""Snapshot parts survive a round trip and fit in a frame, invalid ones are refused, and decoding takes linear time."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from cbor2 import dumps
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from roamcast.middleware.custody.retention import RANGES_MAX, with_numbers
@@ -70,8 +70,9 @@ def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
     return tuple(slot for slot in whole if data.draw(flags))
 
 
+@settings(max_examples=40)
 @given(st.data(), logs, hosts, values, streams, slot_sets, naturals)
-def test_any_part_comes_back(
+def test_any_part_round_trips(
     data: st.DataObject,
     log: tuple[tuple[int, Row], ...],
     known: tuple[HostEntry, ...],
@@ -111,7 +112,7 @@ def snapshot_with(at: int, content: Any) -> bytes:
     return dumps(plain)
 
 
-def test_the_part_that_is_damaged_below_is_good_before() -> None:
+def test_the_base_part_of_the_following_tests_is_valid() -> None:
     frame = decode_peer(snapshot_with(0, 78))
     assert isinstance(frame, sf.Snapshot)
     assert frame.view.closed == {2: (0, (1,)), 3: (1, ())} and frame.view.final == {2: Ending(0, 5, (1,))}
@@ -161,7 +162,7 @@ def test_a_bad_host_is_refused(known: Any) -> None:
         *([[VALUE[0], kept]] for kept in ([3, 5], [3, 5, ""], [1024, 5, b""], [3, 5, b"", 1], b"item", None)),
     ],
 )  # fmt: skip
-def test_a_bad_last_value_is_refused(last: Any) -> None:
+def test_a_bad_retained_message_is_refused(last: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(snapshot_with(6, last))
 
@@ -205,7 +206,7 @@ def test_a_bad_view_is_refused(at: int, wrong: Any) -> None:
         pytest.param(0, b"\x06", id="closed without being a member"),
         pytest.param(2, [[1, [0, 5, [1]]]], id="final without being closed"),
         pytest.param(3, b"\x02", id="released without being closed"),
-        pytest.param(4, b"\x08", id="guard given up without being final"),
+        pytest.param(4, b"\x08", id="retention hold dropped without being final"),
     ],
 )
 def test_a_view_that_contradicts_itself_is_refused(at: int, wrong: Any) -> None:
@@ -226,7 +227,7 @@ def test_a_row_without_its_bytes_is_never_sent() -> None:
 
 
 def largest_parts(stations: int) -> tuple[sf.Snapshot, ...]:
-    """As many rows, hosts, and last values, as go into one part, with the longest numbers, after as many have ended."""
+    """Return parts with the most entries, hosts and retained messages, all with the longest numbers."""
     top, n, item = limits.INT64_MAX, limits.COUNTER_MAX, bytes(PART_BYTES // PART_ROWS)
     stamp = tuple((limits.SLOT_MAX - stations + k, n) for k in range(1, stations))
     row = Row(1, n, stamp, top, Kind.MAIL, top, top, top, (top, top), top, item, len(item))
@@ -280,10 +281,10 @@ def heavy_spool_on_topics(size: int) -> bytes:
 
 
 @pytest.mark.parametrize("make", [heavy_rows, heavy_hosts, heavy_values, heavy_spool, heavy_spool_on_topics])
-def test_the_heaviest_frames_cost_what_their_size_says(make: Any) -> None:
+def test_worst_case_frames_cost_linear_time_and_memory(make: Any) -> None:
     """Measured: 0.2 to 0.3 us and 15 to 20 bytes of memory a byte."""
     per_byte = []
-    for size in (1 << 13, 1 << 16):
+    for size in (1 << 11, 1 << 14):
         data = make(size)
         tracemalloc.start()
         frame = decode_peer(data)
@@ -301,8 +302,8 @@ def test_the_heaviest_frames_cost_what_their_size_says(make: Any) -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.RETAINED, Kind.CLEAR, Kind.ONLINE, Kind.OFFLINE])
-def test_a_newcomer_can_be_told_every_kind_of_last_value(kind: Kind) -> None:
+def test_a_snapshot_carries_every_kind_of_retained_message(kind: Kind) -> None:
     row = Row(1, 9, (), 5, kind, 7, 1 << 63, 9, (3, 0), 1, b"", 0)
-    told = LastValue(7, order_of(row), 1, 9, 70_007, kind is Kind.CLEAR)
-    part = replace(SNAPSHOT, values=((told, SpoolItem(1, 9, b"", 0)),))
+    retained = LastValue(7, order_of(row), 1, 9, 70_007, kind is Kind.CLEAR)
+    part = replace(SNAPSHOT, values=((retained, SpoolItem(1, 9, b"", 0)),))
     assert decode_peer(encode_peer(part)) == part

@@ -1,4 +1,7 @@
-"""The codec against `wire.cddl`: every rule has its frame, every bound of the contract is the bound of the decoder."""
+"""The codec matches `wire.cddl`: every rule has a frame, and every bound in it is the decoder's bound.
+
+These tests read the rules only to derive test values from them. test_cddl.py validates bytes against the rules.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +25,11 @@ from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, decode_i
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.identity.toml_files import NAME
 from roamcast.transport.wire.config import DOMAIN
-from roamcast.transport.wire.fields import ROW_KINDS, SLOTS_BYTES_MAX, STEPS_BYTES_MAX
-from roamcast.transport.wire.membership import JOIN_BYTES_MAX, RECORD_STATES
+from roamcast.transport.wire.deltas import STEPS_BYTES_MAX
+from roamcast.transport.wire.fields import ROW_KINDS, SLOTS_BYTES_MAX
+from roamcast.transport.wire.join import JOIN_BYTES_MAX
+from roamcast.transport.wire.membership import RECORD_STATES
+from tests.unit.transport.cddl import read_rules
 from tests.vectors import examples as golden
 
 LINKS = {"up-frame": UP, "down-frame": DOWN, "peer-frame": PEER, "join-frame": JOIN, "join-answer": JOIN_ANSWER}
@@ -37,38 +43,31 @@ UNIONS = {
 TEXT = (files("roamcast.transport") / "wire.cddl").read_text()
 
 
-def read_rules(text: str) -> dict[str, str]:
-    """Rule name to right-hand side, comments and line breaks removed."""
-    bare = re.sub(r";.*", "", text)
-    parts = re.split(r"^([a-z][a-z0-9-]*) *= *", bare, flags=re.MULTILINE)
-    return {name: " ".join(side.split()) for name, side in zip(parts[1::2], parts[2::2], strict=True)}
-
-
 RULES = read_rules(TEXT)
 
 
 def elements(rule: str) -> list[str]:
-    """The elements of an array rule, split at its own commas."""
+    """Split an array rule into its elements."""
     inner = rule.strip()[1:-1]
     depth, start, found = 0, 0, []
-    for at, sign in enumerate(inner):
-        depth += (sign in "[({") - (sign in "])}")
-        if sign == "," and depth == 0:
+    for at, char in enumerate(inner):
+        depth += (char in "[({") - (char in "])}")
+        if char == "," and depth == 0:
             found.append(inner[start:at].strip())
             start = at + 1
     return [*found, inner[start:].strip()]
 
 
 def resolve(element: str) -> str:
-    """The type of an element: its label is cut off, names are followed to what they stand for."""
+    """Return the type of an element, without its label and with rule names resolved."""
     kind = re.sub(r"^[a-z0-9-]+: ", "", element)
     while kind in RULES:
         kind = RULES[kind]
     return kind
 
 
-def beyond(kind: str) -> tuple[list[Any], list[Any]]:
-    """Values at the bounds of a type, and values just outside of it, as far as they can be told one by one."""
+def boundary_values(kind: str) -> tuple[list[Any], list[Any]]:
+    """Return values at the bounds of a type, and values just outside it."""
     if match := re.fullmatch(r"(-?\d+)\.\.(-?\d+)", kind):
         least, most = int(match[1]), int(match[2])
         outside = [value for value in (least - 1, most + 1) if -(1 << 64) <= value < 1 << 64]
@@ -99,7 +98,7 @@ def test_every_bound_of_the_contract_is_the_bound_of_the_decoder(union: str, rul
     assert plain[0] == int(kind)
     assert len(plain) == 1 + len(parts)
     for at, part in enumerate(parts, start=1):
-        inside, outside = beyond(resolve(part))
+        inside, outside = boundary_values(resolve(part))
         for value in inside:
             if rule != "msg":  # its fields depend on each other: see below
                 link.decode(dumps([*plain[:at], value, *plain[at + 1 :]]))
@@ -122,7 +121,7 @@ def test_every_array_is_as_long_as_the_contract_allows_and_no_longer(union: str,
                 with pytest.raises(DecodeError, match=f"at most {most} allowed"):
                     LINKS[union].decode(head + bytes([start]) + (most + 1).to_bytes(4, "big") + bytes(most + 2))
             else:
-                short = dumps(["x"] * 0 or most + 1)  # the head of an integer has the same argument
+                short = dumps(most + 1)  # the head of an integer has the same argument
                 with pytest.raises(DecodeError, match=f"at most {most} allowed"):
                     LINKS[union].decode(head + bytes([short[0] | (start & 0xE0)]) + short[1:] + bytes(most + 2))
 
@@ -140,7 +139,7 @@ def test_a_frame_a_kind_number_a_rule_and_a_vector_go_together() -> None:
             assert len(elements(RULES[rule])) == 2 + len(fields(layout.frame)), rule
             assert type(link.decode(bytes.fromhex((golden.FOLDER / f"{rule}.hex").read_text()))) is layout.frame
         kinds += [layout.kind for layout in link.layouts]
-    assert len(set(kinds)) == len(kinds), "a kind number tells the direction too"
+    assert len(set(kinds)) == len(kinds), "kind numbers are unique across links"
 
 
 def test_labels_of_the_contract_are_the_fields_of_the_frames() -> None:
@@ -223,13 +222,13 @@ def test_kinds_of_rows_are_those_of_the_contract() -> None:
 
 
 def numbers_of(kinds: str) -> list[int]:
-    """`0..2` or `8 / 9 / 11`, number by number."""
+    """Expand `0..2` or `8 / 9 / 11` to a list."""
     first, _, last = kinds.partition("..")
     return list(range(int(first), int(last) + 1)) if last else [int(one) for one in kinds.split(" / ")]
 
 
 def kinds_in(rule: str) -> list[int]:
-    """What the element `kind` of an array rule may be."""
+    """Return the allowed values of the element `kind` of an array rule."""
     (kinds,) = [part.removeprefix("kind: ") for part in elements(rule) if part.startswith("kind: ")]
     return numbers_of(kinds)
 
@@ -246,7 +245,7 @@ def test_kinds_of_items_are_those_of_the_contract() -> None:
             if kind in kinds_in(rule):
                 assert decode_item(data).kind == kind and encode_item(decode_item(data)) == data
             elif len(examples) == 9 and 0 <= kind <= 2:
-                assert decode_item(data).topic == "", "elements of a newer minor version, as far as is known"
+                assert decode_item(data).topic == "", "elements of a newer minor version"
             else:
                 with pytest.raises(DecodeError):
                     decode_item(data)
@@ -259,11 +258,11 @@ def test_kinds_that_a_host_sends_on_topics_are_those_of_the_contract() -> None:
             frame = UP.decode(data)
             assert isinstance(frame, hf.TopicData) and frame.kind is Kind(kind)
         else:
-            with pytest.raises(DecodeError, match=f"nothing of kind {kind}"):
+            with pytest.raises(DecodeError, match=f"kind {kind} is not allowed"):
                 UP.decode(data)
 
 
 def test_golden_vectors_are_what_the_code_makes() -> None:
     made = golden.vectors()
     there = {path.name: path.read_text() for path in golden.FOLDER.iterdir() if path.suffix in (".hex", ".txt")}
-    assert made == there, "the wire has changed: `python tests/vectors/examples.py` shows what"
+    assert made == there, "the wire has changed: `python -m tests.vectors.examples` shows how"

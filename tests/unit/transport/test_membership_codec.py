@@ -1,4 +1,4 @@
-"""The view in CLAIMS, records for an heir, and slots: what is sent comes back, and all else is refused."""
+"""The view in CLAIMS, custody records and slot reservations survive a round trip, and invalid ones are refused."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
 
 
 @given(st.data(), slot_sets, flags, counters)
-def test_any_view_comes_back(data: st.DataObject, group: tuple[int, ...], serving: bool, number: int) -> None:
+def test_any_view_round_trips(data: st.DataObject, group: tuple[int, ...], serving: bool, number: int) -> None:
     closed = part_of(data, group)
     released = part_of(data, closed)
     closings = tuple(Closing(s, data.draw(slots), number, 3, data.draw(vectors)) for s in part_of(data, closed))
@@ -78,25 +78,25 @@ def test_any_view_comes_back(data: st.DataObject, group: tuple[int, ...], servin
 
 
 @given(images, st.integers(0, limits.SPOOL_PARTS_MAX), shifts, shifts)
-def test_any_record_comes_back(image: RecordImage, parts: int, shift: int, order: int) -> None:
+def test_any_record_round_trips(image: RecordImage, parts: int, shift: int, order: int) -> None:
     frame = sf.Adopt(image, parts, shift, order)
     assert decode_peer(encode_peer(frame)) == frame
 
 
 @given(mhs, st.lists(spool_items, max_size=5))
-def test_any_part_of_a_spool_comes_back(mh: tuple[int, int], entries: list[SpoolItem]) -> None:
+def test_any_spool_part_round_trips(mh: tuple[int, int], entries: list[SpoolItem]) -> None:
     frame = sf.SpoolPart(mh, 1, 0, 1, tuple(entries))
     assert decode_peer(encode_peer(frame)) == frame
 
 
 @given(keys, st.dictionaries(places, spool_items, max_size=5))
-def test_any_part_of_its_spool_comes_back(key: tuple[int, int, int], entries: dict[int, SpoolItem]) -> None:
+def test_any_adopted_spool_part_round_trips(key: tuple[int, int, int], entries: dict[int, SpoolItem]) -> None:
     frame = sf.AdoptPart(key, 0, 1, tuple(sorted(entries.items())))
     assert decode_peer(encode_peer(frame)) == frame
 
 
 @given(members, uint64s, flags, slots, naturals)
-def test_any_short_frame_comes_back(slot: int, generation: int, fine: bool, highest: int, number: int) -> None:
+def test_any_short_frame_round_trips(slot: int, generation: int, fine: bool, highest: int, number: int) -> None:
     for frame in (
         sf.Adopted((number, generation, number)),
         sf.Reserve(slot, generation),
@@ -109,7 +109,7 @@ def test_any_short_frame_comes_back(slot: int, generation: int, fine: bool, high
         assert decode_peer(encode_peer(frame)) == frame
 
 
-# ---- what gateways tell in CLAIMS ----
+# ---- the gateway's summary in CLAIMS ----
 
 
 def gateway_claims(beyond: Any) -> bytes:
@@ -119,7 +119,7 @@ def gateway_claims(beyond: Any) -> bytes:
 BEYOND = [9, [0, 9, 3, 7], [3, 6], [], b"\x20"]
 
 
-def test_what_a_gateway_tells_comes_back_and_costs_others_one_byte() -> None:
+def test_a_gateway_summary_round_trips_and_costs_other_stations_one_byte() -> None:
     frame = decode_peer(gateway_claims(BEYOND))
     assert frame == replace(CLAIMS, beyond=Beyond(9, ((0, 9), (3, 7)), ((3, 6),), (), (5,)))
     assert len(gateway_claims(None)) == len(dumps(loads(encode_peer(CLAIMS))[:-1])) + 1
@@ -133,7 +133,7 @@ def test_what_a_gateway_tells_comes_back_and_costs_others_one_byte() -> None:
         *([*BEYOND[:4], wrong] for wrong in (b"\x00", [5], "x", None)),
     ],
 )  # fmt: skip
-def test_what_a_gateway_tells_in_another_form_is_refused(beyond: Any) -> None:
+def test_a_malformed_gateway_summary_is_refused(beyond: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(gateway_claims(beyond))
 
@@ -148,7 +148,7 @@ def claims_with(view: Any) -> bytes:
 @pytest.mark.parametrize(
     ("group", "size"), [((1, 2, 3), 2), (tuple(range(1, 8)), 2), ((1, 8), 3), (tuple(range(1, 33)), 6), ((1023,), 130)]
 )
-def test_where_no_station_has_ended_claims_say_the_members_alone(group: tuple[int, ...], size: int) -> None:
+def test_a_view_without_ended_stations_is_only_the_members(group: tuple[int, ...], size: int) -> None:
     plain = loads(encode_peer(CLAIMS))
     without = len(dumps([*plain[:-2], plain[-1]]))
     assert len(encode_peer(replace(CLAIMS, view=GroupView(group)))) == without + size
@@ -166,7 +166,7 @@ BAD_SLOTS = [b"\x0e\x00", b"\x00", b"\x01", b"\x0f", b"\x02" * 129, "x", 14, Non
 BAD_VECTORS = [[-1], [1 << 40], [None], ["x"], [0] * 1025, b"", None, 0]
 
 
-def test_the_view_that_is_damaged_below_is_good_before() -> None:
+def test_the_base_view_of_the_following_tests_is_valid() -> None:
     frame = decode_peer(claims_with(VIEW))
     assert isinstance(frame, sf.Claims)
     closings = (Closing(2, 0, 5, 6, (0, 7)), Closing(3, 0, 5, 6, ()))
@@ -180,7 +180,7 @@ def test_the_view_that_is_damaged_below_is_good_before() -> None:
         *([*VIEW[:at], wrong, *VIEW[at + 1 :]] for at in range(5) for wrong in [*BAD_SLOTS, [1, 2, 3]]),
         *([*VIEW[:5], wrong, []] for wrong in (0, 1, None, b"")),
         VIEW[:-1], [*VIEW, 1], [], {},
-        [b"\x0e", b"", b"", b"", b"", True, []],  # the short form says the same
+        [b"\x0e", b"", b"", b"", b"", True, []],  # the short form is required here
     ],
 )  # fmt: skip
 def test_a_view_in_another_form_is_refused(view: Any) -> None:
@@ -222,7 +222,7 @@ def test_a_bad_closing_is_refused(closings: Any) -> None:
         decode_peer(claims_with([*VIEW[:-1], closings]))
 
 
-# ---- records for an heir ----
+# ---- custody records for a successor ----
 
 ADOPT = loads(encode_peer(golden.PEER_EXAMPLES["adopt"]))
 IMAGE = dict(zip([field.name for field in fields(RecordImage)], ADOPT[1], strict=True))

@@ -1,4 +1,4 @@
-"""The map that a configuration entry holds: one form for one value, and hostile bytes are no map."""
+"""Configuration values have exactly one encoding, and invalid bytes are refused."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cbor2 import dumps
 
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
-from roamcast.transport.wire.config import decode_map, encode_map
+from roamcast.transport.wire.config_value import decode_map, encode_map
 
 VALUE: dict[str, Any] = {
     "slot": 1, "name": "ä", "bytes": b"\0", "yes": True, "no": False, "none": None, "negative": -(1 << 63),
@@ -18,7 +18,7 @@ VALUE: dict[str, Any] = {
 }  # fmt: skip
 
 
-def test_a_value_comes_back_in_one_form() -> None:
+def test_a_value_round_trips_in_one_encoding() -> None:
     data = encode_map(VALUE)
     assert decode_map(data) == VALUE
     turned = dict(reversed(VALUE.items()))
@@ -36,7 +36,7 @@ def test_a_value_comes_back_in_one_form() -> None:
     ],
     ids=bytes.hex,
 )  # fmt: skip
-def test_what_is_no_such_map_is_refused(data: bytes) -> None:
+def test_an_invalid_map_is_refused(data: bytes) -> None:
     with pytest.raises(DecodeError):
         decode_map(data)
 

@@ -1,4 +1,4 @@
-"""ZAP, sockets and their monitors on loopback: who gets in, and what the others are told."""
+"""ZAP, sockets and their monitors on loopback: which clients are accepted, and which reason the others get."""
 
 from __future__ import annotations
 
@@ -12,8 +12,12 @@ import zmq
 from roamcast.transport import limits
 from roamcast.transport.errors import CannotBind, LibraryTooOld
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets import LinkMonitor, Monitor, agent, connect_host, new_context, zap
+from roamcast.transport.sockets import monitor as link_state
 from roamcast.transport.sockets import station as station_sockets
+from roamcast.transport.sockets import zap
+from roamcast.transport.sockets.agent import connect_host
+from roamcast.transport.sockets.common import new_context, set_client
+from roamcast.transport.sockets.monitor import LinkMonitor, Monitor
 from roamcast.transport.sockets.station import HandshakeMonitor, bind_hosts, bind_stations, connect_peer, raise_limits
 from roamcast.transport.sockets.zap import ZapResponder
 
@@ -23,7 +27,7 @@ Socket = zmq.Socket[bytes]
 
 
 class Station:
-    """A station's sockets and ZAP, turned by hand."""
+    """A station's sockets and ZAP handler, polled by the test."""
 
     def __init__(self, context: Context) -> None:
         self.keys = curve.generate()
@@ -83,7 +87,7 @@ def turn(
 
 
 def outcome(station: Station | None, monitor: LinkMonitor) -> str:
-    """The first change of a link."""
+    """Return the first change of a link."""
     changes: list[str] = []
     turn(station, lambda: bool(changes.extend(monitor.changes()) or changes), (monitor.socket,))
     return changes[0]
@@ -94,11 +98,11 @@ def received(station: Station, socket: Socket) -> list[zmq.Frame]:
     return socket.recv_multipart(copy=False)
 
 
-def test_an_enrolled_host_gets_in_and_its_channel_carries_its_name(context: Context, station: Station) -> None:
+def test_an_enrolled_host_is_accepted_and_its_channel_carries_its_name(context: Context, station: Station) -> None:
     keys = curve.generate()
     station.users["hosts", keys.public] = "host:ann"
     link, monitor = connect_host(context, station.endpoint(station.hosts), keys, station.keys.public)
-    assert outcome(station, monitor) == agent.UP
+    assert outcome(station, monitor) == link_state.UP
     link.send(b"hello")
     channel, part = received(station, station.hosts)
     assert part.bytes == b"hello" and part.get("User-Id") == "host:ann" and not part.more
@@ -107,55 +111,55 @@ def test_an_enrolled_host_gets_in_and_its_channel_carries_its_name(context: Cont
     assert link.recv() == b"welcome"
 
 
-def test_the_link_that_was_up_and_ends_says_so(context: Context, station: Station) -> None:
+def test_an_established_link_reports_its_end(context: Context, station: Station) -> None:
     keys = curve.generate()
     station.users["hosts", keys.public] = "host:ann"
     _, monitor = connect_host(context, station.endpoint(station.hosts), keys, station.keys.public)
-    assert outcome(station, monitor) == agent.UP
-    assert monitor.reason == agent.CLOSED
+    assert outcome(station, monitor) == link_state.UP
+    assert monitor.reason == link_state.CLOSED
     station.hosts.close()
-    assert outcome(station, monitor) == agent.CLOSED
+    assert outcome(station, monitor) == link_state.CLOSED
 
 
-def test_an_unknown_key_is_refused_counted_and_told_both_sides(context: Context, station: Station) -> None:
+def test_an_unknown_key_is_refused_counted_and_reported_on_both_sides(context: Context, station: Station) -> None:
     keys = curve.generate()
-    station.users["stations", keys.public] = "station:dale"  # a station's key opens no door for hosts
+    station.users["stations", keys.public] = "station:dale"  # a station's key is not valid on the hosts' socket
     for _ in range(3):
         _, monitor = connect_host(context, station.endpoint(station.hosts), keys, station.keys.public)
-        assert outcome(station, monitor) == agent.UNKNOWN_KEY
+        assert outcome(station, monitor) == link_state.UNKNOWN_KEY
     assert station.zap.refused == {"hosts": 3}
     assert station.reports == [("hosts", 1, keys.public, "127.0.0.1")], "at most one in ten seconds"
     station.clock += 10
     _, monitor = connect_host(context, station.endpoint(station.hosts), keys, station.keys.public)
-    assert outcome(station, monitor) == agent.UNKNOWN_KEY
+    assert outcome(station, monitor) == link_state.UNKNOWN_KEY
     assert station.reports[1:] == [("hosts", 3, keys.public, "127.0.0.1")]
 
 
-def test_a_wrong_station_key_is_told_apart_and_counted(context: Context, station: Station) -> None:
+def test_a_wrong_station_key_is_recognised_and_counted(context: Context, station: Station) -> None:
     failures = HandshakeMonitor(station.hosts)
     _, monitor = connect_host(context, station.endpoint(station.hosts), curve.generate(), curve.generate().public)
-    assert outcome(station, monitor) == agent.WRONG_KEY
+    assert outcome(station, monitor) == link_state.WRONG_KEY
     turn(station, lambda: failures.count() > 0, (failures.socket,))
     assert failures.failed == {"wrong station key, or no CURVE": 1}
     assert station.zap.refused == {}
 
 
-def test_nobody_there_is_told_apart(context: Context) -> None:
+def test_a_closed_port_is_unreachable(context: Context) -> None:
     with tcp.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
     _, monitor = connect_host(context, f"tcp://127.0.0.1:{port}", curve.generate(), curve.generate().public)
-    assert outcome(None, monitor) == agent.UNREACHABLE
+    assert outcome(None, monitor) == link_state.UNREACHABLE
 
 
 def test_a_name_that_does_not_resolve_is_unreachable(context: Context) -> None:
     link, monitor = connect_host(context, "tcp://no-such-host.invalid:7001", curve.generate(), curve.generate().public)
     link.poll(100)
-    assert set(monitor.changes()) <= {agent.UNREACHABLE}
-    assert monitor.reason == agent.UNREACHABLE
+    assert set(monitor.changes()) <= {link_state.UNREACHABLE}
+    assert monitor.reason == link_state.UNREACHABLE
 
 
-def test_something_silent_is_told_apart(context: Context) -> None:
+def test_a_silent_listener_is_reported_as_no_handshake(context: Context) -> None:
     with tcp.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
@@ -164,18 +168,18 @@ def test_something_silent_is_told_apart(context: Context) -> None:
 
         def connected() -> bool:
             assert monitor.changes() == []
-            return monitor.reason == agent.NO_HANDSHAKE
+            return monitor.reason == link_state.NO_HANDSHAKE
 
         turn(None, connected, (monitor.socket,))
         connection, _ = silent.accept()
         connection.close()
-    assert outcome(None, monitor) in (agent.BROKEN_OFF, agent.WRONG_KEY)
+    assert outcome(None, monitor) in (link_state.BROKEN_OFF, link_state.WRONG_KEY)
 
 
 @pytest.mark.parametrize("responder", ["absent", "closed", "silent"])
-def test_without_an_answer_of_zap_nobody_gets_in(context, monkeypatch, responder):
+def test_no_client_is_accepted_without_a_zap_reply(context, monkeypatch, responder):
     """A request that reaches a silent responder, or one that is closing, ends only with the handshake's timeout."""
-    monkeypatch.setattr(station_sockets, "HANDSHAKE_MS", 2_000)
+    monkeypatch.setattr(station_sockets, "HANDSHAKE_MS", 300)
     if responder == "absent":
         server_keys = curve.generate()
         server = bind_hosts(context, ANYWHERE, server_keys)
@@ -186,12 +190,12 @@ def test_without_an_answer_of_zap_nobody_gets_in(context, monkeypatch, responder
             station.zap.close()
     endpoint = server.getsockopt_string(zmq.LAST_ENDPOINT)
     link, monitor = connect_host(context, endpoint, curve.generate(), server_keys.public)
-    assert outcome(None, monitor) != agent.UP
+    assert outcome(None, monitor) != link_state.UP
     with pytest.raises(zmq.Again):
         link.send(b"let me in", zmq.NOBLOCK)
 
 
-def test_a_client_without_curve_gets_nowhere(context: Context, station: Station) -> None:
+def test_a_client_without_curve_is_refused(context: Context, station: Station) -> None:
     failures = HandshakeMonitor(station.hosts)
     plain = context.socket(zmq.DEALER)
     plain.setsockopt(zmq.LINGER, 0)
@@ -202,15 +206,15 @@ def test_a_client_without_curve_gets_nowhere(context: Context, station: Station)
 
 
 def test_no_host_takes_the_channel_of_another(context: Context, station: Station) -> None:
-    """security.md: a second enrolled key under the routing id of the first gets a channel of its own, or none."""
+    """A second enrolled key that presents the first one's routing id gets a channel of its own, or none."""
     ann, bob = curve.generate(), curve.generate()
     station.users["hosts", ann.public], station.users["hosts", bob.public] = "host:ann", "host:bob"
     first, monitor = connect_host(context, station.endpoint(station.hosts), ann, station.keys.public)
-    assert outcome(station, monitor) == agent.UP
+    assert outcome(station, monitor) == link_state.UP
     first.send(b"ann")
     channel, _ = received(station, station.hosts)
     thief = context.socket(zmq.DEALER)
-    agent.set_client(thief, bob, station.keys.public)
+    set_client(thief, bob, station.keys.public)
     thief.setsockopt(zmq.ROUTING_ID, channel.bytes if channel.bytes[0] else b"x" + channel.bytes[1:])
     thief.connect(station.endpoint(station.hosts))
     turn(station, lambda: bool(thief.poll(0, zmq.POLLOUT)), ())
@@ -225,11 +229,11 @@ def test_no_host_takes_the_channel_of_another(context: Context, station: Station
     assert (first.recv(), thief.poll(50)) == (b"for ann", 0)
 
 
-def test_who_comes_too_often_is_told_and_counted(context: Context, station: Station) -> None:
+def test_a_rate_limited_client_is_asked_to_retry_and_counted(context: Context, station: Station) -> None:
     keys = curve.generate()
     station.users["hosts", keys.public] = zap.TRY_LATER
     _, monitor = connect_host(context, station.endpoint(station.hosts), keys, station.keys.public)
-    assert outcome(station, monitor) == agent.NOT_NOW
+    assert outcome(station, monitor) == link_state.NOT_NOW
     assert station.zap.refused == {"hosts": 1}
 
 
@@ -237,7 +241,7 @@ def test_the_largest_frames_pass_and_larger_ones_end_the_link(context: Context, 
     keys = curve.generate()
     station.users["hosts", keys.public] = "host:ann"
     link, monitor = connect_host(context, station.endpoint(station.hosts), keys, station.keys.public)
-    assert outcome(station, monitor) == agent.UP
+    assert outcome(station, monitor) == link_state.UP
     link.send(bytes(limits.UP_FRAME_BYTES_MAX))
     channel, part = received(station, station.hosts)
     assert len(part.bytes) == limits.UP_FRAME_BYTES_MAX
@@ -245,22 +249,22 @@ def test_the_largest_frames_pass_and_larger_ones_end_the_link(context: Context, 
     turn(station, lambda: bool(link.poll(0)), (link,))
     assert len(link.recv()) == limits.DOWN_FRAME_BYTES_MAX
     link.send(bytes(limits.UP_FRAME_BYTES_MAX + 2 * limits.CURVE_OVERHEAD_BYTES))
-    assert outcome(station, monitor) == agent.CLOSED
+    assert outcome(station, monitor) == link_state.CLOSED
 
 
-def test_a_peer_gets_in_with_its_key_and_comes_back_by_itself(context: Context, station: Station) -> None:
+def test_a_peer_is_accepted_and_reconnects_by_itself(context: Context, station: Station) -> None:
     keys = curve.generate()
     station.users["stations", keys.public] = "station:dale"
     link, monitor = connect_peer(context, station.endpoint(station.stations), keys, station.keys.public)
     with pytest.raises(zmq.Again):
         connect_peer(context, "tcp://127.0.0.1:9", keys, station.keys.public)[0].send(b"x", zmq.NOBLOCK)
-    assert outcome(station, monitor) == agent.UP
+    assert outcome(station, monitor) == link_state.UP
     link.send(bytes(limits.PEER_FRAME_BYTES_MAX))
     _, part = received(station, station.stations)
     assert part.get("User-Id") == "station:dale" and len(part.bytes) == limits.PEER_FRAME_BYTES_MAX
     endpoint = station.endpoint(station.stations)
     station.stations.close()
-    assert outcome(station, monitor) == agent.CLOSED
+    assert outcome(station, monitor) == link_state.CLOSED
     bound: list[Socket] = []
 
     def bind_again() -> bool:
@@ -275,13 +279,13 @@ def test_a_peer_gets_in_with_its_key_and_comes_back_by_itself(context: Context, 
 
     def up_again() -> bool:
         changes.extend(monitor.changes())
-        return agent.UP in changes
+        return link_state.UP in changes
 
     turn(station, up_again, (monitor.socket,))
-    assert set(changes) <= {agent.UNREACHABLE, agent.BROKEN_OFF, agent.UP}
+    assert set(changes) <= {link_state.UNREACHABLE, link_state.BROKEN_OFF, link_state.UP}
 
 
-def test_a_taken_endpoint_is_told(context: Context, station: Station) -> None:
+def test_an_endpoint_in_use_raises_cannot_bind(context: Context, station: Station) -> None:
     endpoint = station.endpoint(station.hosts)
     with pytest.raises(CannotBind, match=f"{endpoint} for stations: Address already in use"):
         bind_stations(context, endpoint, station.keys)
@@ -303,7 +307,7 @@ def test_a_taken_endpoint_is_told(context: Context, station: Station) -> None:
         [b"\x00" * 300] * 30,
     ],
 )
-def test_a_malformed_zap_request_lets_nobody_in(context: Context, request_parts: list[bytes]) -> None:
+def test_a_malformed_zap_request_is_refused(context: Context, request_parts: list[bytes]) -> None:
     allowed: list[str] = []
     responder = ZapResponder(context, lambda domain, key, address: None, lambda *report: allowed.append(report[0]))
     asker = context.socket(zmq.DEALER)
@@ -317,7 +321,7 @@ def test_a_malformed_zap_request_lets_nobody_in(context: Context, request_parts:
     answers = []
     while asker.poll(0):
         answers.append(asker.recv_multipart())
-    assert answers[-1][1:4] == [b"1.0", b"last", b"400"], "it goes on"
+    assert answers[-1][1:4] == [b"1.0", b"last", b"400"], "later requests are still answered"
     assert all(answer[3] == b"400" and answer[5] == b"" for answer in answers)
 
 
@@ -344,13 +348,12 @@ def test_a_good_zap_request_is_answered_with_the_user(context: Context) -> None:
     assert len(given) == 600 and all(each.startswith(head) and len(each) == len(head) + 16 for each in given)
 
 
-def test_a_library_with_known_holes_is_refused() -> None:
-    """BL-38."""
+def test_a_libzmq_with_known_vulnerabilities_is_refused() -> None:
     with pytest.raises(LibraryTooOld, match=r"libzmq 4\.3\.1 is linked; at least 4\.3\.2"):
         new_context((4, 3, 1))
 
 
-def test_sockets_have_the_options_that_the_design_names(context: Context, station: Station) -> None:
+def test_socket_options(context: Context, station: Station) -> None:
     for router, frame, queue in (
         (station.hosts, limits.UP_FRAME_BYTES_MAX, 64),
         (station.stations, limits.PEER_FRAME_BYTES_MAX, 256),
@@ -369,7 +372,7 @@ def test_sockets_have_the_options_that_the_design_names(context: Context, statio
     assert link.getsockopt(zmq.LINGER) == 0
 
 
-def test_limits_are_raised_as_far_as_the_system_lets() -> None:
+def test_limits_are_raised_as_far_as_allowed() -> None:
     import resource
 
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -380,14 +383,14 @@ def test_limits_are_raised_as_far_as_the_system_lets() -> None:
         assert files == resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         assert files == min(station_sockets.FILES_MAX, before[1]) or before[1] == resource.RLIM_INFINITY
         assert context.get(zmq.MAX_SOCKETS) >= min(files, context.get(zmq.SOCKET_LIMIT))
-        assert raise_limits(context) == files, "what is high enough stays"
+        assert raise_limits(context) == files, "a sufficient limit is unchanged"
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
         context.term()
 
 
 def test_a_link_can_be_closed_at_any_time(context: Context, station: Station) -> None:
-    """Events that come while it closes find nobody; with the wrong order libzmq's thread would wait for ever."""
+    """With the wrong closing order, an event that arrives meanwhile would block libzmq's thread forever."""
     endpoint = station.endpoint(station.hosts)
     keys = curve.generate()
     for i in range(200):
@@ -397,4 +400,4 @@ def test_a_link_can_be_closed_at_any_time(context: Context, station: Station) ->
         link.close()
     station.users["hosts", keys.public] = "host:ann"
     _, monitor = connect_host(context, endpoint, keys, station.keys.public)
-    assert outcome(station, monitor) == agent.UP
+    assert outcome(station, monitor) == link_state.UP

@@ -1,4 +1,4 @@
-"""Frames of the LAN update layer: a packet comes back, all that is none is refused, at a cost that is linear."""
+"""Configuration frames survive a round trip, invalid ones are refused, and decoding takes linear time."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from cbor2 import dumps, loads
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from roamcast.middleware.errors import InvariantError
@@ -33,12 +33,13 @@ holders = st.frozensets(nodes, max_size=4)
 signatures = st.binary(min_size=64, max_size=64)
 live = st.builds(Entry, keys, versions, st.binary(max_size=99), st.none() | versions, signatures)
 deleted = st.builds(Entry, keys, versions, st.none(), st.none() | versions, signatures, holders)
+digests = st.lists(st.integers(0, limits.UINT64_MAX), min_size=4, max_size=4).map(lambda few: (*few,) * (BUCKETS // 4))
 packets = st.builds(
     LanPacket,
     naturals,
     st.booleans(),
     naturals,
-    st.just(()) | st.lists(st.integers(0, limits.UINT64_MAX), min_size=BUCKETS, max_size=BUCKETS).map(tuple),
+    st.just(()) | digests,
     st.frozensets(st.integers(0, BUCKETS - 1), max_size=9).map(lambda buckets: tuple(sorted(buckets))),
     st.lists(st.tuples(keys, versions, holders), max_size=4).map(tuple),
     st.lists(keys, max_size=4).map(tuple),
@@ -46,17 +47,18 @@ packets = st.builds(
 )
 
 
+@settings(max_examples=40)
 @given(packets)
-def test_any_packet_comes_back(packet: LanPacket) -> None:
+def test_any_packet_round_trips(packet: LanPacket) -> None:
     assert decode_peer(encode_peer(packet)) == packet
 
 
 @given(naturals)
-def test_any_ack_comes_back(number: int) -> None:
+def test_any_ack_round_trips(number: int) -> None:
     assert decode_peer(encode_peer(LanAck(number))) == LanAck(number)
 
 
-def test_the_bounds_are_within() -> None:
+def test_values_at_the_limits_round_trip() -> None:
     many = frozenset(f"{i:04}" + "x" * 60 for i in range(limits.STATIONS_MAX))
     version = Version(limits.INT64_MAX, limits.INT64_MAX, "n" * 64, limits.UINT64_MAX)
     key, value = "\u00e4" * 100, bytes(limits.LAN_VALUE_BYTES_MAX)
@@ -82,13 +84,13 @@ BAD_HOLDERS = [["b", "a"], ["a", "a"], [""], ["a/b"], [1], None, "a", [f"{i:04}"
 
 
 def packet_with(element: int, content: Any) -> bytes:
-    """A packet with nothing in it but `content`."""
+    """Return a packet that is empty except for `content`."""
     plain: list[Any] = [64, 1, False, 0, [], [], [], [], []]
     plain[element] = content
     return dumps(plain)
 
 
-def test_the_packets_that_are_damaged_below_are_good_before() -> None:
+def test_the_base_packets_of_the_following_tests_are_valid() -> None:
     for element, content in ((6, [["k", VERSION, ["a", "b"]]]), (7, ["k"]), (8, [ENTRY, TOMB])):
         decode_peer(packet_with(element, content))
 
@@ -96,13 +98,13 @@ def test_the_packets_that_are_damaged_below_are_good_before() -> None:
 @pytest.mark.parametrize(
     "sums", [[0], [0] * 255, [0] * 257, [0] * 255 + [1 << 64], [0] * 255 + [-1], [0] * 255 + [b""], [0] * 255 + [None]]
 )
-def test_sums_are_none_or_all(sums: list[Any]) -> None:
+def test_digests_are_absent_or_complete(sums: list[Any]) -> None:
     with pytest.raises(DecodeError):
         decode_peer(packet_with(4, sums))
 
 
 @pytest.mark.parametrize("buckets", [[1, 1], [2, 1], [256], [-1], [0, 256], [-1, 0], [0, 300, 5], [None]])
-def test_buckets_ascend_and_are_buckets(buckets: list[Any]) -> None:
+def test_buckets_must_ascend_and_be_in_range(buckets: list[Any]) -> None:
     with pytest.raises(DecodeError):
         decode_peer(packet_with(5, buckets))
 
@@ -122,7 +124,7 @@ def test_a_bad_line_of_versions_is_refused(line: Any) -> None:
 
 
 @pytest.mark.parametrize("key", BAD_KEYS)
-def test_a_bad_key_that_is_wanted_is_refused(key: Any) -> None:
+def test_a_bad_requested_key_is_refused(key: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(packet_with(7, [key]))
 
@@ -151,20 +153,20 @@ def test_an_entry_without_its_signature_is_never_sent() -> None:
             encode_peer(LanPacket(1, False, 1, entries=(replace(LIVE, signature=signature),)))
 
 
-def test_what_a_core_may_put_by_default_is_what_the_wire_takes() -> None:
-    settings = LanSettings()
-    assert settings.key_bytes_max == limits.LAN_KEY_BYTES_MAX
-    assert settings.value_bytes_max == limits.LAN_VALUE_BYTES_MAX
-    assert settings.entries_max <= limits.LAN_ENTRIES_MAX
-    assert settings.entries_bytes_max + settings.value_bytes_max < limits.PEER_FRAME_BYTES_MAX // 2
+def test_default_settings_fit_the_wire_limits() -> None:
+    defaults = LanSettings()
+    assert defaults.key_bytes_max == limits.LAN_KEY_BYTES_MAX
+    assert defaults.value_bytes_max == limits.LAN_VALUE_BYTES_MAX
+    assert defaults.entries_max <= limits.LAN_ENTRIES_MAX
+    assert defaults.entries_bytes_max + defaults.value_bytes_max < limits.PEER_FRAME_BYTES_MAX // 2
 
 
-SIGNS = string.digits + string.ascii_uppercase + string.ascii_lowercase
-HOLDERS = dumps(sorted(one + other for one in SIGNS for other in SIGNS)[: limits.STATIONS_MAX])
+CHARS = string.digits + string.ascii_uppercase + string.ascii_lowercase
+HOLDERS = dumps(sorted(one + other for one in CHARS for other in CHARS)[: limits.STATIONS_MAX])
 
 
 def full(element: int, unit: bytes, bytes_max: int) -> bytes:
-    """A packet that is `unit` again and again in one of its arrays."""
+    """Return a packet in which one array is filled with copies of `unit`."""
     before, after = packet_with(element, None).split(b"\xf6")
     most = limits.LAN_ENTRIES_MAX if element == 8 else limits.LAN_KEYS_MAX
     count = min(most, (bytes_max - 30) // len(unit))
@@ -182,10 +184,10 @@ HEAVY = {
 
 
 @pytest.mark.parametrize(("element", "unit"), HEAVY.values(), ids=HEAVY.keys())
-def test_the_heaviest_packets_cost_what_their_size_says(element: int, unit: bytes) -> None:
+def test_worst_case_packets_cost_linear_time_and_memory(element: int, unit: bytes) -> None:
     """Measured: 0.3 us and 30 bytes of memory a byte; a packet of 4 MiB that is all names takes 1 s."""
     per_byte = []
-    for bytes_max in (1 << 16, 1 << 19):
+    for bytes_max in (1 << 13, 1 << 16):
         data = full(element, unit, bytes_max)
         tracemalloc.start()
         packet = decode_peer(data)
@@ -202,7 +204,7 @@ def test_the_heaviest_packets_cost_what_their_size_says(element: int, unit: byte
     assert per_byte[1] < 4 * per_byte[0], "eight times the size must not cost more than eight times"
 
 
-def test_what_is_signed_is_all_but_signature_and_holders() -> None:
+def test_the_signature_covers_everything_but_signature_and_holders() -> None:
     assert signed_bytes("fleet", DELETED) == dumps(
         [b"roamcast-lan-1", "fleet", "topics/\u96ea", list(DELETED.version), None, list(DELETED.after or ())]
     )

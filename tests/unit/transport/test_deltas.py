@@ -1,4 +1,4 @@
-"""Rows on their first way: steps there and back, small, in one form, and nothing else is taken."""
+"""Delta-encoded log entries survive a round trip, are small and canonical, and invalid ones are refused."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from roamcast.middleware.model.view import View
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.wire.fields import STEPS_BYTES_MAX
+from roamcast.transport.wire.deltas import STEPS_BYTES_MAX
 
 COUNTERS = st.integers(1, limits.COUNTER_MAX)
 
@@ -25,7 +25,7 @@ def row(n: int, steps: Steps | None, stamp: Any = (), hlc: int = 0) -> Row:
 
 
 def steps_of(*rows: Row) -> list[bytes]:
-    """What stands in the frame for their steps."""
+    """Return the encoded deltas of the entries."""
     _, _, plain, _ = loads(encode_peer(sf.DataBatch(3, rows)))
     return [one[8] for one in plain]
 
@@ -42,31 +42,31 @@ def short_rows(draw: Any) -> Row:
 
 
 @given(st.lists(short_rows(), max_size=4, unique_by=lambda one: one.n))
-def test_any_steps_come_back(rows: list[Row]) -> None:
+def test_any_deltas_round_trip(rows: list[Row]) -> None:
     batch = sf.DataBatch(3, tuple(sorted(rows, key=lambda one: one.n)))
     assert decode_peer(encode_peer(batch)) == batch
 
 
-def test_rows_in_values_and_rows_in_steps_go_in_one_frame() -> None:
+def test_absolute_and_delta_entries_share_a_frame() -> None:
     batch = sf.DataBatch(3, (row(7, None, ((1, 9),), 5), row(8, Steps(1, ((1, 2),))), row(10, None, (), 6)))
     assert decode_peer(encode_peer(batch)) == batch
 
 
-def test_the_largest_comes_back() -> None:
+def test_the_largest_deltas_round_trip() -> None:
     every = tuple((slot, limits.COUNTER_MAX) for slot in range(limits.SLOT_MAX + 1))
     for one in (row(1, Steps(CLOCK_MAX, every)), row(1, Steps(0, ()), every, CLOCK_MAX)):
         assert decode_peer(encode_peer(sf.DataBatch(3, (one,)))) == sf.DataBatch(3, (one,))
         assert len(steps_of(one)[0]) <= STEPS_BYTES_MAX
 
 
-def test_an_entry_has_one_byte_where_neighbours_send_as_often_as_the_sender() -> None:
+def test_a_timestamp_entry_takes_one_byte_at_similar_sending_rates() -> None:
     everybody = tuple((slot, 1 + slot % 31) for slot in range(1, 101))
     assert len(steps_of(row(7, Steps(100_000, everybody)))[0]) == 3 + 100
     assert len(steps_of(row(7, Steps(100_000, ((50, 1), (54, 31)))))[0]) == 3 + 2 + 2
 
 
-def test_the_clock_is_said_once() -> None:
-    """What its steps say is not said again, whatever the row of the sender still has."""
+def test_the_clock_is_encoded_once() -> None:
+    """The absolute clock is omitted when there is a delta, even if the sender's entry has one."""
     short = row(7, Steps(9, ()), (), 1 << 50)
     (came,) = decode_peer(encode_peer(sf.DataBatch(3, (short,)))).rows
     assert came.hlc == 0 and steps_of(short) == [b"\x09"]
@@ -113,13 +113,13 @@ def test_steps_byte_by_byte() -> None:
     ],
     ids=repr,
 )
-def test_steps_that_nobody_sends_are_refused(steps: Any) -> None:
+def test_invalid_deltas_are_refused(steps: Any) -> None:
     with pytest.raises(DecodeError):
         decode(steps)
 
 
-def test_a_snapshot_has_no_rows_in_steps() -> None:
-    """Nobody could resolve them: the rows before are not there."""
+def test_a_snapshot_has_no_delta_entries() -> None:
+    """They could not be resolved, because a snapshot lacks the preceding entries."""
     plain = loads(encode_peer(sf.Snapshot(0, 0, 0, ((5, row(8, None)),), (), (), False, (), 0, 0, View((1,)))))
     placed = plain[4][0]
     placed[2] = [*placed[2][:1], *placed[2][2:9], b"\x01", b"x"]

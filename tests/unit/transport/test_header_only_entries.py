@@ -1,4 +1,4 @@
-"""Rows without their item, and the frames by which the items come: there and back, and nothing else is taken."""
+"""Header-only log entries, and the frames that fetch their items, survive a round trip; invalid ones are refused."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ FRAMES = [
 
 
 @pytest.mark.parametrize("frame", FRAMES, ids=lambda frame: type(frame).__name__)
-def test_frames_come_back(frame: sf.PeerFrame) -> None:
+def test_frames_round_trip(frame: sf.PeerFrame) -> None:
     assert decode_peer(encode_peer(frame)) == frame
 
 
@@ -48,7 +48,7 @@ def test_a_header_is_as_large_as_a_row_without_item() -> None:
 
 
 def changed(frame: sf.PeerFrame, *places: int, to: Any) -> bytes:
-    """The frame with one of its elements replaced."""
+    """Return the frame with one of its elements replaced."""
     plain = loads(encode_peer(frame))
     inner = plain
     for place in places[:-1]:
@@ -80,7 +80,7 @@ def test_an_item_is_bytes_or_a_size(wrong: Any) -> None:
         ((2,), -1),
     ],
 )
-def test_a_body_frame_that_makes_no_sense_is_refused(place: tuple[int, ...], wrong: Any) -> None:
+def test_an_invalid_body_frame_is_refused(place: tuple[int, ...], wrong: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(changed(FRAMES[3], *place, to=wrong))
 
@@ -95,7 +95,7 @@ def test_numbers_ascend_and_are_bounded(frame: sf.PeerFrame) -> None:
 
 
 @pytest.mark.parametrize("frame", [sf.DataBatch(3, (row(7, b"x"),)), sf.Body(3, 0, (body(1),), ())])
-def test_what_is_whole_is_never_sent_without_its_bytes(frame: Any) -> None:
+def test_a_full_entry_is_never_sent_without_its_item(frame: Any) -> None:
     if isinstance(frame, sf.DataBatch):
         frame.rows[0].item = None
     else:

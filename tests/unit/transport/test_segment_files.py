@@ -1,4 +1,4 @@
-"""A folder of segments: one chain over all of its files, rotation, what a crash and a full disk leave and say."""
+"""A folder of segments: one chain over all files, rotation, and the reporting of crashes and full disks."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ import pytest
 
 from roamcast.middleware.model.delivery_log import GAP, GIVEN, SENT
 from roamcast.transport.segment import files as segment_folder
+from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.files import DAY_US, Event, FolderInUse, SegmentFolder
 from roamcast.transport.segment.format import SegmentHeader
-from roamcast.transport.segment.reader import Segment, read_segment
+from roamcast.transport.segment.reader import read_segment
 
 NOW = 20_000 * DAY_US + 5
 
@@ -34,7 +35,7 @@ def given(*numbers: int) -> list[Event]:
 
 
 def segments(tmp_path: Path) -> list[Segment]:
-    """All of the folder, in order; each continues the chain of the one before."""
+    """Return all segments in order, asserting that each continues the chain."""
     files = sorted((tmp_path / "journal").glob("*.rclog"))
     assert [int(file.stem) for file in files] == list(range(1, len(files) + 1))
     found = [read_segment(file.read_bytes()) for file in files]
@@ -48,7 +49,7 @@ def numbers(segment: Segment) -> list[int]:
 
 
 def crash(folder: SegmentFolder) -> None:
-    """Nothing is written any more, and the lock is gone."""
+    """Stop writing and release the lock, as a killed process does."""
     os.close(folder._file)
     os.close(folder._lock)
 
@@ -66,7 +67,7 @@ def test_blocks_go_into_one_file_until_it_is_closed(make, tmp_path):
     assert os.stat(tmp_path / "journal" / "000001.rclog").st_mode & 0o077 == 0
 
 
-def test_a_new_life_a_new_day_and_a_new_owner_begin_a_segment(make, tmp_path):
+def test_a_restart_a_new_day_and_a_new_owner_begin_a_segment(make, tmp_path):
     folder = make()
     folder.write(given(1), NOW, "a")
     folder.write(given(2), NOW + DAY_US, "a")
@@ -91,7 +92,7 @@ def test_a_full_segment_is_followed_by_the_next(make, tmp_path, monkeypatch):
     assert [n for segment in found for n in numbers(segment)] == list(range(1, 30))
 
 
-def test_a_crash_leaves_whole_blocks_and_is_told(make, tmp_path):
+def test_a_crash_leaves_whole_blocks_and_is_noted_in_the_next_header(make, tmp_path):
     folder = make()
     folder.write(given(1), NOW)
     crash(folder)
@@ -100,7 +101,7 @@ def test_a_crash_leaves_whole_blocks_and_is_told(make, tmp_path):
     folder.close(NOW)
     first, second = segments(tmp_path)
     assert (first.status, numbers(first), second.status) == ("open", [1], "unsigned")
-    assert second.header.note == "segment 1 was not closed: what came last may be missing"
+    assert second.header.note == "segment 1 was not closed: its last events may be missing"
 
 
 def test_a_torn_block_is_cut_off_wherever_it_ends(make, tmp_path):
@@ -132,7 +133,7 @@ def test_a_file_without_a_header_is_left_alone(make, tmp_path):
     assert (tmp_path / "journal" / "000001.rclog").read_bytes() == b"RCLOG1\nxyz"
 
 
-def test_an_empty_file_is_as_good_as_none(make, tmp_path):
+def test_an_empty_file_is_replaced(make, tmp_path):
     folder = make()
     folder.write(given(1), NOW)
     folder.close(NOW)
@@ -144,7 +145,7 @@ def test_an_empty_file_is_as_good_as_none(make, tmp_path):
     assert [(numbers(segment), segment.header.note) for segment in segments(tmp_path)] == [([1], ""), ([2], "")]
 
 
-def test_an_end_at_which_something_is_missing_has_no_trailer(make, tmp_path):
+def test_a_segment_with_missing_final_events_gets_no_trailer(make, tmp_path):
     folder = make()
     folder.write(given(1), NOW)
     folder.close(NOW, whole=False)
@@ -163,7 +164,7 @@ def test_a_second_writer_is_kept_out(make):
 
 @contextmanager
 def room_for(size: int) -> Iterator[None]:
-    """No file of this process may grow above `size` bytes: as on a disk that is full, writes come short, then fail."""
+    """Limit this process's files to `size` bytes. As on a full disk, writes are first short and then fail."""
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, hard))
     try:
@@ -173,7 +174,7 @@ def room_for(size: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("more", [0, 1, 20, 100])
-def test_what_a_full_disk_does_not_take_is_counted_and_told(make, tmp_path, more):
+def test_events_lost_to_a_full_disk_are_counted_and_noted(make, tmp_path, more):
     folder = make()
     folder.write(given(1, 2), NOW)
     size = (tmp_path / "journal" / "000001.rclog").stat().st_size
@@ -190,7 +191,7 @@ def test_what_a_full_disk_does_not_take_is_counted_and_told(make, tmp_path, more
     folder.write(given(9), NOW + DAY_US)
     folder.close(NOW)
     first, second, third = segments(tmp_path)
-    assert (first.status, numbers(first)) == ("open", [1, 2]), "the torn block was taken back"
+    assert (first.status, numbers(first)) == ("open", [1, 2]), "the torn block was removed"
     assert (second.status, numbers(second)) == ("unsigned", [7, 8])
     assert (second.header.note, third.header.note) == ("4 events before this could not be written", "")
 
@@ -207,7 +208,7 @@ def test_a_disk_that_is_full_at_the_end_stops_nothing(make, tmp_path):
     assert [numbers(segment) for segment in segments(tmp_path)] == [[1], [2]]
 
 
-def test_a_folder_that_goes_away_is_a_problem_and_no_error(make, tmp_path):
+def test_a_removed_folder_is_reported_without_raising(make, tmp_path):
     folder = make()
     (tmp_path / "journal" / ".lock").unlink()
     (tmp_path / "journal").rmdir()

@@ -1,0 +1,69 @@
+"""Validate the golden vectors against `wire.cddl` with pycddl, which shares no code with our codec.
+
+pycddl 0.6 mishandles several standard constructs. On the unchanged file it accepts `[999]` as a frame and crashes on
+a label that is also a rule name. `simplified_rules` therefore rewrites those constructs, and each vector is checked
+against its own rule. The limits that this loosens are checked by test_wire_contract.py.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from importlib.resources import files
+
+import pycddl
+import pytest
+from cbor2 import dumps, loads
+
+from tests.unit.transport.cddl import read_rules
+from tests.vectors.examples import FOLDER
+
+
+def simplified_rules(text: str) -> dict[str, str]:
+    """Return the rules of a CDDL file in the subset that pycddl evaluates correctly."""
+    rules: dict[str, str] = {}
+
+    def name_choice(choice: re.Match[str]) -> str:
+        name = f"choice{len(rules)}"
+        rules[name] = " / ".join(reversed(choice[0].split(" / ")))  # null must come before an array
+        return name
+
+    for name, rule in read_rules(text).items():
+        rule = re.sub(r"[a-z0-9-]+: ", "", rule)  # labels in arrays have no meaning
+        rule = re.sub(r", growth ?\]", "]", rule)  # the vectors have no elements of a newer version
+        rule = re.sub(r"-\d+\.\.\d+", "int", rule)  # a range with a negative bound
+        rule = re.sub(r"\{\*\d+ tstr .*?\}", "{* tstr => bstr}", rule)  # size limits in a map
+        rule = re.sub(r"\[\*\d+ \(natural, item\)\]", "[* natural / item]", rule)  # MSG's repeated group
+        rule = re.sub(r"\[\*\d+ \([^()]*\)\]", "[* uint]", rule)  # a repeated group of numbers
+        rule = re.sub(r"(?<=[,*] )([\w.-]+|\[[\w, ]+\])( / [\w.-]+)+(?= ?[,\]])", name_choice, rule)  # inline choice
+        rules[name] = rule
+    return rules
+
+
+RULES = simplified_rules((files("roamcast.transport") / "wire.cddl").read_text())
+FRAME_RULES = {int(kind[1]): name for name, rule in RULES.items() if (kind := re.match(r"\[(\d+)[,\]]", rule))}
+VECTORS = {path.stem: bytes.fromhex(path.read_text()) for path in sorted(FOLDER.glob("*.hex"))}
+
+
+@cache
+def schema_of(kind: int) -> pycddl.Schema:
+    """Return a schema with the rule of this frame kind as its root, and the rules that it refers to."""
+    names = [FRAME_RULES[kind]]
+    for name in names:
+        names += [word for word in dict.fromkeys(re.findall(r"[\w-]+", RULES[name])) if word in RULES.keys() - names]
+    return pycddl.Schema("".join(f"{name} = {RULES[name]}\n" for name in names))
+
+
+@pytest.mark.parametrize("data", VECTORS.values(), ids=VECTORS)
+def test_a_golden_vector_matches_its_rule_and_a_corrupted_one_does_not(data: bytes) -> None:
+    frame = loads(data)
+    schema = schema_of(frame[0])
+    schema.validate_cbor(data)
+    wrong_types = [[*frame[:index], 1.5, *frame[index + 1 :]] for index in range(len(frame))]
+    for corrupted in (frame[:-1], [200, *frame[1:]], *wrong_types):
+        with pytest.raises(pycddl.ValidationError):
+            schema.validate_cbor(dumps(corrupted))
+
+
+def test_every_frame_rule_has_a_golden_vector() -> None:
+    assert {loads(data)[0] for data in VECTORS.values()} == FRAME_RULES.keys()
