@@ -177,3 +177,4 @@ def _columns(layout: Layout, events: Sequence[Packed]) -> dict[str, Any]:
             column = pack_array(LENGTH_CODE, unpack_array(column))
         result[key] = column
     return result
+from roamcast.transport.segment.tail import *  # noqa

@@ -44,3 +44,5 @@ def connect_host(
         socket.close()
         raise
     return socket, monitor
+from roamcast.transport.sockets.common import *  # noqa
+from roamcast.transport.sockets.monitor import *  # noqa

@@ -208,3 +208,4 @@ GROUP_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
         _DURABLE_VIEW,
     ),
 )
+from roamcast.transport.wire.join import *  # noqa
