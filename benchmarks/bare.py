@@ -13,7 +13,7 @@ import zmq
 
 from benchmarks.child import Json, serve_beside, usage
 from roamcast.transport.identity.curve import CurveKeys, generate
-from roamcast.transport.sockets.agent import new_context, set_client
+from roamcast.transport.sockets.common import new_context, set_client
 from roamcast.transport.sockets.station import BACKLOG, raise_limits
 
 HELLO = b"\x00"

@@ -70,7 +70,7 @@ from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
-from roamcast.transport.sockets.agent import new_context
+from roamcast.transport.sockets.common import new_context
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import (
     HOSTS,

@@ -33,10 +33,11 @@ from roamcast.transport.errors import DecodeError, KeyFileError
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.plain_text import printable
 from roamcast.transport.sockets.address_cycle import AddressCycle
-from roamcast.transport.sockets.agent import UNKNOWN_KEY, UP, WRONG_KEY, LinkMonitor, new_context
+from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP, WRONG_KEY, LinkMonitor
 from roamcast.transport.sockets.station import connect_peer
 from roamcast.transport.wire.invitation import Token, parse, utc
-from roamcast.transport.wire.membership import decode_join_answer, encode_join
+from roamcast.transport.wire.join import decode_join_answer, encode_join
 
 REPEAT_S: Final = 3.0
 LOOKUP_POLL_S: Final = 0.05

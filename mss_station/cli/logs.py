@@ -22,7 +22,7 @@ from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import write_new
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment.rows import decode_tail
+from roamcast.transport.segment.tail import decode_tail
 
 FOUND: Final = 1
 """Exit code: something does not hold."""

@@ -27,7 +27,7 @@ from roamcast.transport.errors import DecodeError
 from roamcast.transport.identity.curve import is_key
 from roamcast.transport.identity.toml_files import ENDPOINT, ENDPOINT_WANTED, NAME, NAME_WANTED
 from roamcast.transport.limits import INT64_MAX, SLOT_MAX
-from roamcast.transport.wire.config import decode_map, encode_map
+from roamcast.transport.wire.config_value import decode_map, encode_map
 
 STATIONS, HOSTS, REVOKED, SETTINGS, LOGS = "stations/", "hosts/", "revoked/", "settings/", "logs/"
 ACTIVE, RETIRING, RETIRED, LOST = STATES = ("active", "retiring", "retired", "lost")

@@ -13,7 +13,7 @@ from roamcast.mss_station.config.settings import SETTINGS, setting
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
-from roamcast.transport.wire.config import decode_map, encode_map
+from roamcast.transport.wire.config_value import decode_map, encode_map
 
 JSON_CHARS_MAX: Final = LAN_VALUE_BYTES_MAX // 4
 """Whatever stands in it, no value made of it is too large."""

@@ -20,7 +20,7 @@ from roamcast.mss_station.config.schema import read_map
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.identity.toml_files import NAME, NAME_WANTED
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX, UINT32_MAX
-from roamcast.transport.wire.config import encode_map
+from roamcast.transport.wire.config_value import encode_map
 
 TOPICS, GROUPS = "topics/", "groups/"
 SEND, RECEIVE = PERMISSIONS = ("send", "receive")

@@ -14,10 +14,11 @@ from roamcast.mss_station.config.schema import LogHead
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.errors import DecodeError
+from roamcast.transport.segment.contents import CLOSED, OPEN, TORN, Segment
 from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.format import CutHeader
 from roamcast.transport.segment.keys import SignedBy
-from roamcast.transport.segment.reader import CLOSED, OPEN, TORN, Segment, Verify, read_segment
+from roamcast.transport.segment.reader import Verify, read_segment
 
 MISSING: Final = "missing"
 

@@ -33,7 +33,8 @@ from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.format import STATION, SegmentHeader, key_id
-from roamcast.transport.segment.rows import Packed, TailPart, decode_tail, encode_tail, lacking, numbered, pack
+from roamcast.transport.segment.rows import Packed, numbered, pack
+from roamcast.transport.segment.tail import TailPart, decode_tail, encode_tail, lacking
 from roamcast.transport.segment.writer import SegmentEncoder
 
 BLOCK_EVENTS: Final = 1_024

@@ -18,7 +18,7 @@ from roamcast.mss_station.services.key_rotation import PeerAddress
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.address_cycle import AddressCycle
-from roamcast.transport.sockets.agent import NOT_NOW, UNKNOWN_KEY, WRONG_KEY, LinkMonitor
+from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY, WRONG_KEY, LinkMonitor
 
 Connect = Callable[[str, str], tuple[zmq.Socket[bytes], LinkMonitor]]
 """(numeric address, CURVE public key of the peer) -> a DEALER on its way, and its monitor."""

@@ -13,7 +13,7 @@ from roamcast.mss_station.net.auth import brought_id
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
-from roamcast.transport.wire.membership import decode_join, encode_join_answer
+from roamcast.transport.wire.join import decode_join, encode_join_answer
 
 BAD_FRAMES_MAX: Final = 4
 """Until nothing more is taken from the connection."""

@@ -43,7 +43,7 @@ from roamcast.mss_station.net.peer_sender import PeerSender, write
 from roamcast.mss_station.net.pubsub import PublishPort
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
-from roamcast.transport.sockets.agent import CLOSED, UP, LinkMonitor
+from roamcast.transport.sockets.monitor import CLOSED, UP, LinkMonitor
 from roamcast.transport.wire.peer import PEER, decode_peer, encode_peer
 
 NOBLOCK: Final = int(zmq.NOBLOCK)

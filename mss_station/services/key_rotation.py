@@ -22,7 +22,7 @@ from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys
-from roamcast.transport.sockets.agent import UP, LinkMonitor
+from roamcast.transport.sockets.monitor import UP, LinkMonitor
 from roamcast.transport.sockets.station import connect_peer
 
 PAUSE: Final = 10 * SECOND

@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.middleware.model.delivery_log import GIVEN, LOST, SENT, place
-from roamcast.transport.segment.reader import Segment, read_segment
+from roamcast.transport.segment.contents import Segment
+from roamcast.transport.segment.reader import read_segment
 from tests.support.harness import Bench, until
 
 LATE_S = 2.5
@@ -105,7 +106,7 @@ def judge(lives: list[Life], segments: list[Segment]) -> None:
         else:
             assert rows == sure
         assert segment.status == ("open" if life.killed_at else "unsigned")
-        note = f"segment {number} was not closed: what came last may be missing"
+        note = f"segment {number} was not closed: its last events may be missing"
         assert segment.header.note == (note if number else "")
         assert segment.header.prev == (segments[number - 1].end if number else b"")
         assert len(columns_of(segment, LOST)) == (number == 0)

@@ -80,4 +80,4 @@ def test_a_host_that_was_revoked_is_told_why_it_may_be_that_it_does_not_get_in(
     check_command("mss-station", "hosts", "enrol", station.directory, "ann", "--out", out)
     check_command("mss-station", "hosts", "revoke", station.directory, "ann")
     assert mh_agent(["send", str(out), "hello", "--timeout", "2"]) == 4
-    assert "the key of this side was withdrawn, or is not known at that station yet" in capsys.readouterr().err
+    assert "this side's key was revoked, or the station does not know it yet" in capsys.readouterr().err

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.mss_station.system.control import ask
-from roamcast.transport.sockets.agent import NOT_NOW, UNKNOWN_KEY
+from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY
 
 FILES = 120
 HOSTS = 70

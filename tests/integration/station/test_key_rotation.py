@@ -14,7 +14,9 @@ from roamcast.mss_station.config.keys import NEXT_FILE, read_host_keys
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.files import StationConfig, read_station
 from roamcast.transport.identity.curve import CurveKeys
-from roamcast.transport.sockets.agent import UNKNOWN_KEY, UP, WRONG_KEY, connect_host, new_context
+from roamcast.transport.sockets.agent import connect_host
+from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP, WRONG_KEY
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

@@ -18,7 +18,7 @@ from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.wire.config import decode_map
+from roamcast.transport.wire.config_value import decode_map
 
 Run = Callable[..., tuple[int, str, str]]
 AWAY = "settings/away-max"

@@ -129,7 +129,7 @@ def test_a_file_that_is_there_is_left_alone_unless_it_is_this_hosts(
     with silence(station, monkeypatch):
         enrol("ann", ann)
     kept = ann.read_text()
-    for name, out, why in (("bob", bob, "it is no TOML file"), ("bob", ann, "for it is that of host ann of group g")):
+    for name, out, why in (("bob", bob, "it is not valid TOML"), ("bob", ann, "for it is that of host ann of group g")):
         code, said = enrol(name, out)
         assert code == 2 and f"{out} is there already; it is not overwritten" in said and why in said
     assert enrol("ann", other)[0] == 0

@@ -16,7 +16,7 @@ from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.system.files import StationConfig, create_station
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.wire.config import decode_map, encode_map
+from roamcast.transport.wire.config_value import decode_map, encode_map
 
 HOSTS, STATIONS = "tcp://10.0.0.3:1", "tcp://10.0.0.3:2"
 

@@ -24,7 +24,7 @@ from roamcast.mss_station.config.registry import (
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.wire.config import encode_map
+from roamcast.transport.wire.config_value import encode_map
 
 KEYS = [generate().public for _ in range(8)]
 SIGNING = "ab" * 32

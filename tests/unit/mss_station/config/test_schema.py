@@ -12,7 +12,7 @@ from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.errors import SchemaError
-from roamcast.transport.wire.config import decode_map, encode_map
+from roamcast.transport.wire.config_value import decode_map, encode_map
 
 KEY, OTHER = (z85.encode(bytes([n]) * 32).decode() for n in (1, 2))
 SIGNING = "ab" * 32

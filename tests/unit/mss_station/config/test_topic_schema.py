@@ -10,7 +10,7 @@ from roamcast.mss_station.config import topic_schema as schema
 from roamcast.mss_station.config.topic_schema import TopicRecord
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.limits import LAN_KEY_BYTES_MAX, LAN_VALUE_BYTES_MAX, TOPIC_BYTES_MAX
-from roamcast.transport.wire.config import decode_map, encode_map
+from roamcast.transport.wire.config_value import decode_map, encode_map
 
 CARD = TopicRecord("weather", (1 << 32) - 1, ("send", "receive"))
 

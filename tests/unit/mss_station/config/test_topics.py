@@ -26,7 +26,7 @@ from roamcast.mss_station.config.topic_schema import (
 )
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.wire.config import encode_map
+from roamcast.transport.wire.config_value import encode_map
 
 KEYS = dict(zip("abcd", (generate().public for _ in range(4)), strict=True))
 OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)

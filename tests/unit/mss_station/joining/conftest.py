@@ -19,12 +19,12 @@ from roamcast.mss_station.net.auth import user_of
 from roamcast.mss_station.services.invitations import VALID, Invitations, record_of, refusal
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets.agent import new_context
+from roamcast.transport.sockets.common import new_context
 from roamcast.transport.sockets.station import bind_stations
 from roamcast.transport.sockets.zap import TRY_LATER, ZapResponder
 from roamcast.transport.wire.config import signed_bytes
 from roamcast.transport.wire.invitation import Token
-from roamcast.transport.wire.membership import decode_join, encode_join_answer
+from roamcast.transport.wire.join import decode_join, encode_join_answer
 
 NOW = 1_764_300_000 * SECOND
 

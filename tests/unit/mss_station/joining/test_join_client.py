@@ -21,7 +21,7 @@ from roamcast.mss_station.system.files import StationConfig, StationInfo, create
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity import curve
 from roamcast.transport.wire.invitation import Token, TokenError
-from roamcast.transport.wire.membership import decode_join_answer
+from roamcast.transport.wire.join import decode_join_answer
 
 NOW = 1_764_300_000 * SECOND
 NAMES = NewStation("dale", "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002")
@@ -202,7 +202,7 @@ def test_a_bad_token_or_name_makes_no_directory_that_hinders(newcomer: Newcomer,
     token = sponsor.invite()
     with pytest.raises(TokenError, match="cut off"):
         newcomer.join(token.secret_text()[:-9])
-    with pytest.raises(TokenError, match="was good until"):
+    with pytest.raises(TokenError, match="expired at"):
         newcomer.join(replace(token, expires_s=NOW // SECOND))
     assert not newcomer.directory.exists()
     with pytest.raises(KeyFileError, match="a name of at most"):

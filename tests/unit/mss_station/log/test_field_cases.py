@@ -18,7 +18,7 @@ from roamcast.mss_station.log.writer import SEGMENT_AGE
 from roamcast.transport.segment import read_segment, writer
 from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.format import scan
-from roamcast.transport.segment.rows import decode_tail
+from roamcast.transport.segment.tail import decode_tail
 from tests.unit.mss_station.log.log_life import CARD, SECRET, Life, verify
 
 PUBLIC = SECRET.public_key().public_bytes_raw()

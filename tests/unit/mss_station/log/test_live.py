@@ -15,7 +15,7 @@ from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.log.live import PER_SECOND
 from roamcast.transport.segment.format import scan
 from roamcast.transport.segment.reader import read_segment
-from roamcast.transport.segment.rows import decode_tail
+from roamcast.transport.segment.tail import decode_tail
 from tests.unit.mss_station.log.log_life import Life, verify
 
 HOST_NUMBER = 3 << 32 | 1

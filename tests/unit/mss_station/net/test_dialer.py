@@ -18,7 +18,7 @@ from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.sockets.agent import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
+from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
 from tests.unit.mss_station.peer_rig import unpublished
 
 DALE = StationInfo("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")

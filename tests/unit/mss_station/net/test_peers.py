@@ -31,8 +31,8 @@ from roamcast.mss_station.net.live import LivePort
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.sockets.agent import UNKNOWN_KEY, UP
-from roamcast.transport.wire.membership import decode_join_answer, encode_join
+from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP
+from roamcast.transport.wire.join import decode_join_answer, encode_join
 from roamcast.transport.wire.peer import decode_peer, encode_peer
 from tests.unit.mss_station.peer_rig import unpublished
 

@@ -24,7 +24,7 @@ from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.sockets.agent import CLOSED, UP
+from roamcast.transport.sockets.monitor import CLOSED, UP
 from tests.unit.mss_station.peer_rig import unpublished
 
 SLOTS = (1, 2, 3)
