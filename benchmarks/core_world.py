@@ -144,7 +144,7 @@ class CoreHost:
         self.name, self.number = name, number
         self.incarnation = 1 << 63 | number
         self.slot = self.last = number >> 32
-        self.e = self.le = self.c = self.acked = self.own = 0
+        self.epoch = self.last_epoch = self.cursor = self.acked = self.own = 0
         self.channel = 0
         self.open = False
         self.given = 0
@@ -152,12 +152,12 @@ class CoreHost:
 
     def attach(self, slot: int) -> None:
         """HELLO on a fresh connection."""
-        self.e += 1
+        self.epoch += 1
         self.open = False
         self.channel = self._world.connect(self)
         self.slot = slot
         hello = Hello(
-            PROTOCOL_VERSION, self.name, self.incarnation, False, self.e, self.last, self.le, self.c, self.own + 1,
+            PROTOCOL_VERSION, self.name, self.incarnation, False, self.epoch, self.last, self.last_epoch, self.cursor, self.own + 1,
             PING_S,
         )  # fmt: skip
         self.say(hello)
@@ -166,34 +166,34 @@ class CoreHost:
         """A frame for this host alone."""
         if isinstance(frame, Welcome):
             self.open = True
-            self.last, self.le, self.c = self.slot, frame.e, frame.at
+            self.last, self.last_epoch, self.cursor = self.slot, frame.epoch, frame.at
             self.acknowledge()
         elif isinstance(frame, Uack):
-            self.stored = frame.lastseq
+            self.stored = frame.last_number
         elif isinstance(frame, Refused):
             raise RuntimeError(f"{self.name} was refused: {frame}")
 
     def take(self, prev: int, last: int, entries: int) -> None:
         """A MSG."""
-        if prev != self.c:
-            raise RuntimeError(f"{self.name} has {self.c} in hand, a frame follows {prev}")
-        self.c = last
+        if prev != self.cursor:
+            raise RuntimeError(f"{self.name} has {self.cursor} in hand, a frame follows {prev}")
+        self.cursor = last
         self.given += entries
 
     def acknowledge(self) -> None:
         """Everything in hand."""
-        self.acked = self.c
-        self.say(Ack(self.le, self.c))
+        self.acked = self.cursor
+        self.say(Ack(self.last_epoch, self.cursor))
 
     def send(self, body: bytes, to: str | None = None) -> None:
         """A message to all, or to one host."""
         self.own += 1
-        self.say(Data(self.le, self.own, self.c, to, body))
+        self.say(Data(self.last_epoch, self.own, self.cursor, to, body))
 
     def publish(self, kind: Kind, topic: str, body: bytes = b"") -> None:
         """The same on a topic; SUB, UNSUB."""
         self.own += 1
-        self.say(TopicData(self.le, self.own, self.c, kind, topic, body))
+        self.say(TopicData(self.last_epoch, self.own, self.cursor, kind, topic, body))
 
     def say(self, frame: UpFrame) -> None:
         """A frame up, to come in the station's next tick."""
@@ -256,7 +256,7 @@ class CoreWorld:
         for _ in range(turns):
             self.turn()
         for host in self.hosts:
-            if host.open and host.acked != host.c:
+            if host.open and host.acked != host.cursor:
                 host.acknowledge()
         self.turn()
 

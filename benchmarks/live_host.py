@@ -179,7 +179,7 @@ class LiveStationHost(StationHost):
         key = self._number, body_bytes, deadline_us
         if key != self._made_for:
             body = BEFORE.ljust(body_bytes, b".")
-            frame = LiveData(e=1, number=self._number, to=None, is_topic=False, deadline=deadline_us, body=body)
+            frame = LiveData(epoch=1, number=self._number, to=None, is_topic=False, deadline=deadline_us, body=body)
             head, _, tail = encode_up(frame).partition(BEFORE)
             self._frame, self._made_for = (head, MARK + tail), key
         head, tail = self._frame

@@ -356,7 +356,7 @@ class Driver:
     def _discard_outbox(self) -> None:
         outbox = self._core.session.outbox
         for number in outbox.entries:
-            self._settle(do.Receipt(number, "unknown" if number <= outbox.tx else "dropped", reason="closed"))
+            self._settle(do.Receipt(number, "unknown" if number <= outbox.highest_sent else "dropped", reason="closed"))
 
     def _join(self) -> None:
         with self._mutex:  # waiting releases the lock even if the caller holds it, as a signal handler may

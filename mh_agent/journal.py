@@ -112,7 +112,7 @@ class WitnessedCore(AgentCore):
         """See AgentCore."""
         inbox = self.session.inbox
         number = super().submit(body, to, kind)
-        self._note(SENT, number, inbox.le, inbox.given_position, _addressee(to, kind))
+        self._note(SENT, number, inbox.last_epoch, inbox.given_position, _addressee(to, kind))
         return number
 
     def withdraw(self, number: int) -> None:
@@ -123,7 +123,7 @@ class WitnessedCore(AgentCore):
     def take(self) -> do.Given | None:
         """See AgentCore."""
         inbox = self.session.inbox
-        e, c = inbox.le, inbox.given_position
+        e, c = inbox.last_epoch, inbox.given_position
         given = super().take()
         if isinstance(given, do.Delivered) and not given.retained:  # a last value has no place in the order
             self._given.append((given.token, GIVEN, (*given.place, *given.id, given.incarnation32, given.number)))
@@ -149,7 +149,7 @@ class WitnessedCore(AgentCore):
         if until is None or len(self._given) >= LIVE_MAX:
             return
         inbox, sent = self.session.inbox, self.session.outbox.highest
-        values = (inbox.le, inbox.given_position, slot, stamp, sent, until - self._now)
+        values = (inbox.last_epoch, inbox.given_position, slot, stamp, sent, until - self._now)
         if self._given:
             self._given.append((live.token, HEARD, values))
         else:

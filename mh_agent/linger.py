@@ -44,15 +44,15 @@ class Linger:
             self._attaching_since = None
             self._contacted = False
             self._progress_at = now
-        if self._core.session.outbox.una != self._oldest:
-            self._oldest = self._core.session.outbox.una
+        if self._core.session.outbox.first_unacked != self._oldest:
+            self._oldest = self._core.session.outbox.first_unacked
             self._progress_at = now
 
     def deadline(self, started: int) -> int:
         """Return when a `close` that began at `started` should stop waiting, given what is known now."""
         session = self._core.session
         if session.is_open:
-            oldest = session.outbox.entries.get(session.outbox.una)
+            oldest = session.outbox.entries.get(session.outbox.first_unacked)
             line_time = len(oldest.body) * SECOND // SLOWEST_BYTES_PER_SECOND if oldest else 0
             end = max(started, self._progress_at) + ANSWER + self._attach_time + line_time
         elif self._attaching_since is not None and self._core.connecting:

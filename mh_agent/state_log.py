@@ -131,7 +131,7 @@ class StateLog:
         """Forget the newest queued message, whose write failed, so that `repair` does not save it."""
         self._current.outbox.pop(number, None)
         self._current.highest = number - 1
-        self._current.tx = min(self._current.tx, number - 1)
+        self._current.highest_sent = min(self._current.highest_sent, number - 1)
 
     def repair(self) -> bool:
         """Try to rewrite the store after a failed write. Return whether it holds the current state."""
@@ -155,8 +155,11 @@ class StateLog:
 
     def _record(self, facts: tuple[Fact, ...]) -> bytes:
         match facts:
-            case (Acked(le, c, (), seen),):
-                payload, form = _ACKED.pack(le, c) + b"".join(_SEEN.pack(slot, n) for slot, n in seen), _IS_ACKED
+            case (Acked(last_epoch, c, (), seen),):
+                payload, form = (
+                    _ACKED.pack(last_epoch, c) + b"".join(_SEEN.pack(slot, n) for slot, n in seen),
+                    _IS_ACKED,
+                )
             case _:
                 payload, form = self._encode([to_plain(fact) for fact in facts]), 0
         return _HEAD.pack(len(payload) | form, self._checksum(payload)) + payload
@@ -184,8 +187,8 @@ class StateLog:
             length, _ = _HEAD.unpack_from(data, end)
             try:
                 if length & _IS_ACKED:
-                    le, c = _ACKED.unpack_from(payload)
-                    image.apply(Acked(le, c, (), tuple(_SEEN.iter_unpack(payload[_ACKED.size :]))))
+                    last_epoch, c = _ACKED.unpack_from(payload)
+                    image.apply(Acked(last_epoch, c, (), tuple(_SEEN.iter_unpack(payload[_ACKED.size :]))))
                 else:
                     for plain in self._decode(payload):
                         image.apply(from_plain(plain))

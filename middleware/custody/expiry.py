@@ -44,9 +44,9 @@ class Expiry:
         self._silence(record)
         self._entomb(record)
         writes = ledger.spools.trim(record, ledger.table.last_position)
-        ledger.log(MEMBER, *record.mh, LEFT if kind is Kind.LEAVE else EXPIRED, record.base)
+        ledger.log(MEMBER, *record.host_id, LEFT if kind is Kind.LEAVE else EXPIRED, record.base)
         if self.gate.linked:
-            ledger.write_row(kind, *record.mh, PutRecord(record.image()), *writes)
+            ledger.write_row(kind, *record.host_id, PutRecord(record.image()), *writes)
         else:
             ledger.save(record, *writes)
         self._free_former(record)
@@ -64,16 +64,16 @@ class Expiry:
         ledger = self.ledger
         self._entomb(record)
         record.base = merged(record.base, bound)
-        ledger.log(MEMBER, *record.mh, EXPIRED, record.base)
+        ledger.log(MEMBER, *record.host_id, EXPIRED, record.base)
         ledger.save(record, *ledger.spools.trim(record, ledger.table.last_position))
         self._free_former(record)
 
     def _free_former(self, record: Record) -> None:
         if record.link and record.prev is not None:
             if record.ready:
-                self.ledger.ask(record.prev, Accept(record.mh, record.arr))
+                self.ledger.ask(record.prev, Accept(record.host_id, record.arrival_epoch))
             else:
-                self.ledger.ask(record.prev, Expire(record.mh, record.arr, record.base))
+                self.ledger.ask(record.prev, Expire(record.host_id, record.arrival_epoch, record.base))
             self.asking.schedule(record)
 
     def _silence(self, record: Record) -> None:
@@ -105,7 +105,7 @@ class Expiry:
         if row.kind is Kind.BIND or row.kind is Kind.JOIN:
             self.end_replaced(row.host)
             for record in self.ledger.of_host(row.host):
-                elsewhere = record.mh[1] == row.incarnation and row.slot != self.ledger.own
+                elsewhere = record.host_id[1] == row.incarnation and row.slot != self.ledger.own
                 if record.join and (elsewhere or (record.channel is None and record.join < row.number)):
                     self._silence(record)
                     self.ledger.drop(record)  # abandoned: the host has joined since
@@ -126,11 +126,11 @@ class Expiry:
     def name_replaced(self, record: Record) -> None:
         """Tell the operator; an attached device that loses its name to another one is a clone or its original."""
         attached = record.channel is not None
-        name = self.ledger.name_of(record.mh[0])
+        name = self.ledger.name_of(record.host_id[0])
         level = "alarm" if attached else "warning"
-        self.ledger.notice(level, "host-replaced", host=name, incarnation=record.mh[1] & 0xFFFF)
+        self.ledger.notice(level, "host-replaced", host=name, incarnation=record.host_id[1] & 0xFFFF)
         if attached:
-            self.takeovers.count(record.mh[0])
+            self.takeovers.count(record.host_id[0])
 
     def revoke(self, number: int) -> None:
         """The operator ends a host: channels closed, records become tombs."""

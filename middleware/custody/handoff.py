@@ -14,7 +14,7 @@ from roamcast.middleware.custody.sessions import EPOCH_LEAP_MAX, Pending, Sessio
 from roamcast.middleware.model.delivery_log import HANDOFF
 from roamcast.middleware.model.effects import Reject, SendPeer
 from roamcast.middleware.model.host_frames import Replaced, Stale, Wait
-from roamcast.middleware.model.rows import MH, SpoolItem, Vector, entry, merged
+from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, entry, merged
 from roamcast.middleware.model.station_frames import (
     Accept,
     Cancel,
@@ -58,110 +58,110 @@ class Handoff:
                 self._state(station, frame)
             case SpoolPart():
                 self._part(station, frame)
-            case Accept(mh, e):
-                self._accept(station, mh, e)
-            case Released(mh, e):
-                self._released(station, mh, e)
-            case Cancel(mh, e, highest):
-                self._cancel(station, mh, e, highest)
-            case HandoffNack(mh, e, order):
-                self._nack(station, mh, e, order)
-            case Query(mh, e):
-                if self.ledger.promised(mh, (station, e)) is None:
-                    self.ledger.ask(station, Cancel(mh, e, self.ledger.highest_epoch(mh)))
-            case Probe(mh, e):
-                pending = self.sessions.pending.get(mh)
-                if self.ledger.get(mh, e) is None and (pending is None or pending.hello.e != e):
-                    self.ledger.ask(station, NoRec(mh, e))
-            case NoRec(mh, e):
-                self._no_record(station, mh, e)
-            case Expire(mh, e, bound):
-                self._expire(station, mh, e, bound)
-            case XAck(mh, e):
-                self._expiry_acknowledged(station, mh, e)
-            case Spooled(mh, e):
-                self._spooled(station, mh, e)
+            case Accept(host_id, e):
+                self._accept(station, host_id, e)
+            case Released(host_id, e):
+                self._released(station, host_id, e)
+            case Cancel(host_id, e, highest):
+                self._cancel(station, host_id, e, highest)
+            case HandoffNack(host_id, e, order):
+                self._nack(station, host_id, e, order)
+            case Query(host_id, e):
+                if self.ledger.promised(host_id, (station, e)) is None:
+                    self.ledger.ask(station, Cancel(host_id, e, self.ledger.highest_epoch(host_id)))
+            case Probe(host_id, e):
+                pending = self.sessions.pending.get(host_id)
+                if self.ledger.get(host_id, e) is None and (pending is None or pending.hello.epoch != e):
+                    self.ledger.ask(station, NoRec(host_id, e))
+            case NoRec(host_id, e):
+                self._no_record(station, host_id, e)
+            case Expire(host_id, e, bound):
+                self._expire(station, host_id, e, bound)
+            case XAck(host_id, e):
+                self._expiry_acknowledged(station, host_id, e)
+            case Spooled(host_id, e):
+                self._spooled(station, host_id, e)
 
     # ---- at the former station ----
 
     def _request(self, station: int, frame: HandoffReq) -> None:
-        ledger, mh = self.ledger, frame.mh
-        if mh[0] in ledger.revoked or mh[1] == 0:
-            ledger.ask(station, HandoffNack(mh, frame.e))  # order 0: refused
+        ledger, host_id = self.ledger, frame.host_id
+        if host_id[0] in ledger.revoked or host_id[1] == 0:
+            ledger.ask(station, HandoffNack(host_id, frame.epoch))  # order 0: refused
             return
-        if self.sessions.takeovers.suspended(mh[0]) or ledger.gone(mh[0]):
+        if self.sessions.takeovers.suspended(host_id[0]) or ledger.gone(host_id[0]):
             return  # the device waits where it calls; the station that asks learns of the end from the LEAVE row
-        record = ledger.find(mh, frame.le)
-        if record is None and frame.le == 0 and ledger.get((mh[0], 0), 0) is not None:
+        record = ledger.find(host_id, frame.last_epoch)
+        if record is None and frame.last_epoch == 0 and ledger.get((host_id[0], 0), 0) is not None:
             if self.gate.closed():
                 return  # binding needs a new number; asked again soon
-            record = self.sessions.joins.bind(mh)
+            record = self.sessions.joins.bind(host_id)
         if record is None:
-            self.sessions.joins.disown(station, mh, frame.e)
+            self.sessions.joins.disown(station, host_id, frame.epoch)
             return
-        promise = (station, frame.e)
+        promise = (station, frame.epoch)
         if record.moved_to == promise:
             self._send_state(record, station, frame)
             return
-        if frame.e > record.ep + EPOCH_LEAP_MAX:
-            ledger.out.append(Reject(station, "bad-epoch", f"HANDOFF_REQ names attempt {frame.e}"))
+        if frame.epoch > record.highest_epoch + EPOCH_LEAP_MAX:
+            ledger.out.append(Reject(station, "bad-epoch", f"HANDOFF_REQ names attempt {frame.epoch}"))
             return
-        if frame.e <= record.ep:
-            ledger.ask(station, Cancel(mh, frame.e, record.ep))
+        if frame.epoch <= record.highest_epoch:
+            ledger.ask(station, Cancel(host_id, frame.epoch, record.highest_epoch))
             return
-        if record.join and frame.le != record.sess:
+        if record.join and frame.last_epoch != record.session_epoch:
             ledger.drop(record)  # the host never saw its WELCOME: it joins where it calls
-            self.sessions.joins.disown(station, mh, frame.e)
+            self.sessions.joins.disown(station, host_id, frame.epoch)
             return
         if record.join and self.gate.closed():
             return
-        if (fault := self.sessions.fault(record, frame.le, frame.c, frame.una)) is not None:
-            ledger.out.append(Reject(station, "bad-claim", f"HANDOFF_REQ claims position {frame.c}"))
+        if (fault := self.sessions.fault(record, frame.last_epoch, frame.cursor, frame.first_unacked)) is not None:
+            ledger.out.append(Reject(station, "bad-claim", f"HANDOFF_REQ claims position {frame.cursor}"))
             if fault == "reset":
-                self.sessions.joins.disown(station, mh, frame.e)
+                self.sessions.joins.disown(station, host_id, frame.epoch)
             else:
-                ledger.ask(station, HandoffNack(mh, frame.e))
+                ledger.ask(station, HandoffNack(host_id, frame.epoch))
             return
         self.sessions.end_session(record)
-        self.sessions.claim(record, frame.le, frame.c)
+        self.sessions.claim(record, frame.last_epoch, frame.cursor)
         former, record.moved_to = record.moved_to, promise
-        record.ep, record.succ_ok = frame.e, False
+        record.highest_epoch, record.successor_spooled = frame.epoch, False
         writes: list[Write] = []
         if record.state == "open":
             record.state = "moved"
             writes = self.sessions.downlink.bodies.in_flight(record) if is_unsettled(ledger, record) else []
-        ledger.log(HANDOFF, *mh, frame.e, station)
+        ledger.log(HANDOFF, *host_id, frame.epoch, station)
         ledger.save(record, *writes)
         self._send_state(record, station, frame)
         if former is not None:
-            ledger.ask(former[0], Cancel(mh, former[1], frame.e))
+            ledger.ask(former[0], Cancel(host_id, former[1], frame.epoch))
         if record.link and record.ready and record.prev is not None:
-            ledger.ask(record.prev, Accept(mh, record.arr))
+            ledger.ask(record.prev, Accept(host_id, record.arrival_epoch))
         self.asking.schedule(record)
 
     def _send_state(self, record: Record, station: int, request: HandoffReq) -> None:
         """STATE, and the spool parts that the asker lacks (a bounded number per answer)."""
         ledger = self.ledger
-        if record.mh in ledger.uncopied():
+        if record.host_id in ledger.uncopied():
             return  # asked again soon; what it has sent must not be left behind here alone
         parts = self._parts(record)
         sent: Vector = tuple(ledger.causal.sent)
         state = State(
-            record.mh,
-            request.e,
+            record.host_id,
+            request.epoch,
             record.base,
             sent,
-            record.lastseq,
+            record.last_number,
             record.last_id,
             record.gap or record.state == "tomb",
             ledger.hlc,
             len(parts),
-            {**dict(record.ext), **self.sessions.live.ext()},
+            {**dict(record.extensions), **self.sessions.live.extensions()},
         )
         ledger.ask(station, state)
         missing = [i for i in range(len(parts)) if i not in request.parts]
         for i in missing[: ledger.settings.spool_parts_per_answer]:
-            ledger.out.append(SendPeer(station, SpoolPart(record.mh, request.e, i, len(parts), parts[i])))
+            ledger.out.append(SendPeer(station, SpoolPart(record.host_id, request.epoch, i, len(parts), parts[i])))
 
     def _parts(self, record: Record) -> list[tuple[SpoolItem, ...]]:
         """The spool cut into parts; always the same cut, since the spool of a moved record is frozen."""
@@ -178,11 +178,11 @@ class Handoff:
             parts.append(tuple(part))
         return parts
 
-    def _accept(self, station: int, mh: MH, e: int) -> None:
+    def _accept(self, station: int, host_id: HostId, e: int) -> None:
         ledger = self.ledger
-        record = ledger.promised(mh, (station, e))
+        record = ledger.promised(host_id, (station, e))
         if record is not None:
-            ledger.whereabouts.found(mh[0], station, ledger.hlc)
+            ledger.whereabouts.found(host_id[0], station, ledger.hlc)
             if record.link:
                 if record.state != "done":
                     record.state, record.ready = "done", True
@@ -190,14 +190,14 @@ class Handoff:
                     ledger.save(record, *freed)
                     self.asking.schedule(record)
                 if record.prev is not None:
-                    ledger.ask(record.prev, Accept(mh, record.arr))
+                    ledger.ask(record.prev, Accept(host_id, record.arrival_epoch))
             else:
                 ledger.drop(record)
-        ledger.ask(station, Released(mh, e))
+        ledger.ask(station, Released(host_id, e))
 
-    def _no_record(self, station: int, mh: MH, e: int) -> None:
+    def _no_record(self, station: int, host_id: HostId, e: int) -> None:
         """The station that custody was promised to knows nothing of it: it falls back here."""
-        record = self.ledger.promised(mh, (station, e))
+        record = self.ledger.promised(host_id, (station, e))
         if record is None or record.state == "done":
             return
         record.moved_to = None
@@ -207,37 +207,37 @@ class Handoff:
         self.ledger.save(record)
         self.asking.schedule(record)
 
-    def _expire(self, station: int, mh: MH, e: int, bound: Vector) -> None:
-        record = self.ledger.promised(mh, (station, e))
+    def _expire(self, station: int, host_id: HostId, e: int, bound: Vector) -> None:
+        record = self.ledger.promised(host_id, (station, e))
         if len(bound) > self.ledger.table.width:
             self.ledger.out.append(Reject(station, "bad-bound", "EXPIRE has more slots than the configuration"))
             return
         if record is not None and record.state != "done":
             self.expiry.entomb_for(record, bound)
-        self.ledger.ask(station, XAck(mh, e))
+        self.ledger.ask(station, XAck(host_id, e))
 
-    def _spooled(self, station: int, mh: MH, e: int) -> None:
+    def _spooled(self, station: int, host_id: HostId, e: int) -> None:
         """The successor serves the host from its own spool: this record may spool too."""
-        record = self.ledger.promised(mh, (station, e))
-        if record is not None and record.state == "moved" and not record.succ_ok:
-            record.succ_ok = True
+        record = self.ledger.promised(host_id, (station, e))
+        if record is not None and record.state == "moved" and not record.successor_spooled:
+            record.successor_spooled = True
             self.ledger.save(record)
 
     # ---- at the new station ----
 
     def _part(self, station: int, frame: SpoolPart) -> None:
-        pending = self.sessions.pending.get(frame.mh)
-        if pending is None or pending.hello.e != frame.e or pending.former != station:
+        pending = self.sessions.pending.get(frame.host_id)
+        if pending is None or pending.hello.epoch != frame.epoch or pending.former != station:
             return
-        if pending.state is None or frame.k != pending.state.parts or frame.i in pending.parts:
+        if pending.state is None or frame.count != pending.state.parts or frame.index in pending.parts:
             return  # before its STATE, of another cut, or here already: asked for again if it is needed
-        if 0 <= frame.i < frame.k:
-            pending.parts[frame.i] = frame.entries
+        if 0 <= frame.index < frame.count:
+            pending.parts[frame.index] = frame.entries
             self._arrived(pending, progress=len(pending.parts) % self.ledger.settings.spool_parts_per_answer == 0)
 
     def _state(self, station: int, frame: State) -> None:
-        pending = self.sessions.pending.get(frame.mh)
-        if pending is None or pending.hello.e != frame.e or pending.former != station:
+        pending = self.sessions.pending.get(frame.host_id)
+        if pending is None or pending.hello.epoch != frame.epoch or pending.former != station:
             return
         if pending.state is None or pending.state.parts != frame.parts:
             pending.state, pending.parts = frame, {}
@@ -253,13 +253,13 @@ class Handoff:
                 self.sessions.request(pending)
                 pending.retry_at = self.ledger.now + pending.retry_delay
             return
-        self.sessions.drop_pending(pending.mh)
+        self.sessions.drop_pending(pending.host_id)
         self._take_over(pending, state)
 
     def _take_over(self, pending: Pending, state: State) -> None:
         """Custody is here: new record, its spool and session in one write, then WELCOME."""
         ledger, hello, view = self.ledger, pending.hello, self.ledger.view
-        if ledger.replaced(pending.mh):
+        if ledger.replaced(pending.host_id):
             ledger.tell(pending.channel, Replaced(0))
             return
         if max(len(state.base), len(state.sent)) > ledger.table.width:
@@ -270,70 +270,70 @@ class Handoff:
             ledger.notice("alarm", "store-went-back", peer=pending.former, peer_knows=known, stored=stored)
             return
         try:
-            extras.unpack(state.ext)
-            ext = self.sessions.live.inherit(state.ext)
+            extras.unpack(state.extensions)
+            extensions = self.sessions.live.inherit(state.extensions)
         except ValueError as error:
             ledger.out.append(Reject(pending.former, "bad-state", str(error)))
             return
         record = Record(
-            state.mh,
-            state.e,
+            state.host_id,
+            state.epoch,
             prev=pending.former,
             link=True,
-            t_vector=ledger.vector(),
-            t_position=ledger.table.last_position,
-            le=hello.le,
-            ep=state.e,
+            arrival_vector=ledger.vector(),
+            arrival_position=ledger.table.last_position,
+            last_epoch=hello.last_epoch,
+            highest_epoch=state.epoch,
             base=merged(view.void(state.base), ledger.vector()) if state.gap else view.void(state.base),
-            lastseq=state.lastseq,
+            last_number=state.last_number,
             last_id=state.last_id,
-            sdep=view.void(state.sent),
+            send_floor=view.void(state.sent),
             gap=state.gap,
             ephemeral=hello.ephemeral,
-            ext=tuple(sorted(ext.items())),
+            extensions=tuple(sorted(extensions.items())),
         )
         ledger.merge_clock(state.hlc)  # what the host sends next is later than all that it has seen
-        ledger.causal.depend(record.sdep)
+        ledger.causal.depend(record.send_floor)
         entries = [item for i in range(state.parts) for item in pending.parts[i]]
         writes = ledger.spools.add(record, [(i - len(entries), item) for i, item in enumerate(entries)])
         self.sessions.open(record, pending.channel, hello, [*writes, PutClock(ledger.hlc)])
 
-    def _released(self, station: int, mh: MH, e: int) -> None:
-        record = self.ledger.get(mh, e)
+    def _released(self, station: int, host_id: HostId, e: int) -> None:
+        record = self.ledger.get(host_id, e)
         if record is None or record.prev != station or not record.link:
             return
         record.link = False
-        self._note("done", mh, e, station)
+        self._note("done", host_id, e, station)
         if record.state == "done":
             self.ledger.drop(record)
         else:
             self.ledger.save(record)
 
-    def _cancel(self, station: int, mh: MH, e: int, highest: int) -> None:
-        pending = self.sessions.pending.get(mh)
-        if pending is not None and pending.hello.e == e and pending.former == station:
-            self.sessions.drop_pending(mh)
-            self._note("overtaken", mh, e, station)
+    def _cancel(self, station: int, host_id: HostId, e: int, highest: int) -> None:
+        pending = self.sessions.pending.get(host_id)
+        if pending is not None and pending.hello.epoch == e and pending.former == station:
+            self.sessions.drop_pending(host_id)
+            self._note("overtaken", host_id, e, station)
             if highest <= e + EPOCH_LEAP_MAX:
                 self.ledger.tell(pending.channel, Stale(max(highest, e)))
-        self._drop_unconfirmed(station, mh, e)
+        self._drop_unconfirmed(station, host_id, e)
 
-    def _nack(self, station: int, mh: MH, e: int, order: int) -> None:
-        pending = self.sessions.pending.get(mh)
-        if pending is not None and pending.hello.e == e and pending.former == station:
-            self.sessions.drop_pending(mh)
+    def _nack(self, station: int, host_id: HostId, e: int, order: int) -> None:
+        pending = self.sessions.pending.get(host_id)
+        if pending is not None and pending.hello.epoch == e and pending.former == station:
+            self.sessions.drop_pending(host_id)
             if order == 0:
                 self.ledger.refuse(pending.channel, "bad-claim", "the former station refuses this host")
-            elif pending.hello.le != 0:
-                self.sessions.reset(pending.channel, mh, e)
+            elif pending.hello.last_epoch != 0:
+                self.sessions.reset(pending.channel, host_id, e)
             elif self.gate.closed() is None:
-                self.sessions.joins.join(pending.channel, mh, pending.hello, order)
+                self.sessions.joins.join(pending.channel, host_id, pending.hello, order)
             else:
-                self.sessions.hold(pending.channel, mh[0], pending.hello)
-        self._drop_unconfirmed(station, mh, e)
+                self.sessions.hold(pending.channel, host_id[0], pending.hello)
+        self._drop_unconfirmed(station, host_id, e)
 
-    def _drop_unconfirmed(self, station: int, mh: MH, e: int) -> None:
-        record = self.ledger.get(mh, e)
+    def _drop_unconfirmed(self, station: int, host_id: HostId, e: int) -> None:
+        record = self.ledger.get(host_id, e)
         if (
             record is not None
             and record.prev in (station, EVERYWHERE)
@@ -343,13 +343,13 @@ class Handoff:
             self.sessions.end_session(record)
             self.ledger.drop(record)
 
-    def _note(self, what: str, mh: MH, e: int, former: int) -> None:
-        self.ledger.notice("info", f"handoff-{what}", host=self.ledger.name_of(mh[0]), epoch=e, former=former)
+    def _note(self, what: str, host_id: HostId, e: int, former: int) -> None:
+        self.ledger.notice("info", f"handoff-{what}", host=self.ledger.name_of(host_id[0]), epoch=e, former=former)
 
-    def _expiry_acknowledged(self, station: int, mh: MH, e: int) -> None:
-        record = self.ledger.get(mh, e)
-        if record is not None and record.prev == station and record.state == "tomb" and not record.exp_acked:
-            record.exp_acked = True
+    def _expiry_acknowledged(self, station: int, host_id: HostId, e: int) -> None:
+        record = self.ledger.get(host_id, e)
+        if record is not None and record.prev == station and record.state == "tomb" and not record.expiry_acked:
+            record.expiry_acked = True
             self.ledger.save(record)
 
     # ---- timers ----
@@ -360,8 +360,8 @@ class Handoff:
         if ledger.now < self.sessions.pending_due:
             return
         for pending in list(self.sessions.pending.values()):
-            if ledger.gone(pending.mh[0]):
-                self.sessions.drop_pending(pending.mh)
+            if ledger.gone(pending.host_id[0]):
+                self.sessions.drop_pending(pending.host_id)
                 ledger.refuse(pending.channel, "gone", "this host has left")
                 continue
             if pending.retry_at <= ledger.now:

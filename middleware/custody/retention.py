@@ -15,7 +15,7 @@ from roamcast.middleware.custody.retries import Asking
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.fifo_broadcast.core import GUARD
-from roamcast.middleware.model.rows import MH, STATION_KINDS, Row, Vector, entry, merged, minimum, raised
+from roamcast.middleware.model.rows import STATION_KINDS, HostId, Row, Vector, entry, merged, minimum, raised
 from roamcast.middleware.model.writes import DropRows, HostEntry, PutHost, PutRecord, RecordKey, Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -86,10 +86,10 @@ class Retention:
             self._old = self._marks.popleft()[1]
         for record in ledger.all_records():
             if record.state == "open" and ledger.outlived(record):
-                self.expiry.end_replaced(record.mh[0])
-            elif record.state == "open" and ledger.gone(record.mh[0]):  # custody was on its way when the host left
-                self.expiry.end_gone(record.mh[0])
-            elif record.join and record.channel is None and ledger.bound(record.mh) is not None:
+                self.expiry.end_replaced(record.host_id[0])
+            elif record.state == "open" and ledger.gone(record.host_id[0]):  # custody was on its way when the host left
+                self.expiry.end_gone(record.host_id[0])
+            elif record.join and record.channel is None and ledger.bound(record.host_id) is not None:
                 ledger.drop(record)  # its host has joined elsewhere: a crash came between the row that says so and this
             elif self._overdue(record):
                 if record.join:
@@ -126,7 +126,7 @@ class Retention:
         """Whether the record is to be served from a spool now (one-order.md 3.6)."""
         ledger, settings = self.ledger, self.ledger.settings
         if record.state == "moved":
-            return record.succ_ok
+            return record.successor_spooled
         if not record.live:
             return False
         if record.channel is None:
@@ -165,12 +165,12 @@ class Retention:
 
         One of a pair, left by an expiry in the middle of a handoff, stays longer: its host may name either.
         """
-        if record.state != "tomb" or (record.link and not record.exp_acked):
+        if record.state != "tomb" or (record.link and not record.expiry_acked):
             return False
         told = self.ledger.topics.presence or not self.ledger.configured
         if told and record.shown is not None and record.shown[1]:
             return False  # that the host is away is still to be said
-        ended = self.ledger.outlived(record) or self.ledger.gone(record.mh[0])
+        ended = self.ledger.outlived(record) or self.ledger.gone(record.host_id[0])
         pair = record.link or record.moved_to is not None
         return ended or self._away_too_long(record, PAIR_TIMES if pair else 2)
 
@@ -218,7 +218,7 @@ class Retention:
             trimmed = ledger.spools.trim(record, record.acked_c)
             if moved or trimmed:
                 advance(ledger, record, first - 1, vectors[first])
-                record.base_c = record.acked_c
+                record.base_cursor = record.acked_c
                 writes += [*trimmed, PutRecord(record.image())]
         if writes:
             ledger.persist(*writes)
@@ -226,7 +226,7 @@ class Retention:
     def _taken(self, floors: Sequence[tuple[int, int]]) -> list[Write]:
         """What is about to be dropped was taken from its senders: a host of a lost station must not send it again."""
         ledger = self.ledger
-        numbers: dict[MH, list[int]] = {}
+        numbers: dict[HostId, list[int]] = {}
         for row in self._rows_below(floors):
             if row.number and row.kind not in STATION_KINDS:
                 numbers.setdefault((row.host, row.incarnation), []).append(row.number)

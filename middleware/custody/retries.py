@@ -52,7 +52,7 @@ class Asking:
 
     def _valid(self, slot: tuple[int, int, Record]) -> bool:
         due, _, record = slot
-        known = due == record.retry_at and self.ledger.get(record.mh, record.arr) is record
+        known = due == record.retry_at and self.ledger.get(record.host_id, record.arrival_epoch) is record
         return known and bool(self.questions(record))
 
     def expire(self) -> None:
@@ -78,37 +78,39 @@ class Asking:
     def questions(self, record: Record) -> list[tuple[int, CustodyFrame]]:
         """(station, frame) of everything the record has to ask now."""
         asked: list[tuple[int, CustodyFrame]] = []
-        mh = record.mh
+        host_id = record.host_id
         if record.link and record.prev == EVERYWHERE:
             asked += self._of_lost(record)
         elif record.link and record.prev is not None:
             if record.ready:
-                asked.append((record.prev, Accept(mh, record.arr)))
+                asked.append((record.prev, Accept(host_id, record.arrival_epoch)))
             elif record.state == "tomb" and not record.confirmed:
-                if not record.exp_acked:
-                    asked.append((record.prev, Expire(mh, record.arr, record.base)))
+                if not record.expiry_acked:
+                    asked.append((record.prev, Expire(host_id, record.arrival_epoch, record.base)))
             elif self._may_say_spooled(record):
-                asked.append((record.prev, Spooled(mh, record.arr)))
+                asked.append((record.prev, Spooled(host_id, record.arrival_epoch)))
             if record.state == "open" and not record.confirmed:
-                asked.append((record.prev, Query(mh, record.arr)))
+                asked.append((record.prev, Query(host_id, record.arrival_epoch)))
         if record.state == "moved" and record.moved_to is not None:
-            asked.append((record.moved_to[0], Probe(mh, record.moved_to[1])))
+            asked.append((record.moved_to[0], Probe(host_id, record.moved_to[1])))
         return asked
 
     def _of_lost(self, record: Record) -> list[tuple[int, CustodyFrame]]:
         """Its former station is lost: all are told that the host is here, or asked whether it has been elsewhere."""
         if record.ready:
             told = [slot for slot in self.ledger.view.living if slot not in record.noted]
-            return [(slot, Claimed(record.mh, record.arr)) for slot in told]
+            return [(slot, Claimed(record.host_id, record.arrival_epoch)) for slot in told]
         if record.state == "open" and not record.confirmed:
-            return [(slot, GroupQuery(record.mh, record.arr)) for slot in self.ledger.view.living]
+            return [(slot, GroupQuery(record.host_id, record.arrival_epoch)) for slot in self.ledger.view.living]
         return []
 
     def _may_say_spooled(self, record: Record) -> bool:
         """Its own spool covers all that this station had announced when custody came."""
-        if not covers(record.base, record.t_vector):
+        if not covers(record.base, record.arrival_vector):
             return False
-        return (record.state == "open" and not record.confirmed) or (record.state == "moved" and record.succ_ok)
+        return (record.state == "open" and not record.confirmed) or (
+            record.state == "moved" and record.successor_spooled
+        )
 
     def try_ready(self, record: Record) -> None:
         """After an acknowledgement or a spooling: accept custody for good once the host is past its arrival."""
@@ -116,5 +118,5 @@ class Asking:
             record.ready = True
             self.ledger.save(record)
             if record.prev is not None:
-                self.ledger.ask(record.prev, Accept(record.mh, record.arr))
+                self.ledger.ask(record.prev, Accept(record.host_id, record.arrival_epoch))
             self.schedule(record)

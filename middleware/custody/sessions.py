@@ -31,7 +31,7 @@ from roamcast.middleware.model.host_frames import (
     Stale,
     Welcome,
 )
-from roamcast.middleware.model.rows import MH, Kind, SpoolItem, covers, merged
+from roamcast.middleware.model.rows import HostId, Kind, SpoolItem, covers, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Accept, Cancel, HandoffNack, HandoffReq, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
@@ -48,7 +48,7 @@ EPOCH_LEAP_MAX = 1 << 32
 class Pending:
     """An attempt that waits for custody from another station."""
 
-    mh: MH
+    host_id: HostId
     hello: Hello
     former: int
     """Station that is asked for custody; LOST: the host itself is."""
@@ -82,10 +82,10 @@ class Sessions:
         self.asking = asking
         self.downlink = downlink
         self.expiry = expiry
-        self.pending: dict[MH, Pending] = {}
+        self.pending: dict[HostId, Pending] = {}
         self.pending_due = 0
         """No pending attempt has a timer before this."""
-        self._attempts: dict[Channel, MH] = {}
+        self._attempts: dict[Channel, HostId] = {}
         self.joins = Joins(self)
         self.ask_host: Callable[[Pending], None]
         self.opened: Callable[[Record], None]
@@ -100,7 +100,7 @@ class Sessions:
     def hello(self, channel: Channel, host: int, frame: Hello) -> None:
         """An attempt to attach: open a session, ask another station for custody, or say why not."""
         ledger = self.ledger
-        mh = (host, frame.incarnation)
+        host_id = (host, frame.incarnation)
         self._forget_channel(channel)
         if host in ledger.revoked or host not in ledger.names:
             ledger.refuse(channel, "revoked", "this host is not enrolled here or was revoked")
@@ -114,33 +114,33 @@ class Sessions:
         if self.takeovers.suspended(host):
             self.takeovers.refuse(channel)
             return
-        if frame.last not in ledger.view.members or (frame.le == 0 and frame.last != host >> 32):
+        if frame.last not in ledger.view.members or (frame.last_epoch == 0 and frame.last != host >> 32):
             ledger.refuse(channel, "bad-last", f"slot {frame.last} is no station, or did not enrol the host")
             return
-        if ledger.replaced(mh):
+        if ledger.replaced(host_id):
             ledger.tell(channel, Replaced(0))
             return
-        pending = self.pending.get(mh)
-        highest = max(ledger.highest_epoch(mh), pending.hello.e if pending else 0)
-        if frame.e <= highest:
+        pending = self.pending.get(host_id)
+        highest = max(ledger.highest_epoch(host_id), pending.hello.epoch if pending else 0)
+        if frame.epoch <= highest:
             ledger.tell(channel, Stale(highest))
             return
-        if frame.e > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
+        if frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             ledger.refuse(channel, "bad-hello", "epoch or incarnation out of range")
             return
         if pending is not None:
-            self.drop_pending(mh)
+            self.drop_pending(host_id)
             ledger.hang_up(pending.channel, "a newer attempt of the host")
-        for record in list(ledger.records.get(mh, {}).values()):
-            unseen = record.state == "open" and not record.confirmed and frame.le < record.arr
-            if unseen or (record.join and record.sess != frame.le):  # the host never saw its WELCOME
+        for record in list(ledger.records.get(host_id, {}).values()):
+            unseen = record.state == "open" and not record.confirmed and frame.last_epoch < record.arrival_epoch
+            if unseen or (record.join and record.session_epoch != frame.last_epoch):  # the host never saw its WELCOME
                 self.end_session(record)
                 ledger.drop(record)
         former = self.former(host, frame)
         if former != ledger.own:
-            self._ask_custody(channel, mh, frame, former)
+            self._ask_custody(channel, host_id, frame, former)
         else:
-            self._own_custody(channel, mh, frame)
+            self._own_custody(channel, host_id, frame)
 
     def former(self, host: int, frame: Hello) -> int:
         """The station that has the host's custody now: that of its last session, or who took the place of it."""
@@ -148,53 +148,55 @@ class Sessions:
         if frame.last not in ledger.view.final:
             return frame.last
         heir = ledger.view.heir_of(frame.last)
-        if heir == LOST and frame.le == 0 and ledger.bound((host, frame.incarnation)) is None:
+        if heir == LOST and frame.last_epoch == 0 and ledger.bound((host, frame.incarnation)) is None:
             return min(ledger.view.living)  # it orders the joins of names whose enrolling station is lost
         return heir
 
     def attempt(self, channel: Channel) -> Pending | None:
         """The attempt that waits on this channel."""
-        mh = self._attempts.get(channel)
-        return None if mh is None else self.pending[mh]
+        host_id = self._attempts.get(channel)
+        return None if host_id is None else self.pending[host_id]
 
     def call_again(self, slot: int) -> None:
         """Station `slot` has ended: attempts that wait for it go to who took its place, or ask the host."""
         for pending in [p for p in self.pending.values() if p.former == slot]:
-            self.drop_pending(pending.mh)
-            self.hello(pending.channel, pending.mh[0], pending.hello)
+            self.drop_pending(pending.host_id)
+            self.hello(pending.channel, pending.host_id[0], pending.hello)
 
-    def _own_custody(self, channel: Channel, mh: MH, frame: Hello) -> None:
+    def _own_custody(self, channel: Channel, host_id: HostId, frame: Hello) -> None:
         ledger = self.ledger
-        record = ledger.find(mh, frame.le)
-        needs_number = record.join if record is not None else frame.le == 0
-        if needs_number and (self.gate.closed() is not None or not ledger.orders(mh[0])):
-            self.hold(channel, mh[0], frame)
+        record = ledger.find(host_id, frame.last_epoch)
+        needs_number = record.join if record is not None else frame.last_epoch == 0
+        if needs_number and (self.gate.closed() is not None or not ledger.orders(host_id[0])):
+            self.hold(channel, host_id[0], frame)
             return
-        if record is None and frame.le == 0:
-            record = self.joins.bind(mh)
+        if record is None and frame.last_epoch == 0:
+            record = self.joins.bind(host_id)
             if record is None:
-                self.joins.join(channel, mh, frame, ledger.next_join_order())
+                self.joins.join(channel, host_id, frame, ledger.next_join_order())
                 return
-        fault = "reset" if record is None else self.fault(record, frame.le, frame.c, frame.una)
+        fault = "reset" if record is None else self.fault(record, frame.last_epoch, frame.cursor, frame.first_unacked)
         if record is None or fault == "reset":
-            self.reset(channel, mh, frame.e)
+            self.reset(channel, host_id, frame.epoch)
             return
         if fault is not None:
-            ledger.refuse(channel, fault, f"position {frame.c} was never given out here")
+            ledger.refuse(channel, fault, f"position {frame.cursor} was never given out here")
             return
         self.end_session(record)
-        self.claim(record, frame.le, frame.c)
+        self.claim(record, frame.last_epoch, frame.cursor)
         record.ephemeral = frame.ephemeral
         former, record.moved_to = record.moved_to, None
         self.open(record, channel, frame)
         if former is not None:
-            ledger.ask(former[0], Cancel(mh, former[1], frame.e))
+            ledger.ask(former[0], Cancel(host_id, former[1], frame.epoch))
 
-    def reset(self, channel: Channel, mh: MH, e: int) -> None:
+    def reset(self, channel: Channel, host_id: HostId, e: int) -> None:
         """The session that the host names is unknown, or its state went back (a restored or a cloned device)."""
         ledger = self.ledger
         ledger.tell(channel, Reset(e))
-        ledger.notice("warning", "host-state-went-back", host=ledger.names[mh[0]], incarnation=mh[1] & 0xFFFF, epoch=e)
+        ledger.notice(
+            "warning", "host-state-went-back", host=ledger.names[host_id[0]], incarnation=host_id[1] & 0xFFFF, epoch=e
+        )
 
     def hold(self, channel: Channel, host: int, frame: Hello) -> None:
         """Keep a HELLO until numbers may be given."""
@@ -213,31 +215,34 @@ class Sessions:
             if wait_at <= self.ledger.now:
                 self.hold(channel, host, frame)
 
-    def fault(self, record: Record, le: int, c: int, una: int) -> str | None:
+    def fault(self, record: Record, last_epoch: int, c: int, first_unacked: int) -> str | None:
         """Check a host's words before they meet an invariant (P10).
 
         Returns None, 'reset' (the host's state went back), or the code of a refusal.
         """
         ledger = self.ledger
-        if una > record.lastseq + 1:
-            ledger.notice("alarm", "host-knows-more", host=record.mh[0], una=una, lastseq=record.lastseq)
-        if le != record.sess or record.closed:
+        if first_unacked > record.last_number + 1:
+            numbers = {"una": first_unacked, "lastseq": record.last_number}
+            ledger.notice("alarm", "host-knows-more", host=record.host_id[0], **numbers)
+        if last_epoch != record.session_epoch or record.closed:
             return None
         c -= record.shift
         if c > ledger.table.last_position:
-            ledger.notice("alarm", "host-knows-more", host=record.mh[0], c=c, last=ledger.table.last_position)
+            ledger.notice("alarm", "host-knows-more", host=record.host_id[0], c=c, last=ledger.table.last_position)
             return "bad-claim"
         return None if c >= record.acked_c else "reset"
 
-    def _ask_custody(self, channel: Channel, mh: MH, frame: Hello, former: int) -> None:
+    def _ask_custody(self, channel: Channel, host_id: HostId, frame: Hello, former: int) -> None:
         ledger, now = self.ledger, self.ledger.now
         delay = ledger.settings.handoff_retry
         away = former == LOST or not ledger.fifo.is_live(former, now)
-        pending = Pending(mh, frame, former, channel, now + delay, delay, now if away else now + delay, ledger.wall)
-        self.pending[mh] = pending
-        self._attempts[channel] = mh
+        pending = Pending(
+            host_id, frame, former, channel, now + delay, delay, now if away else now + delay, ledger.wall
+        )
+        self.pending[host_id] = pending
+        self._attempts[channel] = host_id
         self.pending_due = min(self.pending_due, pending.retry_at, pending.wait_at)
-        ledger.notice("info", "handoff-begun", host=ledger.names[mh[0]], epoch=frame.e, former=former)
+        ledger.notice("info", "handoff-begun", host=ledger.names[host_id[0]], epoch=frame.epoch, former=former)
         self.request(pending)
 
     def request(self, pending: Pending) -> None:
@@ -246,35 +251,42 @@ class Sessions:
             self.ask_host(pending)
             return
         hello = pending.hello
-        frame = HandoffReq(pending.mh, hello.e, hello.le, hello.c, hello.una, tuple(sorted(pending.parts)))
+        frame = HandoffReq(
+            pending.host_id,
+            hello.epoch,
+            hello.last_epoch,
+            hello.cursor,
+            hello.first_unacked,
+            tuple(sorted(pending.parts)),
+        )
         self.ledger.ask(pending.former, frame)
 
-    def drop_pending(self, mh: MH) -> None:
+    def drop_pending(self, host_id: HostId) -> None:
         """The attempt is over."""
-        pending = self.pending.pop(mh, None)
+        pending = self.pending.pop(host_id, None)
         if pending is not None:
             del self._attempts[pending.channel]
 
     # ---- claim, open, confirm ----
 
-    def claim(self, record: Record, le: int, c: int) -> None:
+    def claim(self, record: Record, last_epoch: int, c: int) -> None:
         """The host says how far it came in session `le` (one-order.md 3.3). The caller saves the record."""
         ledger = self.ledger
-        if le == record.sess and not record.closed:
+        if last_epoch == record.session_epoch and not record.closed:
             self.confirm(record)
             anchor = c - record.shift
             if anchor > record.acked_c:
-                ledger.log(ACK, *record.mh, le, c)
+                ledger.log(ACK, *record.host_id, last_epoch, c)
         else:
-            anchor = record.base_c
-        record.acked_c = record.base_c = anchor
+            anchor = record.base_cursor
+        record.acked_c = record.base_cursor = anchor
         if record.state == "open":
             trimmed = ledger.spools.trim(record, anchor)
             if trimmed:
                 ledger.persist(*trimmed)
             before = first_owed(ledger, record) - 1
             advance(ledger, record, before)
-        record.le, record.closed = le, True
+        record.last_epoch, record.closed = last_epoch, True
         if record.link and record.confirmed and settled(ledger, record):
             record.ready = True
 
@@ -297,20 +309,20 @@ class Sessions:
         if record.state == "tomb" or (record.gap and not record.join and not keep):
             record.base = merged(record.base, ledger.vector())
             record.gap = True
-            self.subscriptions.end_all(record, frame.e)
+            self.subscriptions.end_all(record, frame.epoch)
             writes += ledger.spools.trim(record, ledger.table.last_position)
         record.state = "open"
-        writes += self.subscriptions.denied(record, frame.e) or []
+        writes += self.subscriptions.denied(record, frame.epoch) or []
         writes += ledger.spools.renumber(record)
         at = JOINED_AT if record.join else -len(record.spool) - 1
         if record.join:
             record.base = ledger.vector()
-        record.moved_to, record.succ_ok = None, False
+        record.moved_to, record.successor_spooled = None, False
         record.shift, record.asked = 0, False
-        record.sess = record.ep = frame.e
+        record.session_epoch = record.highest_epoch = frame.epoch
         record.closed = False
         record.sent_before = max(record.sent_before, record.sent)
-        record.base_c = record.acked_c = record.sent = at
+        record.base_cursor = record.acked_c = record.sent = at
         record.channel, record.heard = channel, ledger.now
         record.ping_us = frame.ping_s * SECOND
         record.extended = frame.version >= EXTENDED_VERSION
@@ -318,13 +330,13 @@ class Sessions:
         record.away_since = 0
         ledger.channels[channel] = record
         if not record.join:
-            log_session(ledger, record, frame.le, frame.c, record.gap)
+            log_session(ledger, record, frame.last_epoch, frame.cursor, record.gap)
         ledger.save(record, *writes)
-        settings, uncopied = ledger.settings, ledger.uncopied().get(record.mh)
+        settings, uncopied = ledger.settings, ledger.uncopied().get(record.host_id)
         welcome = Welcome(
             EXTENDED_VERSION if record.extended else PROTOCOL_VERSION,
-            frame.e,
-            record.lastseq if uncopied is None else uncopied.number - 1,
+            frame.epoch,
+            record.last_number if uncopied is None else uncopied.number - 1,
             record.gap,
             at,
             settings.message_bytes_max,
@@ -345,7 +357,7 @@ class Sessions:
             self.gate.say(channel)
             record.told_wait = ledger.now
         if record.link and record.ready and record.prev is not None:
-            ledger.ask(record.prev, Accept(record.mh, record.arr))
+            ledger.ask(record.prev, Accept(record.host_id, record.arrival_epoch))
         self.asking.schedule(record)
         self.downlink.add(record)
 
@@ -358,10 +370,10 @@ class Sessions:
     def confirm(self, record: Record) -> None:
         """The host has been welcomed in session sess: first frame of it, or a claim that names it. One write."""
         ledger = self.ledger
-        if record.le == record.sess and not record.gap and not record.join:
+        if record.last_epoch == record.session_epoch and not record.gap and not record.join:
             return
         gap_told, record.gap = record.gap, False
-        record.le, record.closed = record.sess, False
+        record.last_epoch, record.closed = record.session_epoch, False
         self.subscriptions.confirmed(record)
         if record.link and not record.ready and settled(ledger, record):
             record.ready = True
@@ -370,7 +382,7 @@ class Sessions:
         else:
             ledger.save(record)
         if record.link and record.ready and record.prev is not None:
-            ledger.ask(record.prev, Accept(record.mh, record.arr))
+            ledger.ask(record.prev, Accept(record.host_id, record.arrival_epoch))
         self.asking.schedule(record)
 
     # ---- channels ----
@@ -381,7 +393,7 @@ class Sessions:
         if channel is not None:
             self.forget(channel)
             self.ledger.unbind(record)
-            self.ledger.tell(channel, Replaced(0 if final else record.sess))
+            self.ledger.tell(channel, Replaced(0 if final else record.session_epoch))
             self.ledger.hang_up(channel, "replaced by a newer attachment")
 
     def forget(self, channel: Channel) -> None:
@@ -413,55 +425,60 @@ class Joins:
     def __init__(self, sessions: Sessions) -> None:
         self._sessions = sessions
 
-    def bind(self, mh: MH) -> Record | None:
+    def bind(self, host_id: HostId) -> Record | None:
         """The record of an enrolment, not yet bound, becomes that of this incarnation (overview 8)."""
         ledger = self._sessions.ledger
-        record = ledger.get((mh[0], 0), 0)
+        record = ledger.get((host_id[0], 0), 0)
         if record is None:
             return None
         ledger.remove(record)
-        old_key, record.mh = record.key, mh
+        old_key, record.host_id = record.key, host_id
         ledger.add(record)
         moved = [SpoolMove(old_key, record.key)] if record.spool else []
-        ledger.write_row(Kind.BIND, *mh, PutRecord(record.image()), *moved, DropRecord(old_key))
+        ledger.write_row(Kind.BIND, *host_id, PutRecord(record.image()), *moved, DropRecord(old_key))
         return record
 
-    def disown(self, station: int, mh: MH, e: int) -> None:
+    def disown(self, station: int, host_id: HostId, e: int) -> None:
         """No such session here: the host joins at the station that asks, in the place that it is given here."""
         ledger = self._sessions.ledger
-        if ledger.orders(mh[0]):  # else it is asked again soon
-            ledger.ask(station, HandoffNack(mh, e, ledger.next_join_order()))
+        if ledger.orders(host_id[0]):  # else it is asked again soon
+            ledger.ask(station, HandoffNack(host_id, e, ledger.next_join_order()))
 
-    def join(self, channel: Channel, mh: MH, frame: Hello, order: int) -> None:
+    def join(self, channel: Channel, host_id: HostId, frame: Hello, order: int) -> None:
         """A new incarnation without a record anywhere: an unconfirmed record of its own (O-3).
 
         order: its place among the joins of the name. Clocks of stations cannot tell which of two concurrent joins is
         the newer; the enrolling station, which every first HELLO asks, can.
         """
         ledger = self._sessions.ledger
-        if frame.le != 0 or ledger.bound(mh) is not None:
-            if frame.le == 0 and self._sessions.former(mh[0], frame) == LOST:
-                self._sessions.hello(channel, mh[0], frame)  # the row that binds it has come from the lost station
+        if frame.last_epoch != 0 or ledger.bound(host_id) is not None:
+            if frame.last_epoch == 0 and self._sessions.former(host_id[0], frame) == LOST:
+                self._sessions.hello(channel, host_id[0], frame)  # the row that binds it has come from the lost station
                 return
-            self._sessions.reset(channel, mh, frame.e)
+            self._sessions.reset(channel, host_id, frame.epoch)
             return
         joins = sorted(
-            (r for r in ledger.of_host(mh[0]) if r.join), key=lambda record: (record.channel is not None, record.join)
+            (r for r in ledger.of_host(host_id[0]) if r.join),
+            key=lambda record: (record.channel is not None, record.join),
         )
         for other in joins[: max(0, len(joins) + 1 - JOINS_MAX)]:
             self._sessions.end_session(other)
             ledger.drop(other)
-        older = self._older_record(mh, order)
-        record = Record(mh, frame.e, join=order, gap=older is None, ephemeral=frame.ephemeral, base=ledger.vector())
-        record.t_vector, record.t_position = record.base, ledger.table.last_position
+        older = self._older_record(host_id, order)
+        record = Record(
+            host_id, frame.epoch, join=order, gap=older is None, ephemeral=frame.ephemeral, base=ledger.vector()
+        )
+        record.arrival_vector, record.arrival_position = record.base, ledger.table.last_position
         self._sessions.open(record, channel, frame)
 
-    def _older_record(self, mh: MH, order: int) -> Record | None:
+    def _older_record(self, host_id: HostId, order: int) -> Record | None:
         """An open record of an older incarnation of the name here, with all that waits for it.
 
         One that another station still guards does not count: ending it frees that guard, and R here is ahead of it.
         """
-        others = [r for r in self._sessions.ledger.of_host(mh[0]) if r.mh[1] != mh[1] and r.order < order]
+        others = [
+            r for r in self._sessions.ledger.of_host(host_id[0]) if r.host_id[1] != host_id[1] and r.order < order
+        ]
         records = [r for r in others if r.live and not r.gap and (r.ready or not r.link)]
         return max(records, key=lambda record: (record.channel is not None, record.away_since), default=None)
 
@@ -474,7 +491,7 @@ class Joins:
         ledger = self._sessions.ledger
         order, record.join = record.join, 0
         record.set_order(order)
-        older = self._older_record(record.mh, order)
+        older = self._older_record(record.host_id, order)
         writes: list[Write] = []
         if older is not None:
             self._sessions.expiry.name_replaced(older)
@@ -490,7 +507,7 @@ class Joins:
             record.base, record.gap, record.closed = ledger.vector(), True, True
         if not record.gap:
             log_session(ledger, record, 0, 0, gap_told and older is None)
-        ledger.write_row(Kind.JOIN, *record.mh, PutRecord(record.image()), *writes, number=order)
+        ledger.write_row(Kind.JOIN, *record.host_id, PutRecord(record.image()), *writes, number=order)
         if older is not None:
             self._sessions.expiry.expire(older)
         self._sessions.downlink.add(record)

@@ -82,7 +82,7 @@ class Uplink:
             self.sessions.hello(channel, host, frame)
             return
         record = self.ledger.channels.get(channel)
-        if record is None or record.mh[0] != host:
+        if record is None or record.host_id[0] != host:
             self.ledger.tell(channel, NoSession())
             return
         if isinstance(frame, Fragment | LiveFlow):  # the driver acts on these
@@ -90,7 +90,7 @@ class Uplink:
             if isinstance(frame, Fragment):
                 self._progress[channel] = None
             return
-        if frame.e != record.sess or record.state != "open":
+        if frame.epoch != record.session_epoch or record.state != "open":
             self.ledger.tell(channel, NoSession())
             return
         record.heard = self.ledger.now
@@ -125,7 +125,7 @@ class Uplink:
         stable = self.ledger.fifo.stable
         slot, n = record.last_id
         told = record.asked or not self.ledger.view.lost
-        safe = record.lastseq if told and stable[slot] >= n and covers(stable, record.sdep) else 0
+        safe = record.last_number if told and stable[slot] >= n and covers(stable, record.send_floor) else 0
         behind = () if record.spool else statement(self.ledger, passed(self.ledger, record))
         return Pong(self.downlink.sent_to(record), safe, behind)
 
@@ -157,14 +157,14 @@ class Uplink:
         for channel, record in self._uack.items():
             if self.ledger.channels.get(channel) is not record:
                 continue
-            first = uncopied.get(record.mh)
+            first = uncopied.get(record.host_id)
             if first is None:
-                self.ledger.tell(channel, Uack(record.sess, record.lastseq, *record.last_id))
+                self.ledger.tell(channel, Uack(record.session_epoch, record.last_number, *record.last_id))
                 continue
             waiting[channel] = record
             if first.number - 1 > self._partly.get(channel, 0) and first.n > 1:
                 self._partly[channel] = first.number - 1
-                self.ledger.tell(channel, Uack(record.sess, first.number - 1, first.slot, first.n - 1))
+                self.ledger.tell(channel, Uack(record.session_epoch, first.number - 1, first.slot, first.n - 1))
         self._uack = waiting
         self._partly = {channel: number for channel, number in self._partly.items() if channel in waiting}
 
@@ -182,18 +182,18 @@ class Uplink:
         return True
 
     def _acknowledge(self, channel: Channel, record: Record, c: int) -> bool:
-        if c == record.acked_c and record.le == record.sess:
+        if c == record.acked_c and record.last_epoch == record.session_epoch:
             self.downlink.window_opened(record)
             return True
         sent = self.downlink.sent_to(record)
         if not record.acked_c <= c <= sent:
             if c > self.ledger.table.last_position:
-                self.ledger.notice("alarm", "host-knows-more", host=record.mh[0], c=c)
+                self.ledger.notice("alarm", "host-knows-more", host=record.host_id[0], c=c)
             self.ledger.refuse(channel, "bad-ack", f"position {c} is not in {record.acked_c}..{sent}")
             return False
         record.acked_c = c
-        self.ledger.log(ACK, *record.mh, record.sess, c)
-        if record.le != record.sess and not self._first_frame(channel, record):
+        self.ledger.log(ACK, *record.host_id, record.session_epoch, c)
+        if record.last_epoch != record.session_epoch and not self._first_frame(channel, record):
             return False
         if record.link and not record.ready:
             self.asking.try_ready(record)
@@ -212,36 +212,36 @@ class Uplink:
                 self.gate.say(channel)
                 record.told_wait = ledger.now
             return
-        if frame.number != record.lastseq + 1:
+        if frame.number != record.last_number + 1:
             if frame.number < 1:
                 ledger.refuse(channel, "bad-number", f"own number {frame.number}")
             self._uack[channel] = record  # a repeat, or a gap: say what is here (P12)
             return
-        if not JOINED_AT <= frame.c <= self.downlink.sent_to(record):
-            ledger.refuse(channel, "bad-number", f"DATA names position {frame.c}, which was not given out")
+        if not JOINED_AT <= frame.cursor <= self.downlink.sent_to(record):
+            ledger.refuse(channel, "bad-number", f"DATA names position {frame.cursor}, which was not given out")
             return
         if len(frame.body) > (limit := ledger.settings.message_bytes_max):
             reason = f"message body is too large: {len(frame.body)} bytes; settings/message-bytes-max is {limit}"
-            kind, addressee, body = Kind.REFUSED, record.mh[0], reason.encode()
+            kind, addressee, body = Kind.REFUSED, record.host_id[0], reason.encode()
         elif isinstance(frame, TopicData):
             kind, addressee, body = self._on_topic(channel, record, frame)
         else:
             kind, addressee, body = self._addressed(record, frame)
-        record.lastseq += 1
+        record.last_number += 1
         record.last_id = (ledger.own, ledger.table.origins[ledger.own].stored + 1)
         ledger.write_row(
             kind,
-            *record.mh,
-            PutLastSeq(record.key, record.lastseq, record.last_id),
+            *record.host_id,
+            PutLastSeq(record.key, record.last_number, record.last_id),
             number=frame.number,
-            taken=(record.sess, frame.c),
+            taken=(record.session_epoch, frame.cursor),
             addressee=addressee,
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
         )
         if record.extended and kind in (Kind.REFUSED, Kind.NOSUB):
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
-            ledger.tell(channel, Rejected(record.sess, frame.number, *record.last_id, body.decode()))
+            ledger.tell(channel, Rejected(record.session_epoch, frame.number, *record.last_id, body.decode()))
         self._uack[channel] = record
 
     def _addressed(self, record: Record, frame: Data) -> tuple[Kind, int, bytes]:
@@ -252,11 +252,11 @@ class Uplink:
         addressee = ledger.numbers.get(frame.to, 0)
         if ledger.knows(addressee):
             return Kind.MAIL, addressee, frame.body
-        return Kind.REFUSED, record.mh[0], f"no member host {frame.to!r}".encode()
+        return Kind.REFUSED, record.host_id[0], f"no member host {frame.to!r}".encode()
 
     def _on_topic(self, channel: Channel, record: Record, frame: TopicData) -> tuple[Kind, int, bytes]:
         """The same on a topic. Rights are looked at here and nowhere else: a replay must not answer otherwise."""
-        topics, host = self.ledger.topics, record.mh[0]
+        topics, host = self.ledger.topics, record.host_id[0]
         number = topics.number(frame.topic, self.ledger.numbers)
         known = topics.exists(number)
         if frame.kind is Kind.UNSUB:

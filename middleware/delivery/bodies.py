@@ -94,7 +94,7 @@ class Bodies:
         It is asked for, and some that follow it.
         """
         found = 0
-        for count, (position, row) in enumerate(self.missing(record.mh[0], record.base, after)):
+        for count, (position, row) in enumerate(self.missing(record.host_id[0], record.base, after)):
             if found and (count >= AHEAD or len(self._wanted) >= WANTED_MAX):
                 break
             found = found or position
@@ -139,7 +139,9 @@ class Bodies:
 
     def _owes(self, record: Record, row: Row) -> bool:
         held = self.ledger.held.get(record.key)
-        in_books = self.ledger.get(record.mh, record.arr) is record or (held is not None and held[1] is record)
+        in_books = self.ledger.get(record.host_id, record.arrival_epoch) is record or (
+            held is not None and held[1] is record
+        )
         return in_books and record.state in ("open", "moved") and row.n > entry(record.base, row.slot)
 
     # ---- asking ----

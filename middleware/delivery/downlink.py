@@ -74,7 +74,7 @@ class Downlink:
         channel = record.channel
         if channel is not None:
             self.remove(channel)
-            self._by_host.setdefault(record.mh[0], []).append(record)
+            self._by_host.setdefault(record.host_id[0], []).append(record)
             self._due[channel] = record
             self._subscriptions.attach(channel, record)
 
@@ -83,10 +83,10 @@ class Downlink:
         record = self._take(channel)
         if record is not None:
             self._subscriptions.detach(channel)
-            attached = self._by_host[record.mh[0]]
+            attached = self._by_host[record.host_id[0]]
             attached.remove(record)
             if not attached:
-                del self._by_host[record.mh[0]]
+                del self._by_host[record.host_id[0]]
 
     def _take(self, channel: Channel) -> Record | None:
         """Out of wherever the channel stands; leaving the front, the record remembers where that stood."""

@@ -62,7 +62,7 @@ class Presence:
             self._watch(record, record.away_from + ledger.settings.presence_grace)
         while self._heap and self._heap[0][0] <= ledger.now:
             record = heapq.heappop(self._heap)[2]
-            if ledger.get(record.mh, record.arr) is record:
+            if ledger.get(record.host_id, record.arrival_epoch) is record:
                 self.look(record)
         for slot in [slot for slot, due in self._ended.items() if due <= ledger.now]:
             del self._ended[slot]
@@ -99,7 +99,7 @@ class Presence:
                 continue
             known, records = ledger.hosts.get(host), [r for r in ledger.of_host(host) if not r.join]
             # what is left of an attempt before that one says nothing of it
-            records = [r for r in records if r.channel is not None or (r.order, r.ep) >= value.order[:2]]
+            records = [r for r in records if r.channel is not None or (r.order, r.highest_epoch) >= value.order[:2]]
             if any(r.shown is not None and (r.shown[1] or r.shown[0] >= value.order[1]) for r in records):
                 continue  # it tells by itself, or has just done so
             if any(not self._is_away(record, value.order[:2]) for record in records):
@@ -116,7 +116,7 @@ class Presence:
         if attempt[0] < record.order and record.channel is None:
             return True
         here = record.live and record.confirmed and record.channel is None
-        return here and attempt <= (record.order, record.ep)
+        return here and attempt <= (record.order, record.highest_epoch)
 
     def look(self, record: Record) -> None:
         """Say what is true of the host if it is not what was said; what cannot be said now is looked at again."""
@@ -125,15 +125,15 @@ class Presence:
 
     def _said(self, record: Record) -> bool:
         ledger = self.ledger
-        if not ledger.topics.presence or record.mh[0] not in ledger.names or record.join:
+        if not ledger.topics.presence or record.host_id[0] not in ledger.names or record.join:
             return True
-        attached = record.channel is not None and record.state == "open" and record.le == record.sess
+        attached = record.channel is not None and record.state == "open" and record.last_epoch == record.session_epoch
         shown = record.shown
         if attached:
-            truth = (record.sess, True)
+            truth = (record.session_epoch, True)
         elif shown is None or not shown[1] or record.channel is not None:
             return True
-        elif record.state == "moved" and not record.succ_ok:
+        elif record.state == "moved" and not record.successor_spooled:
             return False
         else:
             truth = (shown[0], False)
@@ -146,13 +146,13 @@ class Presence:
 
     def _say(self, record: Record, epoch: int, attached: bool) -> None:
         ledger = self.ledger
-        newest = ledger.last.get(PRESENCE | record.mh[0])
+        newest = ledger.last.get(PRESENCE | record.host_id[0])
         record.set_shown((epoch, attached))
         late = newest is not None and newest.order >= (record.order, epoch, not attached)
         if late:  # a newer attempt has spoken, elsewhere
             ledger.persist(PutRecord(record.image()))
             return
-        self._write(*record.mh, (record.order, 0), epoch, attached, PutRecord(record.image()))
+        self._write(*record.host_id, (record.order, 0), epoch, attached, PutRecord(record.image()))
 
     def _write(
         self, host: int, incarnation: int, order: tuple[int, int], epoch: int, attached: bool, *more: Write

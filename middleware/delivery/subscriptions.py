@@ -115,7 +115,7 @@ class Subscriptions:
         opening: the session that is about to begin. among: only these topics are looked at; the others are as they
         were when the record was looked at before.
         """
-        ledger, host = self.ledger, record.mh[0]
+        ledger, host = self.ledger, record.host_id[0]
         if not ledger.configured or record.state != "open":
             return None
         found: dict[MessageId, int] = {}
@@ -162,7 +162,7 @@ class Subscriptions:
         if not ledger.topics and not ledger.topics.presence and not record.subs:
             return
         rows = [*(row for _, row in stream.changes(ledger, record)), *ledger.table.waiting()]
-        subs = [row for row in rows if row.kind is Kind.SUB and (row.host, row.incarnation) == record.mh]
+        subs = [row for row in rows if row.kind is Kind.SUB and (row.host, row.incarnation) == record.host_id]
         record.set_dead(record.dead | {EVERY: ("", False)} | {row.id: ("", True) for row in subs})
         log_ended(ledger, record, 0, EVERY, opening)
         record.set_subs({})
@@ -186,7 +186,7 @@ class Subscriptions:
 
     def heard(self, record: Record) -> None:
         """The host has what `tell` has said last."""
-        if record.listed and record.le == record.sess:
+        if record.listed and record.last_epoch == record.session_epoch:
             self._known(record)
             self.ledger.persist(PutRecord(record.image()))
 
@@ -200,11 +200,11 @@ class Subscriptions:
 
     def tell(self, record: Record) -> None:
         """What the host may not know, once its session is confirmed: before, it can still be forgotten."""
-        confirmed = record.le == record.sess
+        confirmed = record.last_epoch == record.session_epoch
         if record.channel is None or not confirmed or record.join:
             return
         if ended := self.untold(record):
-            self.ledger.tell(record.channel, Unsubscribed(record.sess, ended))
+            self.ledger.tell(record.channel, Unsubscribed(record.session_epoch, ended))
 
     def names(self, record: Record) -> Iterator[str]:
         """Topics that the record is subscribed to at the end of the log, for an operator."""

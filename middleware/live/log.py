@@ -33,7 +33,7 @@ class LiveLog:
         past = [value for stamp, slot in cast.past.entries for value in (slot, stamp)]
         floor = [value for pair in cast.floor for value in pair]
         self._ledger.log(
-            LIVE, cast.stamp, *record.mh, record.sess, number, cast.kind, cast.addressee, cast.delta, cast.deadline,
+            LIVE, cast.stamp, *record.host_id, record.session_epoch, number, cast.kind, cast.addressee, cast.delta, cast.deadline,
             len(cast.body), cast.past.horizon, past, floor,
         )  # fmt: skip
 

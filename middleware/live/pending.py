@@ -118,7 +118,7 @@ class Own:
     cast: LiveCast
     channel: Channel
     record: Record
-    e: int
+    epoch: int
     tag: int
 
     @property
@@ -137,7 +137,11 @@ class LiveOwn(deque[Own]):
     def tell(self, own: Own, why: str) -> None:
         """Its host is told why it was dropped here, if it was; not in another session than that in which it came."""
         record = own.record
-        same = self._ledger.channels.get(own.channel) is record and record.sess == own.e and record.state == "open"
+        same = (
+            self._ledger.channels.get(own.channel) is record
+            and record.session_epoch == own.epoch
+            and record.state == "open"
+        )
         if why and own.tag and same:
             self._ledger.tell(own.channel, LiveRefused(why, DROPPED[why], own.tag))
 

@@ -127,7 +127,7 @@ class Live:
     def take(self, channel: Channel, record: Record, frame: LiveData) -> None:
         """A host has sent a live message: it goes to all stations at once, or nowhere."""
         ledger = self.ledger
-        if frame.number > record.lastseq:
+        if frame.number > record.last_number:
             self.counts["unfounded"] += 1  # what it follows is not here, and may come by another station
             if frame.tag:
                 ledger.tell(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
@@ -144,14 +144,14 @@ class Live:
             self.counts["refused"] += 1
             ledger.tell(channel, LiveRefused(*refusal, frame.tag))
             return
-        floor = ledger.view.void(merged(ledger.causal.sent, merged(record.base, record.sdep)))
+        floor = ledger.view.void(merged(ledger.causal.sent, merged(record.base, record.send_floor)))
         cast = LiveCast(
             message.stamp,
             message.delta,
             message.past.rest,
             tuple((slot, n) for slot, n in enumerate(floor) if n),
             max(0, min(frame.deadline, message.delta)),
-            *(record.mh[0], record.mh[1] & 0xFFFFFFFF),
+            *(record.host_id[0], record.host_id[1] & 0xFFFFFFFF),
             kind,
             addressee,
             frame.body,
@@ -159,7 +159,7 @@ class Live:
         self.counts["taken"] += 1
         self._log.taken(record, frame.number, cast)
         ledger.out.append(Broadcast(cast))
-        self._own.append(Own(message.id, cast, channel, record, frame.e, frame.tag))
+        self._own.append(Own(message.id, cast, channel, record, frame.epoch, frame.tag))
         self.pump()
 
     def _audience(self, record: Record, frame: LiveData) -> tuple[Kind, int, tuple[str, str] | None]:
@@ -171,7 +171,7 @@ class Live:
             return Kind.BROADCAST, 0, None
         if frame.is_topic:
             number = topics.number(frame.to, ledger.numbers)
-            known = topics.exists(number) and topics.may_send(number, record.mh[0])
+            known = topics.exists(number) and topics.may_send(number, record.host_id[0])
             return Kind.TOPIC, number, None if known else ("no-right", f"no topic {frame.to!r}, or no right to send")
         number = ledger.numbers.get(frame.to, 0)
         return Kind.MAIL, number, None if ledger.knows(number) else ("unknown", f"no member host {frame.to!r}")
@@ -268,7 +268,7 @@ class Live:
         ledger = self.ledger
         delivered = ledger.table.vector("delivered")
         for channel, record in list(self._behind.items()):
-            if record.channel != channel or covers(delivered, ledger.view.void(record.sdep)):
+            if record.channel != channel or covers(delivered, ledger.view.void(record.send_floor)):
                 del self._behind[channel]
         if cast.kind is Kind.MAIL:
             wanted: Iterable[Channel] = self._downlink.channels_of(cast.addressee)
@@ -280,7 +280,7 @@ class Live:
 
     def opened(self, record: Record) -> None:
         """A session was opened: nothing live goes to its host until all that it may have been given is here."""
-        if record.prev == EVERYWHERE and record.sess == record.arr:
+        if record.prev == EVERYWHERE and record.session_epoch == record.arrival_epoch:
             self.pause()
         if record.channel is not None:
             self._behind[record.channel] = record
@@ -346,18 +346,18 @@ class Live:
 
     # ---- custody ----
 
-    def ext(self) -> dict[str, bytes]:
+    def extensions(self) -> dict[str, bytes]:
         """For a STATE: what a host of this station may have been given."""
         past = self.core.tail(self.ledger.wall)
         return {} if past == NOTHING else {EXT: pack(past)}
 
-    def inherit(self, ext: Mapping[str, bytes]) -> dict[str, bytes]:
+    def inherit(self, extensions: Mapping[str, bytes]) -> dict[str, bytes]:
         """Of a STATE: what comes from here follows it from now on. Returns the other extensions. Raises ValueError."""
-        past = unpack(ext[EXT]) if EXT in ext else NOTHING
+        past = unpack(extensions[EXT]) if EXT in extensions else NOTHING
         if past != NOTHING:
             self._perform(self.core.inherit(past, self.ledger.wall))
             self._overtake(newest_of(past))
-        return {name: value for name, value in ext.items() if name != EXT}
+        return {name: value for name, value in extensions.items() if name != EXT}
 
     def _overtake(self, stamp: int) -> None:
         """A host that comes may have been given elsewhere what was taken here, and still waits here for its floor."""

@@ -20,7 +20,7 @@ from roamcast.middleware.delivery.bodies import NUMBERS_MAX, Bodies
 from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.model.effects import HandedOver, Reject, SendPeer
 from roamcast.middleware.model.host_frames import Move
-from roamcast.middleware.model.rows import MH, Kind, SpoolItem, entry, merged
+from roamcast.middleware.model.rows import HostId, Kind, SpoolItem, entry, merged
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart, Keep
 from roamcast.middleware.model.writes import DropHeld, PutHeld, PutRecord, RecordKey, Write
@@ -138,12 +138,12 @@ class Heir:
         ledger = self.ledger
         sent = tuple(ledger.causal.sent)
         for record in ledger.all_records():
-            record.sdep = merged(record.sdep, sent)
+            record.send_floor = merged(record.send_floor, sent)
             trimmed: list[Write] = []
             if record.live:
                 trimmed = ledger.spools.trim(record, record.acked_c)
                 advance(ledger, record, ledger.table.last_position)
-                record.base_c = record.acked_c
+                record.base_cursor = record.acked_c
             ledger.persist(*trimmed, PutRecord(record.image()))
 
     def obstacles(self) -> list[str]:
@@ -152,7 +152,7 @@ class Heir:
             missing, bodies = len(self._missing()), sum(map(len, self._unkept().values()))
             left = [f"hosts not handed over yet: {missing}"] if missing else []
             return left + self._lacking() + ([f"bodies of mail not handed over yet: {bodies}"] if bodies else [])
-        names = [self.ledger.name_of(record.mh[0]) for record in self._unspooled()]
+        names = [self.ledger.name_of(record.host_id[0]) for record in self._unspooled()]
         return [*(f"{name} is not spooled yet" for name in names), *self._hindrances()]
 
     def _unspooled(self) -> list[Record]:
@@ -167,8 +167,8 @@ class Heir:
         if ledger.channels or self.sessions.pending:
             left.append(f"{len(ledger.channels) + len(self.sessions.pending)} hosts are attached or arrive")
         for record in ledger.all_records():
-            if record.state == "moved" and not record.succ_ok and record.moved_to is not None:
-                left.append(f"{ledger.name_of(record.mh[0])} is on its way to station {record.moved_to[0]}")
+            if record.state == "moved" and not record.successor_spooled and record.moved_to is not None:
+                left.append(f"{ledger.name_of(record.host_id[0])} is on its way to station {record.moved_to[0]}")
         for peer in ledger.fifo.peers:
             view = ledger.fifo.words.views.get(peer)
             if view is None or not view.serving:
@@ -258,24 +258,24 @@ class Heir:
 
     # ---- the heir ----
 
-    def holds(self, mh: MH) -> bool:
+    def holds(self, host_id: HostId) -> bool:
         """Whether the answer to a question about this host must wait for the end of a retiring station."""
-        return any(number == mh[0] for number, _, _ in self.ledger.held)
+        return any(number == host_id[0] for number, _, _ in self.ledger.held)
 
     def adopt(self, station: int, frame: Adopt) -> None:
         """A record of a retiring station comes; its spool may follow."""
         ledger, key = self.ledger, frame.image.key
-        if key in ledger.held or ledger.get(frame.image.mh, frame.image.arr) is not None:
+        if key in ledger.held or ledger.get(frame.image.host_id, frame.image.arrival_epoch) is not None:
             ledger.ask(station, Adopted(key))
             return
         if ledger.view.retiring:
             return  # no heir: the retiring station is told of another one
         image = frame.image
-        if max(len(v) for v in (image.base, image.sdep, image.t_vector)) > ledger.table.width:
+        if max(len(v) for v in (image.base, image.send_floor, image.arrival_vector)) > ledger.table.width:
             ledger.out.append(Reject(station, "bad-adopt", "ADOPT has more slots than the configuration"))
             return
         try:
-            extras.unpack(dict(image.ext))
+            extras.unpack(dict(image.extensions))
         except ValueError as error:
             ledger.out.append(Reject(station, "bad-adopt", str(error)))
             return
@@ -289,8 +289,8 @@ class Heir:
     def adopt_part(self, station: int, frame: AdoptPart) -> None:
         """A part of such a spool."""
         arriving = self._arriving.get(frame.key)
-        if arriving is not None and frame.k == arriving.frame.parts and 0 <= frame.i < frame.k:
-            arriving.parts[frame.i] = frame.entries
+        if arriving is not None and frame.count == arriving.frame.parts and 0 <= frame.index < frame.count:
+            arriving.parts[frame.index] = frame.entries
             self._arrived(station, frame.key, arriving)
 
     def _arrived(self, station: int, key: RecordKey, arriving: _Arriving) -> None:
@@ -299,7 +299,7 @@ class Heir:
         if len(arriving.parts) < arriving.frame.parts:
             return
         image = arriving.frame.image
-        if image.state in ("open", "moved") and self._bodies.lacks(image.mh[0], image.base):
+        if image.state in ("open", "moved") and self._bodies.lacks(image.host_id[0], image.base):
             return  # it is offered again
         del self._arriving[key]
         spool = [entry for i in range(arriving.frame.parts) for entry in arriving.parts[i]]
@@ -307,7 +307,7 @@ class Heir:
             ledger.out.append(Reject(station, "bad-spool", "positions of an adopted spool do not ascend"))
             return
         ledger.raise_join_order(arriving.frame.join_order)
-        record = Record.of(replace(image, base_c=image.base_c - shift, shift=image.shift + shift))
+        record = Record.of(replace(image, base_cursor=image.base_cursor - shift, shift=image.shift + shift))
         entries = [(position - shift, item) for position, item in spool]
         writes = ledger.spools.add(record, entries)
         ledger.held[key] = (station, record)
@@ -350,8 +350,8 @@ class Heir:
     def _activate(self, record: Record) -> None:
         """A held record is ours: spooled on to the end of the log here, before R counts it."""
         ledger = self.ledger
-        joined = record.join and ledger.bound(record.mh) is not None  # elsewhere, since it was handed over
-        if joined or record.mh[0] in ledger.revoked or ledger.gone(record.mh[0]):
+        joined = record.join and ledger.bound(record.host_id) is not None  # elsewhere, since it was handed over
+        if joined or record.host_id[0] in ledger.revoked or ledger.gone(record.host_id[0]):
             ledger.persist(DropHeld(record.key, False), *ledger.spools.trim(record, ledger.table.last_position))
             return
         writes: list[Write] = [DropHeld(record.key, True)]
@@ -359,7 +359,7 @@ class Heir:
             waiting, end = self._bodies.ready(record, 0)
             writes += ledger.spools.add(record, waiting)
             advance(ledger, record, end)
-            record.t_vector, record.t_position = ledger.vector(), ledger.table.last_position
+            record.arrival_vector, record.arrival_position = ledger.vector(), ledger.table.last_position
         heir_of = ledger.view.heir_of  # of a lost one: as it stands, `Admission.lost` follows
         if record.moved_to is not None:
             record.moved_to = (heir_of(record.moved_to[0]) or record.moved_to[0], record.moved_to[1])
@@ -370,6 +370,6 @@ class Heir:
         record.away_from, record.away_since = ledger.now, record.away_since or ledger.wall
         ledger.add(record)
         ledger.left.append(record)
-        ledger.causal.depend(record.sdep)
+        ledger.causal.depend(record.send_floor)
         ledger.persist(*writes, PutRecord(record.image()))
         self.asking.schedule(record)

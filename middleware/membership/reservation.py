@@ -108,7 +108,7 @@ class Reservation:
         proposal = self._open.get(frame.generation)
         if proposal is None or proposal.slot != frame.slot:
             return
-        if frame.fine:
+        if frame.granted:
             proposal.confirmed.add(sender)
             self._complete(frame.generation, proposal)
         else:

@@ -279,18 +279,18 @@ class Attachment:
         self.epoch += 1
         self.restart_timeout()
         session = self._session
-        le, c = session.claim()
+        last_epoch, c = session.claim()
         self._journal.send(
             Hello(
                 version=PROTOCOL_VERSION,
                 name=self._name,
                 incarnation=session.incarnation,
                 ephemeral=self._ephemeral,
-                e=self.epoch,
+                epoch=self.epoch,
                 last=self.last,
-                le=le,
-                c=c,
-                una=session.outbox.una,
+                last_epoch=last_epoch,
+                cursor=c,
+                first_unacked=session.outbox.first_unacked,
                 ping_s=self._settings.ping_idle // SECOND,
             )
         )

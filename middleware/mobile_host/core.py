@@ -306,7 +306,7 @@ class AgentCore:
             link.heard()
         match frame:
             case Welcome():
-                if link.phase is Phase.ATTACHING and frame.e == link.epoch:
+                if link.phase is Phase.ATTACHING and frame.epoch == link.epoch:
                     self._welcomed(frame)
             case Stale(highest):
                 if link.phase is Phase.ATTACHING and highest >= link.epoch:
@@ -347,11 +347,11 @@ class AgentCore:
         link = self._link
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
-        elif self._session.outbox.went_back(frame.lastseq):
+        elif self._session.outbox.went_back(frame.last_number):
             self._lose_state("the own state went back in time")
         else:
             link.welcomed()
-            joined = frame.at == JOINED_AT and self._session.inbox.le == 0  # there was an older incarnation
+            joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
             self._session.open(frame, link.station, self._leaving, lost=joined and not self._identity.renewed)
             self._identity.renewed = False
             self._journal.report("attached", station=link.station, epoch=link.epoch, gap=frame.gap)

@@ -48,13 +48,13 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, I
 class Entry:
     """One message of the stream, or the last value of a topic, without its content."""
 
-    __slots__ = ("acked", "gone", "late", "le", "n", "pos", "retained", "size", "slot", "token", "value")
+    __slots__ = ("acked", "gone", "last_epoch", "late", "n", "pos", "retained", "size", "slot", "token", "value")
 
     def __init__(self, slot: int, n: int, size: int, retained: bool = False) -> None:
         self.slot = slot
         self.n = n
         self.size = size
-        self.le = 0
+        self.last_epoch = 0
         """Session in which it was last received ..."""
         self.pos = 0
         """... and its position there."""
@@ -70,15 +70,15 @@ class Entry:
     def settled(self) -> bool:
         """The application has it, and the last value that came with it."""
         value = self.value
-        return self.acked and (value is None or value.acked or value.le != self.le)
+        return self.acked and (value is None or value.acked or value.last_epoch != self.last_epoch)
 
 
 class Inbox:
     """One host's stream as the agent sees it. `facts` collects what is to be saved; the owner empties it."""
 
     def __init__(self, image: AgentImage, settings: AgentSettings) -> None:
-        self.le = image.le
-        self.position = image.c
+        self.last_epoch = image.last_epoch
+        self.position = image.cursor
         """Position in hand."""
         self.frozen = False
         self.facts: list[Fact] = []
@@ -135,7 +135,7 @@ class Inbox:
     # ---- positions ----
 
     @property
-    def c(self) -> int:
+    def cursor(self) -> int:
         """Last position acknowledged by the application, cumulative."""
         return self._queue[0].pos - 1 if self._queue else self.position
 
@@ -171,9 +171,9 @@ class Inbox:
         self._handed += len(self._hand)
         self._hand.clear()
 
-    def open(self, le: int, at: int, gap: bool, now: int, reading: int) -> None:
+    def open(self, last_epoch: int, at: int, gap: bool, now: int, reading: int) -> None:
         """The WELCOME of session `le`: positions start at `at`. reading: of the station's clock; 0 = not told."""
-        self.le, self.position, self.frozen = le, at, False
+        self.last_epoch, self.position, self.frozen = last_epoch, at, False
         self._age.reset()
         if reading:
             self._age.came(now, reading)
@@ -190,7 +190,7 @@ class Inbox:
 
     def renew(self) -> None:
         """A new incarnation begins: no session, nothing acknowledged."""
-        self.le, self.position = 0, 0
+        self.last_epoch, self.position = 0, 0
         self.seen, self.fresh = {}, {}
         self._queue.clear()
         self._handed += len(self._hand)
@@ -205,7 +205,7 @@ class Inbox:
 
     def end(self, ended: tuple[tuple[int, int, str], ...], welcome: bool) -> None:
         """A station says which subscriptions have ended without the host's doing: in its WELCOME, or later."""
-        notices, fact = self._ended.heard(ended, self.le, welcome)
+        notices, fact = self._ended.heard(ended, self.last_epoch, welcome)
         late = {notice.sub for notice in notices if self._is_former(notice)}
         for notice in notices:
             if notice.sub not in late:
@@ -232,7 +232,7 @@ class Inbox:
                 entry.acked = True  # told by a receipt; of another incarnation of this host
             else:
                 self._hand.append((entry, item, own))
-        entry.pos, entry.le = pos, self.le
+        entry.pos, entry.last_epoch = pos, self.last_epoch
         self._queue.append(entry)
 
     def put_value(self, item: Item, own: bool) -> None:
@@ -243,7 +243,7 @@ class Inbox:
             value = sub.value = Entry(item.slot, item.n, 0, retained=True)
             self._hand.append((value, item, own))
         sub.size = len(item.body)
-        value.pos, value.le = sub.pos, self.le
+        value.pos, value.last_epoch = sub.pos, self.last_epoch
 
     def put_live(self, live: LiveDelivered, now: int, at: int, left: int) -> int:
         """Queue a live message behind all that is in hand, until `left` after the station's time `at`.
@@ -306,7 +306,7 @@ class Inbox:
                 item.topic,
                 item.hlc,
                 entry.retained,
-                (entry.le, entry.pos),
+                (entry.last_epoch, entry.pos),
             )
 
     def _take_notice(self) -> Notice:
@@ -337,7 +337,7 @@ class Inbox:
                 told.append(entry)
                 continue
             entry.acked = True
-            if (self.frozen or entry.le != self.le) and not entry.gone:
+            if (self.frozen or entry.last_epoch != self.last_epoch) and not entry.gone:
                 self._ack_late(entry)
             else:
                 counted.append(entry)

@@ -27,7 +27,7 @@ class OutEntry:
     to: str | None
     """Addressee, or topic; None: every host."""
     body: bytes
-    c: int
+    cursor: int
     kind: int = 0
     """As in TopicData; 0: a broadcast or mail."""
 
@@ -37,7 +37,7 @@ class Outbox:
 
     def __init__(self, image: AgentImage, settings: AgentSettings) -> None:
         self.highest = image.highest
-        self.tx = image.tx
+        self.highest_sent = image.highest_sent
         """Own numbers up to this may have been on a link."""
         self.doubtful: dict[int, None] = {}
         """Numbers that are stored somewhere, perhaps at one station only; the newest STORED_MAX, ascending."""
@@ -50,7 +50,7 @@ class Outbox:
         return len(self.entries)
 
     @property
-    def una(self) -> int:
+    def first_unacked(self) -> int:
         """Lowest own number not acknowledged by a station."""
         return next(iter(self.entries), self.highest + 1)
 
@@ -72,7 +72,7 @@ class Outbox:
         """Undo the last `append`, which returned `number`. The message must not have been on a link."""
         self._size -= len(self.entries.pop(number).body)
         self.highest = number - 1
-        self.tx = min(self.tx, self.highest)
+        self.highest_sent = min(self.highest_sent, self.highest)
 
     def check(self, to: str | None, body: bytes, kind: int, body_bytes_max: int) -> None:
         """Raises MessageTooLarge, BadAddressee; TypeError: `to` is no text."""
@@ -93,9 +93,9 @@ class Outbox:
         if not name or not name.isprintable() or len(name.encode()) > most:
             raise BadAddressee(f"a topic's name has 1 to {most} bytes, and nothing that cannot be printed: {name!r}")
 
-    def went_back(self, lastseq: int) -> bool:
+    def went_back(self, last_number: int) -> bool:
         """Whether the stations hold numbers, up to `lastseq`, that this state never gave or never put on a link."""
-        return lastseq > self.tx
+        return last_number > self.highest_sent
 
     def stored(self, upto: int, absent: Container[int] = ()) -> list[int]:
         """Every number <= upto is settled: stored, or in `absent`. Returns those for which this is news, ascending."""
@@ -122,9 +122,9 @@ class Outbox:
 
     def renumber(self) -> tuple[list[int], list[tuple[int, int]]]:
         """Begin a new incarnation. Returns the numbers of unknown fate (removed), and (old, new) of the others."""
-        unknown = self.stored(self.tx)
+        unknown = self.stored(self.highest_sent)
         self.doubtful = {}
         moved = [(old, new) for new, old in enumerate(self.entries, start=1)]
         self.entries = dict(enumerate(self.entries.values(), start=1))
-        self.highest, self.tx = len(moved), 0
+        self.highest, self.highest_sent = len(moved), 0
         return unknown, moved

@@ -81,7 +81,7 @@ class Session:
         self._journal = journal
         self._epoch = 0
         self._window = settings.window_entries
-        self._saved_c = image.c
+        self._saved_c = image.cursor
         self._c_dirty = False
         self._sent_data = False
 
@@ -91,7 +91,7 @@ class Session:
         """(le, c) for a HELLO; c is frozen from here on."""
         self.inbox.freeze()
         self._said()
-        return self.inbox.le, self.inbox.c
+        return self.inbox.last_epoch, self.inbox.cursor
 
     def open(self, frame: Welcome, station: int, leaving: bool, lost: bool) -> None:
         """WELCOME: save what it says, answer ACK(e, at), send the whole outbox. `lost`: tell StateLost first.
@@ -102,31 +102,31 @@ class Session:
         self.is_open = True
         self.opened_at = self.now
         self.quiet = 0
-        self._epoch = frame.e
+        self._epoch = frame.epoch
         self._rejected.clear()
         self._live_uplink = LiveUplink(self.now)
         self._pongs_until_live = 0
         self._window = frame.window_entries
         self._saved_c, self._c_dirty = frame.at, False
-        self._journal.save(Welcomed(station, frame.e, frame.at, frame.gap, frame.lastseq, lost))
+        self._journal.save(Welcomed(station, frame.epoch, frame.at, frame.gap, frame.last_number, lost))
         if lost:
             self.inbox.notify(StateLost(0))
         self.outbox.message_bytes_max = frame.message_bytes_max
         absent = frozenset(frame.absent)
         self._lost(absent)
-        self._stored(frame.lastseq, None, absent)
-        self.inbox.open(frame.e, frame.at, frame.gap, self.now, frame.reading)
+        self._stored(frame.last_number, None, absent)
+        self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading)
         self.inbox.end(frame.ended, welcome=True)
         self._passed(frame.passed)
         self.live.open(self.now)
         self.live.stir(self.now)
         self.live.progress(self.now, bool(self.outbox))
-        self._journal.send(Ack(frame.e, frame.at))
-        if self.outbox.highest > self.outbox.tx:
-            self.outbox.tx = self.outbox.highest
-            self._journal.save(Sent(self.outbox.tx))
+        self._journal.send(Ack(frame.epoch, frame.at))
+        if self.outbox.highest > self.outbox.highest_sent:
+            self.outbox.highest_sent = self.outbox.highest
+            self._journal.save(Sent(self.outbox.highest_sent))
         for number, entry in self.outbox.entries.items():
-            entry.c = frame.at
+            entry.cursor = frame.at
             self._send_data(number, entry)
         if leaving:
             self.say_leave()
@@ -281,13 +281,13 @@ class Session:
             self._journal.emit(Receipt(item.number, "refused", (item.slot, item.n), reason=why))
 
     def _uack(self, frame: Uack) -> str | None:
-        if frame.e != self._epoch:
+        if frame.epoch != self._epoch:
             return None
-        if frame.lastseq > self.outbox.highest:
+        if frame.last_number > self.outbox.highest:
             return "bad frame"
         self.live.stir(self.now)
         self.live.data_answered(self.now)
-        self._taken(frame.lastseq, (frame.slot, frame.n) if frame.n else None)
+        self._taken(frame.last_number, (frame.slot, frame.n) if frame.n else None)
         if self.live.waiting is not None:  # messages are taken again: what was sent meanwhile was not
             self.live.stop_waiting()
             self.live.progress(self.now, bool(self.outbox))
@@ -295,21 +295,21 @@ class Session:
                 self._send_data(number, entry)
         return None
 
-    def _taken(self, lastseq: int, last_id: tuple[int, int] | None) -> None:
+    def _taken(self, last_number: int, last_id: tuple[int, int] | None) -> None:
         """Own numbers up to `lastseq` are stored, as the station of the session says."""
-        if self._stored(lastseq, last_id):
-            self._journal.save_lazily(OutboxTrimmed(lastseq))
+        if self._stored(last_number, last_id):
+            self._journal.save_lazily(OutboxTrimmed(last_number))
             self.live.progress(self.now, bool(self.outbox))
 
-    def _stored(self, lastseq: int, last_id: tuple[int, int] | None, absent: Container[int] = ()) -> bool:
+    def _stored(self, last_number: int, last_id: tuple[int, int] | None, absent: Container[int] = ()) -> bool:
         """Own numbers up to `lastseq` are stored, or else in `absent`; returns whether that is news."""
-        gone = self.outbox.stored(lastseq, absent)
+        gone = self.outbox.stored(last_number, absent)
         for number in gone:
             if (refusal := self._rejected.pop(number, None)) is not None:
                 self._journal.emit(Receipt(number, "refused", (refusal.slot, refusal.n), reason=refusal.reason))
                 continue
             state = "unknown" if number in absent else "stored"
-            self._journal.emit(Receipt(number, state, last_id if number == lastseq else None))
+            self._journal.emit(Receipt(number, state, last_id if number == last_number else None))
         return bool(gone)
 
     def _lost(self, absent: Container[int]) -> None:
@@ -329,7 +329,7 @@ class Session:
         number = self.outbox.append(to, body, self.inbox.given_position, kind)
         self._journal.save(Queued(number, to, body, self.is_open, self.outbox.entries[number].kind))
         if self.is_open:
-            self.outbox.tx = number
+            self.outbox.highest_sent = number
             if len(self.outbox) == 1:
                 self.live.progress(self.now, outstanding=True)
             self._send_data(number, self.outbox.entries[number])
@@ -378,21 +378,23 @@ class Session:
     def ping(self, timeout: int | None = None) -> None:
         """Send PING; `timeout` (microseconds) in place of the usual one."""
         self._said()
-        self._journal.send(Ping(self._epoch, self.inbox.c))
+        self._journal.send(Ping(self._epoch, self.inbox.cursor))
         self._live_uplink.pinged(self.now)
         self.live.pinged(self.now, bool(self.outbox) or self.inbox.unacknowledged > 0, timeout)
 
     def say_ack(self) -> None:
         """Send ACK."""
         self._said()
-        self._journal.send(Ack(self._epoch, self.inbox.c))
+        self._journal.send(Ack(self._epoch, self.inbox.cursor))
         self.live.stir(self.now)
 
     def say_seen(self, e: int) -> None:
         """Answer ASK in attempt or session `e`."""
         self._c_dirty = True
         seen = tuple(sorted(self.inbox.seen.items()))
-        self._journal.send(Seen(e, seen, self.outbox.una - 1, self.outbox.tx, tuple(self.outbox.doubtful)))
+        self._journal.send(
+            Seen(e, seen, self.outbox.first_unacked - 1, self.outbox.highest_sent, tuple(self.outbox.doubtful))
+        )
 
     def say_leave(self) -> None:
         """Send LEAVE."""
@@ -431,10 +433,10 @@ class Session:
             inbox.facts = []
         if self._c_dirty:
             self._c_dirty = False
-            c, seen = inbox.c, tuple(inbox.fresh.items())
+            c, seen = inbox.cursor, tuple(inbox.fresh.items())
             if c != self._saved_c or seen:
                 self._saved_c = c
-                self._journal.save(Acked(inbox.le, c, tuple(inbox.forget), seen))
+                self._journal.save(Acked(inbox.last_epoch, c, tuple(inbox.forget), seen))
                 inbox.forget, inbox.fresh = [], {}
 
     def _said(self) -> None:
@@ -446,8 +448,8 @@ class Session:
     def _send_data(self, number: int, entry: OutEntry) -> None:
         self._sent_data = True
         if entry.kind:
-            frame = TopicData(self._epoch, number, entry.c, Kind(entry.kind), entry.to or "", entry.body)
+            frame = TopicData(self._epoch, number, entry.cursor, Kind(entry.kind), entry.to or "", entry.body)
             self._journal.send(frame)
         else:
-            self._journal.send(Data(self._epoch, number, entry.c, entry.to, entry.body))
+            self._journal.send(Data(self._epoch, number, entry.cursor, entry.to, entry.body))
         self.live.stir(self.now)

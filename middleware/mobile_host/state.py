@@ -42,12 +42,12 @@ class Checkpoint:
     incarnation: int
     epoch: int
     last: int
-    le: int
-    c: int
+    last_epoch: int
+    cursor: int
     highest: int
     gap: bool
     lost: bool
-    tx: int = -1
+    highest_sent: int = -1
     """-1: not known, all may have been on a link (written by a former release)."""
 
 
@@ -65,7 +65,7 @@ class NewIncarnation:
 class Epoch:
     """Attempts up to `e` have been made."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
@@ -101,11 +101,11 @@ class Welcomed:
     """Session `le` is open at station `last`; positions start at `c`; own messages up to `lastseq` are stored."""
 
     last: int
-    le: int
-    c: int
+    last_epoch: int
+    cursor: int
     gap: bool
     """A Discontinuity is to be told."""
-    lastseq: int
+    last_number: int
     lost: bool = False
     """StateLost is to be told: the stations know an older incarnation of the name."""
 
@@ -114,8 +114,8 @@ class Welcomed:
 class Acked:
     """The application has everything of session `le` up to position `c`; late acknowledgements `forget` are covered."""
 
-    le: int
-    c: int
+    last_epoch: int
+    cursor: int
     forget: tuple[MessageId, ...] = ()
     seen: tuple[tuple[int, int], ...] = ()
     """(slot, n) that changed: of that slot's messages to this host all up to n are acknowledged, or were not owed."""
@@ -223,8 +223,8 @@ def from_plain(plain: Any) -> Fact:
     """The fact of `to_plain`, its tuples perhaps lists. Raises TypeError, ValueError or IndexError for other things."""
     tag, *values = plain
     if _FACTS[tag] is Acked:
-        le, c, forget, seen = values
-        return Acked(le, c, _ids(forget), _ids(seen))
+        last_epoch, c, forget, seen = values
+        return Acked(last_epoch, c, _ids(forget), _ids(seen))
     if _FACTS[tag] is SubsEnded:
         ended, told, settled = values
         return SubsEnded(tuple((slot, n, topic) for slot, n, topic in ended), _ids(told), _ids(settled))
@@ -246,11 +246,11 @@ class AgentImage:
     incarnation: int = 0
     epoch: int = 0
     last: int = 0
-    le: int = 0
-    c: int = 0
+    last_epoch: int = 0
+    cursor: int = 0
     highest: int = 0
     """Highest own number given."""
-    tx: int = 0
+    highest_sent: int = 0
     """Own numbers up to this may have been on a link."""
     gap: bool = False
     lost: bool = False
@@ -270,28 +270,28 @@ class AgentImage:
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
         match fact:
-            case Acked(le, c, forget, seen):
-                if le == self.le:
-                    self.c = c
+            case Acked(last_epoch, c, forget, seen):
+                if last_epoch == self.last_epoch:
+                    self.cursor = c
                 self.seen.update(seen)
                 for message_id in forget:
                     self.late.pop(message_id, None)
             case Queued(number, to, body, sent, kind):
                 self.outbox[number] = (to, body, kind)
                 self.highest = max(self.highest, number)
-                self.tx = max(self.tx, number) if sent else self.tx
+                self.highest_sent = max(self.highest_sent, number) if sent else self.highest_sent
             case Sent(upto):
-                self.tx = max(self.tx, upto)
+                self.highest_sent = max(self.highest_sent, upto)
             case OutboxTrimmed(upto):
                 self._trim(upto)
             case LateAck(slot, n):
                 self.late[slot, n] = None
-            case Welcomed(last, le, c, gap, lastseq, lost):
+            case Welcomed(last, last_epoch, c, gap, last_number, lost):
                 self.lost = self.lost or lost
-                self.last, self.le, self.c = last, le, c
-                self.epoch = max(self.epoch, le)
+                self.last, self.last_epoch, self.cursor = last, last_epoch, c
+                self.epoch = max(self.epoch, last_epoch)
                 self.gap = self.gap or gap
-                self._trim(lastseq)
+                self._trim(last_number)
             case Epoch(e):
                 self.epoch = max(self.epoch, e)
             case Told():
@@ -306,26 +306,43 @@ class AgentImage:
                 self.parked.pop(key, None)
             case NewIncarnation(incarnation, last, lost):
                 self.incarnation, self.last = incarnation, last
-                self.le = self.c = self.highest = self.tx = 0
+                self.last_epoch = self.cursor = self.highest = self.highest_sent = 0
                 self.lost = self.lost or lost
                 self.outbox, self.seen, self.ended = {}, {}, {}
             case Checkpoint():
                 self.incarnation, self.epoch, self.last = fact.incarnation, fact.epoch, fact.last
-                self.le, self.c, self.highest, self.gap, self.lost = fact.le, fact.c, fact.highest, fact.gap, fact.lost
-                self.tx = fact.highest if fact.tx < 0 else fact.tx
+                self.last_epoch, self.cursor, self.highest, self.gap, self.lost = (
+                    fact.last_epoch,
+                    fact.cursor,
+                    fact.highest,
+                    fact.gap,
+                    fact.lost,
+                )
+                self.highest_sent = fact.highest if fact.highest_sent < 0 else fact.highest_sent
                 self.outbox, self.late, self.seen, self.ended, self.stations = {}, {}, {}, {}, ()
                 self.parked = {}
 
     def snapshot(self) -> tuple[Fact, ...]:
         """Facts that make a new image equal to this one."""
         head = Checkpoint(
-            self.incarnation, self.epoch, self.last, self.le, self.c, self.highest, self.gap, self.lost, self.tx
+            self.incarnation,
+            self.epoch,
+            self.last,
+            self.last_epoch,
+            self.cursor,
+            self.highest,
+            self.gap,
+            self.lost,
+            self.highest_sent,
         )
-        queued = [Queued(number, to, body, number <= self.tx, kind) for number, (to, body, kind) in self.outbox.items()]
+        queued = [
+            Queued(number, to, body, number <= self.highest_sent, kind)
+            for number, (to, body, kind) in self.outbox.items()
+        ]
         late = [LateAck(slot, n) for slot, n in self.late]
         known = tuple(sub for sub, topic in self.ended.items() if topic is None)
         ends = SubsEnded(tuple((*sub, topic) for sub, topic in self.ended.items() if topic is not None), known)
-        acked = Acked(self.le, self.c, (), tuple(self.seen.items()))
+        acked = Acked(self.last_epoch, self.cursor, (), tuple(self.seen.items()))
         parked = [Parked(key, event) for key, event in self.parked.items()]
         return (head, *queued, *late, *parked, acked, Stations(self.stations), *([ends] if self.ended else []))
 

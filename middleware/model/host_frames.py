@@ -31,15 +31,15 @@ class Hello:
     name: str
     incarnation: int
     ephemeral: bool
-    e: int
+    epoch: int
     """Epoch of this attempt; only the host counts it."""
     last: int
     """Slot of the last session's station (first HELLO of an incarnation: the slot that enrolled the host)."""
-    le: int
+    last_epoch: int
     """Epoch of the last session whose WELCOME was received; 0 = none in this incarnation."""
-    c: int
+    cursor: int
     """Last position acknowledged by the application in session le, cumulative."""
-    una: int
+    first_unacked: int
     """Lowest own number not acknowledged by a station."""
     ping_s: int
     """Announced ping interval, seconds."""
@@ -49,17 +49,17 @@ class Hello:
 class Ack:
     """Everything up to position c is acknowledged by the application, cumulative."""
 
-    e: int
-    c: int
+    epoch: int
+    cursor: int
 
 
 @dataclass(slots=True, frozen=True)
 class Data:
     """One message of the host. `c` = last position given to the application when the call was made."""
 
-    e: int
+    epoch: int
     number: int
-    c: int
+    cursor: int
     to: str | None
     """Name of the addressee; None = broadcast to all."""
     body: bytes
@@ -69,9 +69,9 @@ class Data:
 class TopicData:
     """As DATA, on a topic. It has one of the host's own numbers as well: one outbox, one order."""
 
-    e: int
+    epoch: int
     number: int
-    c: int
+    cursor: int
     kind: Kind
     """TOPIC, RETAINED (an empty body clears the last value), SUB or UNSUB."""
     topic: str
@@ -82,35 +82,35 @@ class TopicData:
 class Ping:
     """Are you there? Acknowledges like ACK."""
 
-    e: int
-    c: int
+    epoch: int
+    cursor: int
 
 
 @dataclass(slots=True, frozen=True)
 class Detach:
     """Away at once; custody stays."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Leave:
     """End membership; answered LEFT when durable."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Seen:
     """Answer to ASK: what the host itself knows, where the station that knew it is lost (composition.md L1, L8)."""
 
-    e: int
+    epoch: int
     seen: tuple[tuple[int, int], ...]
     """(slot, n): of that slot's messages to this host all up to n were acknowledged by the application or not owed;
     () = no station has said yet where the host stands."""
     ack: int
     """Own numbers up to this were acknowledged by a station, or came back."""
-    tx: int
+    highest_sent: int
     """Highest own number that was ever put on a link."""
     stored: tuple[int, ...]
     """Own numbers <= ack that are not known to be stored at every station (the newest STORED_MAX of them)."""
@@ -120,14 +120,14 @@ class Seen:
 class Heard:
     """Answer to UNSUBSCRIBED in session e: all that was said by then need not be said again."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class LiveData:
     """A live message of the host: taken and passed on at once, or not at all. Not answered but for LIVE_REFUSED."""
 
-    e: int
+    epoch: int
     number: int
     """The last own number that was given before: what the message follows."""
     to: str | None
@@ -153,8 +153,8 @@ class Welcome:
     """The session of attempt e is open. Nothing else on the channel counts before it."""
 
     version: tuple[int, int]
-    e: int
-    lastseq: int
+    epoch: int
+    last_number: int
     """Highest own number of the host that is durable in the system."""
     gap: bool
     """Messages were missed (expiry)."""
@@ -191,8 +191,8 @@ class Msg:
 class Uack:
     """Own numbers up to `lastseq` are durable; the message `lastseq` is row (slot, n)."""
 
-    e: int
-    lastseq: int
+    epoch: int
+    last_number: int
     slot: int
     n: int
 
@@ -212,14 +212,14 @@ class Pong:
 class Ask:
     """A station is lost for good: say SEEN, in attempt or session e."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Fates:
     """Answer to SEEN in an open session: the `stored` numbers that no living station has. They are lost."""
 
-    e: int
+    epoch: int
     absent: tuple[int, ...]
 
 
@@ -230,7 +230,7 @@ class Unsubscribed:
     All that was not answered by HEARD yet; said again with every PONG.
     """
 
-    e: int
+    epoch: int
     ended: tuple[tuple[int, int, str], ...]
 
 
@@ -257,7 +257,7 @@ class Wait:
 class Reset:
     """Attempt e: the session named is unknown here; take a new incarnation."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
@@ -271,7 +271,7 @@ class Stale:
 class Replaced:
     """Session or attempt e ended: a newer attachment (e), or a newer incarnation (e = 0: for good)."""
 
-    e: int
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
@@ -354,7 +354,7 @@ class Progress:
 class Rejected:
     """Down, before the UACK that covers `number`: the station refused that message, and logged this as (slot, n)."""
 
-    e: int
+    epoch: int
     number: int
     slot: int
     n: int

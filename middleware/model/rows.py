@@ -16,7 +16,7 @@ from enum import IntEnum
 from itertools import zip_longest
 from typing import ClassVar
 
-MH = tuple[int, int]
+HostId = tuple[int, int]
 """A mobile host: (number, incarnation). Number: slot << 32 | counter; incarnation: 64 random bits, 0 = not bound."""
 
 MessageId = tuple[int, int]

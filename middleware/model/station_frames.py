@@ -13,7 +13,7 @@ from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailLinkFrame
-from roamcast.middleware.model.rows import MH, Kind, MessageId, Row, SpoolItem, Vector
+from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
 
@@ -223,11 +223,11 @@ class Kept:
 class HandoffReq:
     """HANDOFF_REQ: host mh attaches here in attempt e; give me its custody. Repeats what its HELLO said."""
 
-    mh: MH
-    e: int
-    le: int
-    c: int
-    una: int
+    host_id: HostId
+    epoch: int
+    last_epoch: int
+    cursor: int
+    first_unacked: int
     parts: tuple[int, ...] = ()
     """Spool parts that are here already."""
 
@@ -236,18 +236,18 @@ class HandoffReq:
 class State:
     """STATE: custody of mh for attempt e. Counts as arrived when all `parts` spool parts are here."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
     base: Vector
     """What the host has, or the spool that follows holds."""
     sent: Vector
     """SENT of the sender: causal floor for the host's next sends."""
-    lastseq: int
+    last_number: int
     last_id: MessageId
     gap: bool
     hlc: int
     parts: int
-    ext: dict[str, bytes] = field(default_factory=dict)
+    extensions: dict[str, bytes] = field(default_factory=dict)
     """Optional parts by service; unknown ones are carried on."""
 
 
@@ -255,10 +255,10 @@ class State:
 class SpoolPart:
     """Part i (0-based) of k of the spool of mh for attempt e, in order."""
 
-    mh: MH
-    e: int
-    i: int
-    k: int
+    host_id: HostId
+    epoch: int
+    index: int
+    count: int
     entries: tuple[SpoolItem, ...]
 
 
@@ -266,8 +266,8 @@ class SpoolPart:
 class HandoffNack:
     """No session le of mh is known here."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
     order: int = 0
     """To le = 0: the place of this incarnation among the joins of its name, given by the enrolling station."""
 
@@ -276,24 +276,24 @@ class HandoffNack:
 class Accept:
     """mh of attempt e is served here without help: release it."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Released:
     """Answer to ACCEPT: the former record of attempt e is gone (or was already)."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Cancel:
     """Attempt e was overtaken by attempt `highest`."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
     highest: int
 
 
@@ -301,32 +301,32 @@ class Cancel:
 class Query:
     """Is my unconfirmed record of attempt e still promised to me?"""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Probe:
     """Do you have the record, or the pending attempt, e of mh that I promised to you?"""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class NoRec:
     """Answer to PROBE: neither record nor pending attempt e is here, for ever."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Expire:
     """My unconfirmed record e of mh expired; `bound` is above everything ever sent to it."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
     bound: Vector
 
 
@@ -334,40 +334,40 @@ class Expire:
 class XAck:
     """Answer to EXPIRE."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Spooled:
     """My record e of mh serves it from its own spool from T on: you may spool too."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Claimed:
     """The host of a lost station is in custody here, by attempt e: whatever is older can go."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Noted:
     """Answer to CLAIMED."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class GroupQuery:
     """Is there a later attempt of mh than my unconfirmed one, e? Answered by CANCEL if so."""
 
-    mh: MH
-    e: int
+    host_id: HostId
+    epoch: int
 
 
 @dataclass(slots=True, frozen=True)
@@ -387,8 +387,8 @@ class AdoptPart:
     """Part i (0-based) of k of the spool of an adopted record: (position, item), ascending."""
 
     key: tuple[int, int, int]
-    i: int
-    k: int
+    index: int
+    count: int
     entries: tuple[tuple[int, SpoolItem], ...]
 
 
@@ -413,7 +413,7 @@ class Reserved:
 
     slot: int
     generation: int
-    fine: bool
+    granted: bool
     highest: int
     """Highest slot known to the sender."""
 

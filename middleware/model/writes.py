@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from roamcast.middleware.model.config_records import LanImage, LanWrite
 from roamcast.middleware.model.invitations import DropInvitation, InvitationImage, InvitationWrite, PutInvitation
-from roamcast.middleware.model.rows import MH, MessageId, Row, SpoolItem, Vector
+from roamcast.middleware.model.rows import HostId, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import View
 
 RecordKey = tuple[int, int, int]
@@ -105,44 +105,44 @@ def apply_spool(write: SpoolWrite, spools: dict[RecordKey, list[SpoolLine]], ite
 class RecordImage:
     """Durable part of a custody record (causal-broadcast.md (b), one-order.md 3.1). Spool entries are kept apart."""
 
-    mh: MH
-    arr: int
+    host_id: HostId
+    arrival_epoch: int
     state: str
     """'open' | 'moved' | 'done' | 'tomb'."""
     prev: int | None
     link: bool
-    t_vector: Vector
+    arrival_vector: Vector
     """DELIV when custody arrived."""
-    t_position: int
+    arrival_position: int
     """Last position when custody arrived."""
     ready: bool
-    le: int
-    sess: int
-    ep: int
+    last_epoch: int
+    session_epoch: int
+    highest_epoch: int
     base: Vector
-    base_c: int
+    base_cursor: int
     closed: bool
-    lastseq: int
+    last_number: int
     last_id: MessageId
-    sdep: Vector
+    send_floor: Vector
     moved_to: tuple[int, int] | None
     """(slot, epoch)."""
-    succ_ok: bool
+    successor_spooled: bool
     join: int
     """Order of a join that is not confirmed yet; 0 = none."""
     gap: bool
-    exp_acked: bool
+    expiry_acked: bool
     ephemeral: bool
     away_since: int
     """UTC microseconds at which the channel was lost; 0 = attached or never."""
-    ext: tuple[tuple[str, bytes], ...] = ()
+    extensions: tuple[tuple[str, bytes], ...] = ()
     shift: int = 0
     """Positions of session `sess` were given by a retired station: less this they are positions here."""
 
     @property
     def key(self) -> RecordKey:
         """(host number, incarnation, arr)."""
-        return (*self.mh, self.arr)
+        return (*self.host_id, self.arrival_epoch)
 
 
 @dataclass(slots=True, frozen=True)
@@ -231,7 +231,7 @@ class PutLastSeq:
     """Narrow update of a record, in the same Persist as the host's own row."""
 
     key: RecordKey
-    lastseq: int
+    last_number: int
     last_id: MessageId
 
 
@@ -408,8 +408,8 @@ class DurableState:
             case DropRecord(key):
                 self.records.pop(key, None)
                 self.spools.pop(key, None)
-            case PutLastSeq(key, lastseq, last_id):
-                self.records[key] = replace(self.records[key], lastseq=lastseq, last_id=last_id)
+            case PutLastSeq(key, last_number, last_id):
+                self.records[key] = replace(self.records[key], last_number=last_number, last_id=last_id)
             case PutLast(value):
                 self.last[value.topic] = value
             case DropLast(topics):

@@ -41,13 +41,13 @@ def payload_keys(frame: frames.StationFrame) -> Keys:
         case MailBatch():
             return [("mail", mail.number) for mail in frame.mails]
         case frames.State():
-            return [("state", frame.mh, frame.e, frame.parts)]
+            return [("state", frame.host_id, frame.epoch, frame.parts)]
         case frames.SpoolPart():
-            return [("spool", frame.mh, frame.e, frame.i, frame.k)]
+            return [("spool", frame.host_id, frame.epoch, frame.index, frame.count)]
         case frames.Adopt():
             return [("adopt", frame.image.key, None)]
         case frames.AdoptPart():
-            return [("adopt", frame.key, frame.i)]
+            return [("adopt", frame.key, frame.index)]
         case frames.Snapshot():
             return [("snapshot", frame.after, frame.host, frame.topic)]
         case frames.Keep():
@@ -103,7 +103,7 @@ class InTransit:
 
     def _hold_earlier_parts(self, part: frames.AdoptPart) -> None:
         """An adopted record is acknowledged as a whole, so all of it counts as in transit until its last part."""
-        keys = [("adopt", part.key, i) for i in (None, *range(part.i))]
+        keys = [("adopt", part.key, i) for i in (None, *range(part.index))]
         self.add([key for key in keys if key in self._sent_after])
 
     def next_deadline(self) -> int | None:

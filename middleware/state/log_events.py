@@ -19,25 +19,27 @@ def log_order(ledger: StationState, row: Row) -> None:
 
 def log_enrolled(ledger: StationState, record: Record) -> None:
     """The host is a member, and is owed what the record's base does not cover."""
-    ledger.log(MEMBER, *record.mh, ENROLLED, record.base)
+    ledger.log(MEMBER, *record.host_id, ENROLLED, record.base)
 
 
-def log_session(ledger: StationState, record: Record, le: int, c: int, gap: bool) -> None:
+def log_session(ledger: StationState, record: Record, last_epoch: int, c: int, gap: bool) -> None:
     """From here on the host is served in session `record.sess`, and has so far what `base` covers.
 
     gap: it is told that messages up to there may have been given up.
     """
     spool = [number for entry in record.spool for number in (entry.item.slot, entry.item.n)]
-    ledger.log(SESSION, *record.mh, record.sess, record.base_c, le, c, gap, record.base, spool)
+    ledger.log(
+        SESSION, *record.host_id, record.session_epoch, record.base_cursor, last_epoch, c, gap, record.base, spool
+    )
 
 
 def log_ended(ledger: StationState, record: Record, topic: int, sub: MessageId, opening: int) -> None:
     """The SUB, or (0, 0) all of them, has ended. opening: the session that is about to begin; 0: none."""
     if opening:
-        ledger.log(ENDED, *record.mh, topic, *sub, opening, BEFORE, BEFORE)
+        ledger.log(ENDED, *record.host_id, topic, *sub, opening, BEFORE, BEFORE)
         return
     acked, last = record.acked_c + record.shift, ledger.table.last_position + record.shift
-    ledger.log(ENDED, *record.mh, topic, *sub, record.sess, acked, last)
+    ledger.log(ENDED, *record.host_id, topic, *sub, record.session_epoch, acked, last)
 
 
 def begin_log(ledger: StationState) -> None:
@@ -48,8 +50,8 @@ def begin_log(ledger: StationState) -> None:
             log_order(ledger, row)
     for record in ledger.all_records():
         for topic, sub in sorted(record.subs.items()):
-            ledger.log(SUBSCRIBED, *record.mh, topic, *sub)
-        if record.sess:
+            ledger.log(SUBSCRIBED, *record.host_id, topic, *sub)
+        if record.session_epoch:
             log_session(ledger, record, 0, 0, record.gap)
         else:
             log_enrolled(ledger, record)

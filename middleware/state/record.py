@@ -1,7 +1,7 @@
 """A custody record: what a station keeps of one mobile host in one stay.
 
 Source: causal-broadcast.md (b) 'Station state', one-order.md 3.1. Durable fields are those of RecordImage; the rest is
-rebuilt: after a start `acked_c` is `base_c`, there is no channel, and nothing is sent.
+rebuilt: after a start `acked_c` is `base_cursor`, there is no channel, and nothing is sent.
 
 What a custody record carries of topics, packed into its extensions: it goes wherever the record goes.
 """
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from roamcast.middleware.model.effects import Channel
-from roamcast.middleware.model.rows import MH, MessageId, SpoolItem, Vector
+from roamcast.middleware.model.rows import HostId, MessageId, SpoolItem, Vector
 from roamcast.middleware.model.writes import RecordImage, RecordKey
 
 SUBS, DEAD, SHOWN = "subs", "dead", "shown"
@@ -51,12 +51,12 @@ def pack_shown(shown: Shown | None) -> bytes:
     return b"" if shown is None else _SHOWN.pack(*shown)
 
 
-def unpack(ext: Mapping[str, bytes]) -> tuple[Subs, Dead, Shown | None]:
+def unpack(extensions: Mapping[str, bytes]) -> tuple[Subs, Dead, Shown | None]:
     """What the extensions say. Raises ValueError: they are not what `pack_...` has made."""
     try:
-        subs = {topic: (slot, n) for topic, slot, n in _SUB.iter_unpack(ext.get(SUBS, b""))}
-        dead = dict(_dead(ext.get(DEAD, b"")))
-        shown = _SHOWN.unpack(ext[SHOWN]) if SHOWN in ext else None
+        subs = {topic: (slot, n) for topic, slot, n in _SUB.iter_unpack(extensions.get(SUBS, b""))}
+        dead = dict(_dead(extensions.get(DEAD, b"")))
+        shown = _SHOWN.unpack(extensions[SHOWN]) if SHOWN in extensions else None
     except (struct.error, ValueError) as error:
         raise ValueError(f"extensions of a custody record that nobody has made: {error}") from error
     return subs, dead, shown and (shown[0], shown[1])
@@ -73,9 +73,9 @@ def _dead(data: bytes) -> Iterator[tuple[MessageId, tuple[str, bool]]]:
         yield (slot, n), (name.decode(), told)
 
 
-def replaced(ext: Iterable[tuple[str, bytes]], name: str, value: bytes) -> tuple[tuple[str, bytes], ...]:
+def replaced(extensions: Iterable[tuple[str, bytes]], name: str, value: bytes) -> tuple[tuple[str, bytes], ...]:
     """The extensions with this one; without it if it is empty."""
-    others = [pair for pair in ext if pair[0] != name]
+    others = [pair for pair in extensions if pair[0] != name]
     return tuple(sorted([*others, (name, value)] if value else others))
 
 
@@ -104,32 +104,32 @@ class SpoolEntry:
 class Record:
     """State open: serves the host. moved: promised to `moved_to`. done: waits for RELEASED. tomb: expired."""
 
-    mh: MH
-    arr: int
+    host_id: HostId
+    arrival_epoch: int
     state: str = "open"
     prev: int | None = None
     link: bool = False
-    t_vector: Vector = ()
-    t_position: int = 0
+    arrival_vector: Vector = ()
+    arrival_position: int = 0
     ready: bool = False
-    le: int = 0
-    sess: int = 0
-    ep: int = 0
+    last_epoch: int = 0
+    session_epoch: int = 0
+    highest_epoch: int = 0
     base: Vector = ()
-    base_c: int = 0
+    base_cursor: int = 0
     closed: bool = False
-    lastseq: int = 0
+    last_number: int = 0
     last_id: MessageId = (0, 0)
-    sdep: Vector = ()
+    send_floor: Vector = ()
     moved_to: tuple[int, int] | None = None
-    succ_ok: bool = False
+    successor_spooled: bool = False
     join: int = 0
     """Order of a join that is not confirmed yet; 0 = none."""
     gap: bool = False
-    exp_acked: bool = False
+    expiry_acked: bool = False
     ephemeral: bool = False
     away_since: int = 0
-    ext: tuple[tuple[str, bytes], ...] = ()
+    extensions: tuple[tuple[str, bytes], ...] = ()
     shift: int = 0
     """Positions of session `sess` were given by a retired station: less this they are positions here."""
     # what the extensions say of topics
@@ -171,17 +171,17 @@ class Record:
 
     def __post_init__(self) -> None:
         """Raises ValueError: the extensions are not what a station has made."""
-        self.subs, self.dead, self.shown = unpack(dict(self.ext))
+        self.subs, self.dead, self.shown = unpack(dict(self.extensions))
 
     @property
     def key(self) -> RecordKey:
         """Its key in the store."""
-        return (*self.mh, self.arr)
+        return (*self.host_id, self.arrival_epoch)
 
     @property
     def confirmed(self) -> bool:
         """The host is known to have been welcomed in this stay (the record of an enrolment is from the start)."""
-        return self.le >= self.arr
+        return self.last_epoch >= self.arrival_epoch
 
     @property
     def live(self) -> bool:
@@ -191,27 +191,27 @@ class Record:
     @property
     def order(self) -> int:
         """The place of this incarnation among the joins of its name; 0: it was the first."""
-        return self.join or int.from_bytes(dict(self.ext).get(ORDER, b"")[:8], "big")
+        return self.join or int.from_bytes(dict(self.extensions).get(ORDER, b"")[:8], "big")
 
     def set_order(self, order: int) -> None:
         """The incarnation is bound with this place. The caller saves the record."""
-        self.ext = replaced(self.ext, ORDER, order.to_bytes(8, "big"))
+        self.extensions = replaced(self.extensions, ORDER, order.to_bytes(8, "big"))
 
     def set_subs(self, subs: Subs) -> None:
         """Its subscriptions, as of `base`. The caller saves the record; so for the next two."""
         if subs != self.subs:
             self.subs = subs
-            self.ext = replaced(self.ext, SUBS, pack_subs(subs))
+            self.extensions = replaced(self.extensions, SUBS, pack_subs(subs))
 
     def set_dead(self, dead: Dead) -> None:
         """SUBs that others than the host have ended."""
         self.dead = dead
-        self.ext = replaced(self.ext, DEAD, pack_dead(dead))
+        self.extensions = replaced(self.extensions, DEAD, pack_dead(dead))
 
     def set_shown(self, shown: Shown | None) -> None:
         """What was last said of its host's presence."""
         self.shown = shown
-        self.ext = replaced(self.ext, SHOWN, pack_shown(shown))
+        self.extensions = replaced(self.extensions, SHOWN, pack_shown(shown))
 
     def image(self) -> RecordImage:
         """The durable part, as it is now."""
@@ -221,7 +221,7 @@ class Record:
     def of(cls, image: RecordImage) -> Record:
         """The record as a start finds it."""
         record = cls(**{name: getattr(image, name) for name in RecordImage.__slots__})
-        record.acked_c = image.base_c
-        record.sent = image.base_c
+        record.acked_c = image.base_cursor
+        record.sent = image.base_cursor
         record.sent_before = ANYTHING
         return record

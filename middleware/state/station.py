@@ -19,9 +19,9 @@ from roamcast.middleware.model.host_frames import DownFrame, Refused
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
-    MH,
     PRESENCE,
     STATION_KINDS,
+    HostId,
     Item,
     Kind,
     MessageId,
@@ -81,7 +81,7 @@ class StationState:
         self.names: dict[int, str] = {}
         self.numbers: dict[str, int] = {}
         self.revoked: set[int] = set()
-        self.records: dict[MH, dict[int, Record]] = {}
+        self.records: dict[HostId, dict[int, Record]] = {}
         self._incarnations: dict[int, list[int]] = {}
         """Incarnations of which there are records, by host number."""
         self.channels: dict[Channel, Record] = {}
@@ -115,7 +115,7 @@ class StationState:
         self.fifo.body_to = lambda row: self.whereabouts.targets(row, self.settings, self.view)
         self.given_up: set[MessageId] = set()
         """Mail in the log whose body no living station has: nobody is owed it any more."""
-        floors = [r.sdep for r in self.all_records()]
+        floors = [r.send_floor for r in self.all_records()]
         self.causal = CausalDelivery(own, self.view, self.table, floors)
         self.row_made: Callable[[Row], None] = lambda row: None
         """Called with every own row."""
@@ -172,49 +172,49 @@ class StationState:
 
     def add(self, record: Record) -> None:
         """The record is in the books from here."""
-        if record.mh not in self.records:
-            self.records[record.mh] = {}
-            self._incarnations.setdefault(record.mh[0], []).append(record.mh[1])
-        self.records[record.mh][record.arr] = record
+        if record.host_id not in self.records:
+            self.records[record.host_id] = {}
+            self._incarnations.setdefault(record.host_id[0], []).append(record.host_id[1])
+        self.records[record.host_id][record.arrival_epoch] = record
 
     def remove(self, record: Record) -> None:
         """The record is out of the books."""
-        stays = self.records[record.mh]
-        del stays[record.arr]
+        stays = self.records[record.host_id]
+        del stays[record.arrival_epoch]
         if not stays:
-            del self.records[record.mh]
-            incarnations = self._incarnations[record.mh[0]]
-            incarnations.remove(record.mh[1])
+            del self.records[record.host_id]
+            incarnations = self._incarnations[record.host_id[0]]
+            incarnations.remove(record.host_id[1])
             if not incarnations:
-                del self._incarnations[record.mh[0]]
+                del self._incarnations[record.host_id[0]]
 
-    def get(self, mh: MH, arr: int) -> Record | None:
+    def get(self, host_id: HostId, arrival_epoch: int) -> Record | None:
         """The record of one stay."""
-        return self.records.get(mh, {}).get(arr)
+        return self.records.get(host_id, {}).get(arrival_epoch)
 
-    def find(self, mh: MH, le: int) -> Record | None:
+    def find(self, host_id: HostId, last_epoch: int) -> Record | None:
         """The record that knows session `le` of mh as its present or its last one (newest stay first).
 
         An unconfirmed stay knows it by hearsay only: what counts is the record that custody came from, if it is here.
         """
-        stays = sorted(self.records.get(mh, {}).values(), key=lambda record: -record.arr)
+        stays = sorted(self.records.get(host_id, {}).values(), key=lambda record: -record.arrival_epoch)
         for record in stays:
-            if record.sess == le and record.state != "done":
+            if record.session_epoch == last_epoch and record.state != "done":
                 return record
-        known = (r for r in stays if r.le == le and r.confirmed and r.state != "done")
+        known = (r for r in stays if r.last_epoch == last_epoch and r.confirmed and r.state != "done")
         return next(known, None)
 
-    def promised(self, mh: MH, to: tuple[int, int]) -> Record | None:
+    def promised(self, host_id: HostId, to: tuple[int, int]) -> Record | None:
         """The record of mh that was promised to (station, epoch), or to an ended one that it may stand for."""
-        for record in self.records.get(mh, {}).values():
+        for record in self.records.get(host_id, {}).values():
             station, epoch = record.moved_to or (0, 0)
             if epoch == to[1] and (station == to[0] or station in self.view.closed):
                 return record
         return None
 
-    def highest_epoch(self, mh: MH) -> int:
+    def highest_epoch(self, host_id: HostId) -> int:
         """The highest attempt of mh that is known here; 0 if none."""
-        return max((record.ep for record in self.records.get(mh, {}).values()), default=0)
+        return max((record.highest_epoch for record in self.records.get(host_id, {}).values()), default=0)
 
     def save(self, record: Record, *more: Write) -> None:
         """Make the record durable, in one write with `more`."""
@@ -263,28 +263,28 @@ class StationState:
         """Whether `number` names a member host that may be sent to."""
         return number in self.names and number not in self.revoked and not self.gone(number)
 
-    def replaced(self, mh: MH) -> bool:
+    def replaced(self, host_id: HostId) -> bool:
         """Whether a newer incarnation of the name has taken over."""
-        entry = self.hosts.get(mh[0])
-        return entry is not None and mh[1] in entry.replaced
+        entry = self.hosts.get(host_id[0])
+        return entry is not None and host_id[1] in entry.replaced
 
     def outlived(self, record: Record) -> bool:
         """Whether a newer incarnation of the name is known; the row that bound the record's own may be lost."""
-        entry = self.hosts.get(record.mh[0])
-        other = entry is not None and entry.incarnation not in (0, record.mh[1]) and not record.join
-        return self.replaced(record.mh) or (other and entry is not None and record.order < entry.stamp[0])
+        entry = self.hosts.get(record.host_id[0])
+        other = entry is not None and entry.incarnation not in (0, record.host_id[1]) and not record.join
+        return self.replaced(record.host_id) or (other and entry is not None and record.order < entry.stamp[0])
 
-    def bound(self, mh: MH) -> int | None:
+    def bound(self, host_id: HostId) -> int | None:
         """The place of this incarnation among the joins of its name, if a row that is here says that it has one.
 
         The row may wait for its delivery; of one that was replaced long ago the place is not known any more (0).
         """
-        entry = self.hosts.get(mh[0])
-        if entry is not None and entry.incarnation == mh[1]:
+        entry = self.hosts.get(host_id[0])
+        if entry is not None and entry.incarnation == host_id[1]:
             return entry.stamp[0]
         binding = (row for row in self.table.waiting() if row.kind is Kind.BIND or row.kind is Kind.JOIN)
-        orders = (row.number for row in binding if (row.host, row.incarnation) == mh)
-        return next(orders, 0 if self.replaced(mh) else None)
+        orders = (row.number for row in binding if (row.host, row.incarnation) == host_id)
+        return next(orders, 0 if self.replaced(host_id) else None)
 
     def bind_row(self, row: Row) -> tuple[HostEntry, int]:
         """What a delivered BIND or JOIN row makes of its host; and the incarnation that lost (0 = none)."""
@@ -361,12 +361,12 @@ class StationState:
         self.row_made(row)
         return row
 
-    def uncopied(self) -> dict[MH, Row]:
+    def uncopied(self) -> dict[HostId, Row]:
         """By host: its first message here that too few stations have."""
         copied, stored = self.fifo.copied, self.table.origins[self.own].stored
         if copied >= stored:
             return {}
-        firsts: dict[MH, Row] = {}
+        firsts: dict[HostId, Row] = {}
         for row in self.table.rows(self.own, copied + 1, stored):
             if row.number and row.kind not in STATION_KINDS:
                 firsts.setdefault((row.host, row.incarnation), row)

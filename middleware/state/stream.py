@@ -33,15 +33,15 @@ def is_change(item: SpoolItem) -> bool:
 
 def changes(ledger: StationState, record: Record) -> Iterator[tuple[int, Row]]:
     """(position, row) of the host's SUBs and their ends in the log that `base` does not cover."""
-    for position in ledger.table.changes(record.mh[0]):
+    for position in ledger.table.changes(record.host_id[0]):
         row = ledger.table.row_at(position)
-        if row is not None and row.incarnation == record.mh[1] and row.n > entry(record.base, row.slot):
+        if row is not None and row.incarnation == record.host_id[1] and row.n > entry(record.base, row.slot):
             yield position, row
 
 
 def subs_after(ledger: StationState, record: Record, position: int) -> Subs:
     """The subscriptions after all entries up to `position`."""
-    if not ledger.table.changes(record.mh[0]):
+    if not ledger.table.changes(record.host_id[0]):
         return record.subs
     subs = dict(record.subs)
     for at, row in changes(ledger, record):
@@ -55,7 +55,7 @@ def subs_after(ledger: StationState, record: Record, position: int) -> Subs:
 
 def owed(ledger: StationState, record: Record, after: int) -> Iterator[Owed]:
     """Everything behind `after` that the host is owed and that `base` does not cover, in order."""
-    table, host = ledger.table, record.mh[0]
+    table, host = ledger.table, record.host_id[0]
     plain = table.owed(host, record.base, after)
     if given_up := ledger.given_up:
         plain = (one for one in plain if one[1].id not in given_up)
@@ -116,8 +116,8 @@ def _on_topic(ledger: StationState, base: Vector, topic: int, sub: MessageId, af
 
 def owed_count(ledger: StationState, record: Record, after: int, upto: int) -> int:
     """How many entries in (after, upto] the host is owed, or, if it has no subscriptions, at most."""
-    if not record.subs and not ledger.table.changes(record.mh[0]):
-        return ledger.table.owed_count(record.mh[0], after, upto)
+    if not record.subs and not ledger.table.changes(record.host_id[0]):
+        return ledger.table.owed_count(record.host_id[0], after, upto)
     return sum(1 for _ in takewhile(lambda one: one[0] <= upto, owed(ledger, record, after)))
 
 
@@ -161,7 +161,7 @@ def fold(ledger: StationState, record: Record, entries: Sequence[Owed], end: int
     """
     trimmed = ledger.spools.trim(record, record.acked_c)
     advance(ledger, record, end, vector)
-    record.base_c = record.acked_c
+    record.base_cursor = record.acked_c
     return [*trimmed, *ledger.spools.add(record, entries)]
 
 
@@ -170,7 +170,7 @@ def is_unsettled(ledger: StationState, record: Record) -> bool:
 
     One that `base` does not cover; perhaps it is not here yet, where not all that the host has sent is.
     """
-    return not covers(ledger.vector(), record.sdep) or any(True for _ in changes(ledger, record))
+    return not covers(ledger.vector(), record.send_floor) or any(True for _ in changes(ledger, record))
 
 
 def statement(ledger: StationState, vector: Vector) -> tuple[tuple[int, int], ...]:
@@ -180,4 +180,4 @@ def statement(ledger: StationState, vector: Vector) -> tuple[tuple[int, int], ..
 
 def settled(ledger: StationState, record: Record) -> bool:
     """Whether the host needs nothing any more that its former station guards: it is past the arrival position."""
-    return first_owed(ledger, record) > record.t_position
+    return first_owed(ledger, record) > record.arrival_position

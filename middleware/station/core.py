@@ -215,7 +215,7 @@ class StationCore:
                 self.sponsor.receive(slot, frame)
             case sf.Snapshot():
                 return  # a late copy: it is here
-            case _ if self.ledger.view.handing or self.heir.holds(frame.mh):
+            case _ if self.ledger.view.handing or self.heir.holds(frame.host_id):
                 return  # the heir answers, once the station that had the custody has ended
             case sf.Claimed() | sf.Noted() | sf.GroupQuery():
                 self.admission.receive(slot, frame)
@@ -243,7 +243,7 @@ class StationCore:
         if self.newcomer is not None or ledger.view.retiring or not ledger.view.serving:
             return  # the driver has seen that it may not: enrol it at another one
         base = ledger.vector()
-        record = Record((number, 0), 0, base=base, t_vector=base, away_since=ledger.wall, away_from=ledger.now)
+        record = Record((number, 0), 0, base=base, arrival_vector=base, away_since=ledger.wall, away_from=ledger.now)
         ledger.add(record)
         log_enrolled(ledger, record)
         ledger.write_row(Kind.ENROL, number, 0, PutRecord(record.image()))

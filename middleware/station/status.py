@@ -11,11 +11,11 @@ if TYPE_CHECKING:
 
 def _record(core: StationCore, record: Record) -> dict[str, Any]:
     return {
-        "host": core.ledger.name_of(record.mh[0]),
-        "number": record.mh[0],
+        "host": core.ledger.name_of(record.host_id[0]),
+        "number": record.host_id[0],
         "state": record.state,
-        "epoch": record.ep,
-        "arrived": record.arr,
+        "epoch": record.highest_epoch,
+        "arrived": record.arrival_epoch,
         "attached": record.channel is not None,
         "confirmed": record.confirmed,
         "link": record.link,
@@ -43,11 +43,11 @@ def status(core: StationCore) -> dict[str, Any]:
         "position": table.last_position,
         "hlc": ledger.hlc,
         "uplinks": core.gate.closed() or "open",
-        "attached": [ledger.name_of(r.mh[0]) for r in records if r.channel is not None],
+        "attached": [ledger.name_of(r.host_id[0]) for r in records if r.channel is not None],
         "records": [_record(core, record) for record in records],
         "pending": [
-            {"host": ledger.name_of(mh[0]), "epoch": p.hello.e, "former": p.hello.last, "since": p.since}
-            for mh, p in sorted(core.sessions.pending.items())
+            {"host": ledger.name_of(host_id[0]), "epoch": p.hello.epoch, "former": p.hello.last, "since": p.since}
+            for host_id, p in sorted(core.sessions.pending.items())
         ],
         "streams": [
             {

@@ -187,9 +187,9 @@ class Batch:
                 connection.execute(f"DELETE FROM record_lastseq WHERE {KEY}", record_key(key))
             else:
                 connection.execute(PUT_RECORD, record_columns(image))
-                connection.execute(PUT_LASTSEQ, (*record_key(key), image.lastseq, *image.last_id))
+                connection.execute(PUT_LASTSEQ, (*record_key(key), image.last_number, *image.last_id))
         if self._lastseqs:
-            rows = [(lastseq, *last_id, *record_key(key)) for key, (lastseq, last_id) in self._lastseqs.items()]
+            rows = [(last_number, *last_id, *record_key(key)) for key, (last_number, last_id) in self._lastseqs.items()]
             _change_each(connection, RAISE_LASTSEQ, rows)
 
     def _write_held(self, connection: sqlite3.Connection) -> None:
@@ -198,7 +198,7 @@ class Batch:
                 connection.execute(f"DELETE FROM held WHERE {KEY}", record_key(key))
             else:
                 origin, image = held
-                connection.execute(PUT_HELD, (*record_columns(image), image.lastseq, *image.last_id, origin))
+                connection.execute(PUT_HELD, (*record_columns(image), image.last_number, *image.last_id, origin))
 
     def _write_items(self, connection: sqlite3.Connection) -> None:
         dropped, given, copied = [], [], []
@@ -290,9 +290,9 @@ class Batch:
             image = self._records[key]
             if image is None:
                 raise InvariantError(f"lastseq of record {key}, which was dropped before")
-            self._records[key] = replace(image, lastseq=write.lastseq, last_id=write.last_id)
+            self._records[key] = replace(image, last_number=write.last_number, last_id=write.last_id)
         else:
-            self._lastseqs[key] = write.lastseq, write.last_id
+            self._lastseqs[key] = write.last_number, write.last_id
 
     def _spool_add(self, write: SpoolAdd) -> None:
         self._spool.append(write)

@@ -47,10 +47,10 @@ def load_state(connection: sqlite3.Connection) -> DurableState:
     ):
         image = columns.record_image(tuple(rest))
         state.held[image.key] = origin, image
-    for host, incarnation, arr, pos, message, topic, sub in connection.execute(
+    for host, incarnation, arrival_epoch, pos, message, topic, sub in connection.execute(
         "SELECT host, incarnation, arr, pos, message, topic, sub FROM spool ORDER BY host, incarnation, arr, pos"
     ):
-        entries = state.spools.setdefault((host, columns.unsigned(incarnation), arr), [])
+        entries = state.spools.setdefault((host, columns.unsigned(incarnation), arrival_epoch), [])
         entries.append((pos, *columns.message_id(message), topic, columns.message_id(sub)))
     for key, size, checksum in connection.execute("SELECT id, length(item), checksum FROM spool_item ORDER BY id"):
         slot, n = columns.message_id(key)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import zlib
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import cbor2
 import pytest
@@ -15,13 +17,32 @@ from roamcast.transport import codec
 from tests.compat.archives import load
 from tests.compat.plain_values import plain, without_additions
 
-VECTORS = load("host-link")
+RENAMED_FIELDS = {
+    "e": "epoch",
+    "le": "last_epoch",
+    "c": "cursor",
+    "una": "first_unacked",
+    "tx": "highest_sent",
+    "lastseq": "last_number",
+}
+"""Recorded field name -> current name. Encodings are positional, so the names are not part of the bytes."""
+
+
+def load_renamed(name: str) -> Any:
+    """Load a recording, with the current field names as keys."""
+    return json.loads(
+        json.dumps(load(name)),
+        object_hook=lambda fields: {RENAMED_FIELDS.get(key, key): value for key, value in fields.items()},
+    )
+
+
+VECTORS = load_renamed("host-link")
 
 
 def test_agent_state_is_read_after_each_fact(tmp_path: Path) -> None:
     path = tmp_path / "ada.state"
     content = b""
-    for fact, step in load("agent-state").items():
+    for fact, step in load_renamed("agent-state").items():
         content += bytes.fromhex(step["hex"])
         path.write_bytes(content)
         for form in ("as recorded", "compacted"):

@@ -56,7 +56,7 @@ class FakeStation:
 
     def hear_host(self, connection: Connection, frame: UpFrame) -> None:
         assert isinstance(frame, UpAck)
-        self.heard.append(frame.c)
+        self.heard.append(frame.cursor)
 
     def hear_peer(self, slot: int, frame: PeerFrame) -> None:
         self.frames.append((slot, frame))

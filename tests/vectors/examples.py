@@ -36,7 +36,7 @@ REFUSED = Item(1023, (1 << 40) - 1, "b", 7, BIG, Kind.REFUSED, b"\x00\xff")
 VALUE = Item(3, 70_002, "anna", 7, 42, Kind.RETAINED, b"21.5", "weather/\u96ea", 1_795_000_000_000_000)
 SUBSCRIBED = Item(5, 9, "zo\u00eb-\u96ea", 7, 3, Kind.SUB, b"", VALUE.topic, 1_795_000_000_000_001)
 ONLINE = Item(1, 2, "anna", 7, 9, Kind.ONLINE, b"", "$presence/anna", BIG)
-MH = (3 << 32 | 12, 0xFEDC_BA98_7654_3210)
+HostId = (3 << 32 | 12, 0xFEDC_BA98_7654_3210)
 SPOOLED, SPOOLED_VALUE = encode_item(BROADCAST), encode_item(VALUE)
 ON_TOPIC = SpoolItem(3, 70_002, SPOOLED_VALUE, len(SPOOLED_VALUE), 1 << 31, (5, 9))
 
@@ -61,7 +61,7 @@ VIEW = View(
     {1: Ending(0, 9, (0, 9, 0, 12)), 5: Ending(3, 0, ())}, Holders((1, 4)), Holders((1, 5)), False, 3, 8, True,
 )  # fmt: skip
 IMAGE = RecordImage(
-    MH, 9, "moved", -1, True, (4, 0, 70_000), 70_001, False, 8, 7, 9, (5, 1, 70_001), -17, True, 41, (3, 70_000),
+    HostId, 9, "moved", -1, True, (4, 0, 70_000), 70_001, False, 8, 7, 9, (5, 1, 70_001), -17, True, 41, (3, 70_000),
     (), (5, 10), True, 0, False, True, False, WALL, (("b", b""), ("aa", b"\1")), 70_009,
 )  # fmt: skip
 DELETED = Entry("topics/\u96ea", NEW, None, OLD, bytes(64), HOLDERS)
@@ -69,14 +69,14 @@ DELETED = Entry("topics/\u96ea", NEW, None, OLD, bytes(64), HOLDERS)
 
 def _row(n: int, kind: Kind, item: bytes, **changed: Any) -> Row:
     values: dict[str, Any] = {
-        "slot": 3, "n": n, "stamp": ((0, 7), (5, 1 << 20)), "hlc": 1_795_000_000_000_000, "kind": kind, "host": MH[0],
-        "incarnation": MH[1], "number": 41, "taken": (9, -2), "addressee": 0, "item": item, "size": len(item),
+        "slot": 3, "n": n, "stamp": ((0, 7), (5, 1 << 20)), "hlc": 1_795_000_000_000_000, "kind": kind, "host": HostId[0],
+        "incarnation": HostId[1], "number": 41, "taken": (9, -2), "addressee": 0, "item": item, "size": len(item),
     }  # fmt: skip
     return Row(**(values | changed))
 
 
 UP_EXAMPLES: dict[str, hf.UpFrame] = {
-    "hello": hf.Hello((1, 0), "anna", MH[1], False, 9, 3, 8, 4711, 42, 5),
+    "hello": hf.Hello((1, 0), "anna", HostId[1], False, 9, 3, 8, 4711, 42, 5),
     "hello-first": hf.Hello((1, 0), "b", 1, True, 1, 0, 0, 0, 1, 240),
     "ack": hf.Ack(9, 123_456),
     "ack-spool": hf.Ack(1 << 32, -17),
@@ -142,7 +142,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "mark-echo": sf.MarkEcho(86_400_000_000),
     "live-clock": LiveClock(1_700_000_000_000_000, 86_400_000_000, -250, 86_399_000_000),
     "live-cast": LiveCast(
-        WALL, 500_000, Past(((WALL - 9, 4), (WALL - 8, 3))), ((0, 12), (3, 70_000)), 200_000, MH[0], 7, Kind.TOPIC, 9,
+        WALL, 500_000, Past(((WALL - 9, 4), (WALL - 8, 3))), ((0, 12), (3, 70_000)), 200_000, HostId[0], 7, Kind.TOPIC, 9,
         b"21.5",
     ),
     "refusal": sf.Refusal("group", "this is group fleet, not float"),
@@ -166,7 +166,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         3,
         (
             _row(70_002, Kind.RETAINED, SPOOLED_VALUE, addressee=1 << 31),
-            _row(70_004, Kind.OFFLINE, encode_item(ONLINE), stamp=(), taken=(WALL, 0), addressee=PRESENCE | MH[0]),
+            _row(70_004, Kind.OFFLINE, encode_item(ONLINE), stamp=(), taken=(WALL, 0), addressee=PRESENCE | HostId[0]),
         ),
     ),
     "claims": sf.Claims(
@@ -186,24 +186,24 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "bodies": sf.Body(3, WALL, (SpoolItem(3, 70_005, SPOOLED, len(SPOOLED)),), (69_990,)),
     "keep": sf.Keep(3, (69_990, 70_005)),
     "kept": sf.Kept(3, (70_005,)),
-    "handoff-req": sf.HandoffReq(MH, 9, 8, -17, 42, (0, 2)),
+    "handoff-req": sf.HandoffReq(HostId, 9, 8, -17, 42, (0, 2)),
     "state": sf.State(
-        MH, 9, (4, 0, 70_000), (5, 1, 70_001), 41, (3, 70_000), False, 1_795_000_000_000_000, 2, {"b": b"", "aa": b"\1"}
+        HostId, 9, (4, 0, 70_000), (5, 1, 70_001), 41, (3, 70_000), False, 1_795_000_000_000_000, 2, {"b": b"", "aa": b"\1"}
     ),
-    "spool-part": sf.SpoolPart(MH, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
-    "handoff-nack": sf.HandoffNack(MH, 9, 1_700_000_000_000_000),
-    "accept": sf.Accept(MH, 9),
-    "released": sf.Released(MH, 9),
-    "cancel": sf.Cancel(MH, 9, 10),
-    "query": sf.Query(MH, 9),
-    "probe": sf.Probe(MH, 9),
-    "norec": sf.NoRec(MH, 9),
-    "expire": sf.Expire(MH, 9, (4, 0, 70_000)),
-    "xack": sf.XAck(MH, 9),
+    "spool-part": sf.SpoolPart(HostId, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
+    "handoff-nack": sf.HandoffNack(HostId, 9, 1_700_000_000_000_000),
+    "accept": sf.Accept(HostId, 9),
+    "released": sf.Released(HostId, 9),
+    "cancel": sf.Cancel(HostId, 9, 10),
+    "query": sf.Query(HostId, 9),
+    "probe": sf.Probe(HostId, 9),
+    "norec": sf.NoRec(HostId, 9),
+    "expire": sf.Expire(HostId, 9, (4, 0, 70_000)),
+    "xack": sf.XAck(HostId, 9),
     "spooled": sf.Spooled((5 << 32 | 1, 0), 9),
-    "claimed": sf.Claimed(MH, 9),
-    "noted": sf.Noted(MH, 9),
-    "group-query": sf.GroupQuery(MH, 9),
+    "claimed": sf.Claimed(HostId, 9),
+    "noted": sf.Noted(HostId, 9),
+    "group-query": sf.GroupQuery(HostId, 9),
     "lan-packet": LanPacket(
         70_000, False, WALL, (), (0, 7, 255), ((LIVE.key, LIVE.version, Holders()), (DELETED.key, OLD, HOLDERS)),
         ("hosts/anna", "\u96ea"), (LIVE, DELETED),
@@ -228,11 +228,11 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "adopted": sf.Adopted(IMAGE.key),
     "reserve": sf.Reserve(6, (1 << 64) - 1),
     "reserved": sf.Reserved(6, (1 << 64) - 1, False, 9),
-    "snapshot-req": sf.SnapshotReq(70_000, MH[0], 1 << 31),
+    "snapshot-req": sf.SnapshotReq(70_000, HostId[0], 1 << 31),
     "snapshot": sf.Snapshot(
-        70_000, MH[0], 6,
+        70_000, HostId[0], 6,
         ((70_001, _row(70_000, Kind.MAIL, encode_item(MAIL))), (70_007, _row(9, Kind.LEAVE, b"", slot=1, stamp=()))),
-        (HostEntry(*MH, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))), HostEntry(BIG, 0, (0, 0, 0), True)),
+        (HostEntry(*HostId, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))), HostEntry(BIG, 0, (0, 0, 0), True)),
         (
             (LastValue(7, (WALL, 1, 0), 1, 9, 70_007, True), SpoolItem(1, 9, b"", 0)),
             (LastValue(1 << 31, (WALL, 3, 0), 3, 70_002, 70_000, False), replace(ON_TOPIC, topic=0, sub=(0, 0))),

@@ -188,7 +188,7 @@ def _past(*parts: Field) -> Field:
     return Field(lambda reader: Past(*whole.read(reader)), whole.plain)
 
 
-MH = group(NATURAL, UINT64)
+HostId = group(NATURAL, UINT64)
 """A mobile host: its number and incarnation."""
 MEMBER = integer(1, SLOT_MAX)
 """The slot of a present or former member. Slot 0 is never assigned."""

@@ -19,11 +19,11 @@ from roamcast.transport.wire.fields import (
     EXT,
     MEMBER,
     MESSAGE,
-    MH,
     PART,
     SLOTS,
     SPOOL_ITEM,
     VECTOR,
+    HostId,
     ascending,
     plain_row,
     read_row,
@@ -98,7 +98,7 @@ _SHIFT = integer(0, PLACE_MAX)
 _KEY = group(NATURAL, UINT64, NATURAL)
 _IMAGE = record(
     RecordImage,
-    MH,
+    HostId,
     NATURAL,
     Field(_read_state, RECORD_STATES.index),
     optional(integer(-1, SLOT_MAX)),
@@ -122,7 +122,7 @@ _IMAGE = record(
     FLAG,
     FLAG,
     NATURAL,
-    Field(_read_ext, lambda ext: EXT.plain(dict(ext))),
+    Field(_read_ext, lambda extensions: EXT.plain(dict(extensions))),
     _SHIFT,
 )
 _SPOOL = ascending(group(_PLACE, SPOOL_ITEM), limits.SPOOL_ENTRIES_MAX, itemgetter(0))

@@ -54,19 +54,22 @@ def _custody(simulation: Simulation, host: HostNode) -> list[str]:
         (slot, record)
         for slot in simulation.slots
         for record in simulation.stations[slot].disk.state.records.values()
-        if record.mh[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
+        if record.host_id[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
     ]
     if len(records) == 1:
         record = records[0][1]
-        if record.state == "open" and not record.link and record.mh[1] == incarnation:
+        if record.state == "open" and not record.link and record.host_id[1] == incarnation:
             return []
-    words = [f"{record.state} record ({record.mh[1] & 0xFFFF:04x}, {record.arr}) at {slot}" for slot, record in records]
+    words = [
+        f"{record.state} record ({record.host_id[1] & 0xFFFF:04x}, {record.arrival_epoch}) at {slot}"
+        for slot, record in records
+    ]
     return [f"{host.name} ({incarnation & 0xFFFF:04x}) has {', '.join(words) or 'no custody record'}"]
 
 
 def _never_joined(record: RecordImage, incarnation: int) -> bool:
     """A join that an incarnation, gone since, never confirmed: it holds nothing and goes when its time is up."""
-    return bool(record.join) and record.mh[1] != incarnation
+    return bool(record.join) and record.host_id[1] != incarnation
 
 
 def _lives(number: int, living: Sequence[HostNode]) -> bool:

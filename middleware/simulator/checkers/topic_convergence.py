@@ -52,7 +52,7 @@ def subscriptions_differ(simulation: Simulation, names: Sequence[str]) -> list[s
     for slot in simulation.slots:
         core = simulation.stations[slot].core
         for record in core.ledger.channels.values() if core is not None else ():
-            name = core.ledger.name_of(record.mh[0]) if core is not None else ""
+            name = core.ledger.name_of(record.host_id[0]) if core is not None else ""
             if core is None or name not in names:
                 continue
             there = set(core.subscriptions.names(record))

@@ -30,5 +30,9 @@ def brief(frame: Any) -> str:
         case Msg(prev, last, entries):
             return f"MSG({prev},{last}]x{len(entries)}"
         case _:
-            shown = [name for name in ("e", "last", "le", "c", "lastseq", "number", "at") if hasattr(frame, name)]
+            shown = [
+                name
+                for name in ("epoch", "last", "last_epoch", "cursor", "last_number", "number", "at")
+                if hasattr(frame, name)
+            ]
             return f"{type(frame).__name__}({','.join(f'{name}={getattr(frame, name)}' for name in shown)})"

@@ -49,9 +49,11 @@ class RawHost:
         self._socket.setsockopt(28, int(1_000 * PATIENCE_S))  # SNDTIMEO
         self._socket.send(data)
 
-    def hello(self, e: int = 1, name: str | None = None, le: int = 0, c: int = 0, last: int | None = None) -> None:
+    def hello(
+        self, e: int = 1, name: str | None = None, last_epoch: int = 0, c: int = 0, last: int | None = None
+    ) -> None:
         last = self._enrolled_at if last is None else last
-        self.say(Hello((1, 0), name or self.name, 77, False, e, last, le, c, 1, 5))
+        self.say(Hello((1, 0), name or self.name, 77, False, e, last, last_epoch, c, 1, 5))
 
     def hear(self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
         """The next frame of this kind; others before it are passed over."""

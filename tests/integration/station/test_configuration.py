@@ -289,7 +289,7 @@ def test_two_enrolments_of_one_name_end_in_one_host(make_group: MakeGroup, until
     group.start("s2")
     until(lambda: equal(group))
     until(lambda: group.running["s1"].status()["uplinks"] == "open")
-    assert group.host(second, 1).attach().e == 1
+    assert group.host(second, 1).attach().epoch == 1
     group.host(first, 1)
     until(lambda: group.running["s1"].status()["refused_keys"].get("hosts"))
 

@@ -51,7 +51,7 @@ def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGrou
     host = group.host(ann, 1)
     host.say(Ack(1, host.attach().at))
     host.broadcast(1, b"before")
-    assert host.hear(Uack).lastseq == 1
+    assert host.hear(Uack).last_number == 1
     newcomer = JoiningStation(group, "s2").join(invite(group))
     assert newcomer.done().info.slot == 2
     assert newcomer.told == ["s1 is reached, and asked"]
@@ -59,7 +59,7 @@ def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGrou
     until(lambda: serving(second))
     assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
     there = group.host(bob, 2, newcomer.done().info)
-    there.say(Ack(2, there.attach(2, le=1, c=at).at))
+    there.say(Ack(2, there.attach(2, last_epoch=1, c=at).at))
     assert [item.body for _, item in there.given()] == [b"before"]
     there.broadcast(1, b"after", e=2)
     assert [item.body for _, item in [*host.given(), *host.given()]] == [b"before", b"after"]
@@ -313,7 +313,7 @@ def test_a_wiped_station_is_a_new_one_and_the_old_directory_stays_out(make_group
     host.say(Ack(1, host.attach().at))
     for number in range(1, 6):
         host.broadcast(number, b"%d" % number)
-    assert until(lambda: host.hear(Uack).lastseq == 5)
+    assert until(lambda: host.hear(Uack).last_number == 5)
     group.running["s2"].stop()
     former = group.path("former")
     group.path("s2").rename(former)

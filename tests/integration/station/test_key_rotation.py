@@ -67,7 +67,7 @@ def test_new_keys_take_over_and_the_old_ones_open_no_door(make_group: MakeGroup,
     host = group.host(ann, 1)
     host.say(Ack(1, host.attach().at))
     host.broadcast(1, b"hosts see nothing of it")
-    assert host.hear(Uack).lastseq == 1
+    assert host.hear(Uack).last_number == 1
     assert main(["config", "set", str(group.path("s1")), "settings/window-entries", "7"]) == 0
     until(lambda: read_configuration(group.path("s3"))[2].settings().window_entries == 7)
     group.running["s1"].stop()
@@ -139,4 +139,4 @@ def test_the_key_for_hosts_is_another_one_at_once_and_the_links_stay(
         )
     )
     bob = group.enrol("bob")
-    assert group.host(bob, 1).attach().e == 1
+    assert group.host(bob, 1).attach().epoch == 1

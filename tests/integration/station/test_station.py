@@ -40,7 +40,7 @@ def test_a_message_reaches_hosts_at_both_stations(make_group: MakeGroup, until: 
     for host in (first, second):
         host.say(Ack(1, host.attach().at))
     first.broadcast(1, b"hello")
-    assert first.hear(Uack).lastseq == 1
+    assert first.hear(Uack).last_number == 1
     for host in (first, second):
         ((_, item),) = host.given()
         assert (item.sender, item.number, item.body) == ("ann", 1, b"hello")
@@ -58,8 +58,8 @@ def test_a_station_alone_takes_messages_after_a_restart(make_group: MakeGroup) -
     group.running["s1"].stop()
     group.start("s1")
     again = group.host(ann, 1)
-    welcome = again.attach(2, le=1, c=at)
-    assert welcome.lastseq == 1, "what was acknowledged is durable"
+    welcome = again.attach(2, last_epoch=1, c=at)
+    assert welcome.last_number == 1, "what was acknowledged is durable"
     again.say(Ack(2, welcome.at))
     assert [item.body for _, item in again.given()] == [b"one"]
     assert position == 3, "after the rows of the enrolment and of the binding"
@@ -81,7 +81,7 @@ def test_without_a_peers_answer_no_message_is_taken_unless_alone(make_group: Mak
     running.stop()
     group.start("s1", alone=True)
     host = group.host(ann, 1)
-    assert host.attach(2).e == 2
+    assert host.attach(2).epoch == 2
 
 
 def test_membership_changes_while_the_station_runs(make_group: MakeGroup, until: Until) -> None:
@@ -108,7 +108,7 @@ def test_a_host_enrolled_at_another_station_may_come_at_once(make_group: MakeGro
     until(lambda: first.status()["uplinks"] == "open")
     ann = group.enrol("ann", "s1")
     until(lambda: group.knows("s2", "ann"))
-    assert group.host(ann, 2).attach().e == 1, "its custody comes from the station that enrolled it"
+    assert group.host(ann, 2).attach().epoch == 1, "its custody comes from the station that enrolled it"
 
 
 def test_another_hosts_name_and_unknown_keys_are_refused_and_seen(make_group: MakeGroup) -> None:
@@ -133,7 +133,7 @@ def test_hostile_frames_end_in_a_ban_and_others_are_served(make_group: MakeGroup
     banned = group.host(ann, 1)
     until(lambda: running.status()["counters"].get("refused.banned"))
     assert banned.monitor.changes() != ["up"]
-    assert group.host(bob, 1).attach().e == 1
+    assert group.host(bob, 1).attach().epoch == 1
 
 
 def test_a_full_store_takes_nothing_says_so_and_goes_on_by_itself(make_group: MakeGroup, until: Until) -> None:
@@ -150,11 +150,11 @@ def test_a_full_store_takes_nothing_says_so_and_goes_on_by_itself(make_group: Ma
     running.execute("PRAGMA max_page_count = 1000000")
     until(lambda: running.status()["store"]["state"] == "open")
     again = group.host(ann, 1)
-    welcome = again.attach(2, le=1, c=0)
-    assert welcome.lastseq == 0
+    welcome = again.attach(2, last_epoch=1, c=0)
+    assert welcome.last_number == 0
     again.say(Ack(2, welcome.at))
     again.broadcast(1, b"x" * 200_000, e=2)
-    assert again.hear(Uack).lastseq == 1
+    assert again.hear(Uack).last_number == 1
 
 
 def test_a_store_locked_by_others_makes_hosts_wait(make_group: MakeGroup, until: Until) -> None:
@@ -168,13 +168,13 @@ def test_a_store_locked_by_others_makes_hosts_wait(make_group: MakeGroup, until:
     host.broadcast(1, b"one")
     until(lambda: running.status()["store"]["state"] == "closed")
     waiting = group.host(ann, 1)
-    waiting.hello(2, le=1)
+    waiting.hello(2, last_epoch=1)
     assert "lock" in waiting.hear(Wait).reason
     other.execute("ROLLBACK")
     other.close()
     assert waiting.hear(NoSession), "called again as soon as it works"
-    waiting.hello(2, le=1)
-    assert waiting.hear(Welcome).lastseq == 0
+    waiting.hello(2, last_epoch=1)
+    assert waiting.hear(Welcome).last_number == 0
 
 
 def test_a_store_that_went_back_ends_with_the_remedy(make_group: MakeGroup, until: Until) -> None:

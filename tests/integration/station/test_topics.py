@@ -19,18 +19,18 @@ class Talker:
     """An attached host that sends on topics and keeps what it is given."""
 
     def __init__(self, host: Any, e: int = 1, **words: Any) -> None:
-        self.host, self.e = host, e
+        self.host, self.epoch = host, e
         self.welcome: Welcome = host.attach(e, **words)
-        self.number = self.welcome.lastseq
+        self.number = self.welcome.last_number
         host.say(Ack(e, self.welcome.at))
 
     def say(self, kind: Kind, topic: str, body: bytes = b"") -> None:
         self.number += 1
-        self.host.say(TopicData(self.e, self.number, 0, kind, topic, body))
+        self.host.say(TopicData(self.epoch, self.number, 0, kind, topic, body))
 
     def broadcast(self, body: bytes) -> None:
         self.number += 1
-        self.host.broadcast(self.number, body, self.e)
+        self.host.broadcast(self.number, body, self.epoch)
 
     def next(self, *kinds: Kind) -> Item:
         """The next item of one of these kinds; others are passed over."""
@@ -106,7 +106,7 @@ def test_rights_hold_from_the_first_tick_of_a_start(
     running.stop()
     command(path, "topics grant weather receive bob --only")
     group.start("s1", alone=True)
-    again = Talker(group.host(file, 1), e=2, le=1, c=0)
+    again = Talker(group.host(file, 1), e=2, last_epoch=1, c=0)
     assert again.welcome.ended == ((sub.slot, sub.n, "weather"),)
     again.say(Kind.TOPIC, "weather", b"not to me")
     again.broadcast(b"after that")
@@ -128,7 +128,7 @@ def test_presence_is_told_as_soon_as_the_group_wants_it(
     until(lambda: running.status()["topics"]["presence"])
     ann.say(Kind.SUB, "$presence/bob")
     assert ann.next(Kind.ONLINE).topic == "$presence/bob"
-    bob.host.say(Detach(bob.e))
+    bob.host.say(Detach(bob.epoch))
     assert ann.next(Kind.OFFLINE).sender == "bob"
 
 

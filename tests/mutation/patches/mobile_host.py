@@ -128,8 +128,8 @@ MUTANTS = (
         Edit(
             "middleware/mobile_host/session.py",
             "Session.flush",
-            "Acked(inbox.le, c, tuple(inbox.forget), seen)",
-            "Acked(inbox.le, c, tuple(inbox.forget), ())",
+            "Acked(inbox.last_epoch, c, tuple(inbox.forget), seen)",
+            "Acked(inbox.last_epoch, c, tuple(inbox.forget), ())",
         ),
     ),
 )

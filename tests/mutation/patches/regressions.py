@@ -17,7 +17,7 @@ MUTANTS = (
     Mutant(
         "custody_outlives_leave",
         "Custody that arrives after its host has left never ends, so two stations query each other forever.",
-        Edit("middleware/custody/retention.py", "Retention.collect", "ledger.gone(record.mh[0])", "False"),
+        Edit("middleware/custody/retention.py", "Retention.collect", "ledger.gone(record.host_id[0])", "False"),
     ),
     Mutant(
         "cancel_is_final",
@@ -58,7 +58,9 @@ MUTANTS = (
     Mutant(
         "abandoned_join_kept",
         "After a crash, the record of a join remains although its host has joined at another station.",
-        Edit("middleware/custody/retention.py", "Retention.collect", "ledger.bound(record.mh) is not None", "False"),
+        Edit(
+            "middleware/custody/retention.py", "Retention.collect", "ledger.bound(record.host_id) is not None", "False"
+        ),
     ),
     Mutant(
         "unknown_presence_denied",

@@ -41,8 +41,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/uplink.py",
             "Uplink.receive",
-            "frame.e != record.sess or record.state != 'open'",
-            "(frame.e != record.sess or record.state != 'open') and (not isinstance(frame, (Data, TopicData)))",
+            "frame.epoch != record.session_epoch or record.state != 'open'",
+            "(frame.epoch != record.session_epoch or record.state != 'open') and (not isinstance(frame, (Data, TopicData)))",
         ),
     ),
     Mutant(
@@ -54,8 +54,8 @@ MUTANTS = (
     Mutant(
         "no_epoch",
         "A HELLO or handoff request with an old epoch is accepted.",
-        Edit("middleware/custody/handoff.py", "Handoff._request", "frame.e <= record.ep", "False"),
-        Edit("middleware/custody/sessions.py", "Sessions.hello", "frame.e <= highest", "False"),
+        Edit("middleware/custody/handoff.py", "Handoff._request", "frame.epoch <= record.highest_epoch", "False"),
+        Edit("middleware/custody/sessions.py", "Sessions.hello", "frame.epoch <= highest", "False"),
     ),
     Mutant(
         "save:moved",
@@ -70,7 +70,7 @@ MUTANTS = (
     Mutant(
         "no_lastseq",
         "STATE omits the host's last sequence number, so the new station accepts a message twice.",
-        Edit("middleware/custody/handoff.py", "Handoff._send_state", "record.lastseq", "0"),
+        Edit("middleware/custody/handoff.py", "Handoff._send_state", "record.last_number", "0"),
     ),
     Mutant(
         "no_sent",
@@ -83,9 +83,9 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._accept",
-            "record = ledger.promised(mh, (station, e))",
+            "record = ledger.promised(host_id, (station, e))",
             "...\n"
-            "for other in list(ledger.records.get(mh, {}).values()):\n"
+            "for other in list(ledger.records.get(host_id, {}).values()):\n"
             "    if other.state == 'moved' and other is not record:\n"
             "        ledger.drop(other)",
         ),
@@ -118,7 +118,7 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "save:succ_ok",
+        "save:successor_spooled",
         "The successor's SPOOLED is not written to disk.",
         Edit(
             "middleware/custody/handoff.py", "Handoff._spooled", "self.ledger.save(record)", "self.ledger.add(record)"
@@ -131,7 +131,7 @@ MUTANTS = (
             "middleware/custody/handoff.py",
             "Handoff._take_over",
             "self.sessions.open(record, pending.channel, hello, [*writes, PutClock(ledger.hlc)])",
-            "...\nledger.ask(pending.former, Accept(state.mh, state.e))",
+            "...\nledger.ask(pending.former, Accept(state.host_id, state.epoch))",
         ),
     ),
     Mutant(
@@ -158,7 +158,7 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "save:exp_acked",
+        "save:expiry_acked",
         "The acknowledgement of an expiry is not written to disk.",
         Edit(
             "middleware/custody/handoff.py",
@@ -200,7 +200,7 @@ MUTANTS = (
     Mutant(
         "moved_spool",
         "A moved record releases the log before the successor has spooled its pending entries.",
-        Edit("middleware/custody/retention.py", "Retention.is_absent", "record.succ_ok", "True"),
+        Edit("middleware/custody/retention.py", "Retention.is_absent", "record.successor_spooled", "True"),
     ),
     Mutant(
         "no_spool",
@@ -236,7 +236,7 @@ MUTANTS = (
             "middleware/custody/retention.py",
             "Retention._checkpoint",
             "not record.live",
-            "not record.live or record.acked_c == record.base_c",
+            "not record.live or record.acked_c == record.base_cursor",
         ),
     ),
     Mutant(
@@ -289,7 +289,7 @@ MUTANTS = (
     Mutant(
         "claim_c_old",
         "A position that the host reports for an older session is applied to the newer session.",
-        Edit("middleware/custody/sessions.py", "Sessions.claim", "record.base_c", "c"),
+        Edit("middleware/custody/sessions.py", "Sessions.claim", "record.base_cursor", "c"),
     ),
     Mutant(
         "claim_exact",
@@ -317,7 +317,7 @@ MUTANTS = (
         Edit(
             "middleware/custody/sessions.py",
             "Sessions.open",
-            "writes += self.subscriptions.denied(record, frame.e) or []",
+            "writes += self.subscriptions.denied(record, frame.epoch) or []",
             "pass",
         ),
     ),
@@ -402,7 +402,7 @@ MUTANTS = (
         Edit(
             "middleware/delivery/presence.py",
             "Presence._say_of_ended",
-            "records = [r for r in records if r.channel is not None or (r.order, r.ep) >= value.order[:2]]",
+            "records = [r for r in records if r.channel is not None or (r.order, r.highest_epoch) >= value.order[:2]]",
             "pass",
         ),
     ),
@@ -444,7 +444,12 @@ MUTANTS = (
     Mutant(
         "notice_early",
         "A host is notified of a revoked subscription before its session is confirmed.",
-        Edit("middleware/delivery/subscriptions.py", "Subscriptions.tell", "record.le == record.sess", "True"),
+        Edit(
+            "middleware/delivery/subscriptions.py",
+            "Subscriptions.tell",
+            "record.last_epoch == record.session_epoch",
+            "True",
+        ),
     ),
     Mutant(
         "live_floor",
@@ -469,7 +474,7 @@ MUTANTS = (
     Mutant(
         "live_number",
         "A live message is accepted before the durable messages that its host sent earlier.",
-        Edit("middleware/live/service.py", "Live.take", "frame.number > record.lastseq", "False"),
+        Edit("middleware/live/service.py", "Live.take", "frame.number > record.last_number", "False"),
     ),
     Mutant(
         "live_front",
@@ -499,7 +504,7 @@ MUTANTS = (
     Mutant(
         "live_state",
         "STATE omits the live messages that the host may have received.",
-        Edit("middleware/live/service.py", "Live.ext", "past == NOTHING", "True"),
+        Edit("middleware/live/service.py", "Live.extensions", "past == NOTHING", "True"),
     ),
     Mutant(
         "no_keep",
@@ -612,7 +617,9 @@ MUTANTS = (
     Mutant(
         "sdep",
         "A restarted station forgets the causal past that its hosts brought from other stations.",
-        Edit("middleware/state/station.py", "StationState.__init__", "[r.sdep for r in self.all_records()]", "[]"),
+        Edit(
+            "middleware/state/station.py", "StationState.__init__", "[r.send_floor for r in self.all_records()]", "[]"
+        ),
     ),
     Mutant(
         "by_hearsay",

@@ -64,9 +64,9 @@ class StationEnd:
         """This station in a list of stations."""
         return name, slot, f"tcp://127.0.0.1:{self.port}", self.key.encode()
 
-    def welcome(self, at: int = 0, lastseq: int = 0, gap: bool = False, **more: Any) -> Hello:
+    def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, **more: Any) -> Hello:
         hello: Hello = self.expect(Hello)
-        self.say(Welcome(PROTOCOL_VERSION, hello.e, lastseq, gap, at, 256 << 10, 512, **more))
+        self.say(Welcome(PROTOCOL_VERSION, hello.epoch, last_number, gap, at, 256 << 10, 512, **more))
         return hello
 
     def deliver(self, prev: int, *bodies: bytes) -> None:

@@ -42,8 +42,8 @@ def test_messages_come_in_order_and_taking_acknowledges_the_one_before(make_agen
         ("bob", b"1", False, False, (2, 1)),
         ("bob", b"2", False, False, (2, 2)),
     ]
-    assert station.expect(Ack).c == 0
-    assert station.expect(Ack).c == 1
+    assert station.expect(Ack).cursor == 0
+    assert station.expect(Ack).cursor == 1
 
 
 def test_receive_without_a_message_returns_none(make_agent):
@@ -59,7 +59,7 @@ def test_acknowledged_is_done_with_and_the_rest_comes_again(make_agent, station)
     agent.close()
     agent = make_agent(acknowledge="manual")
     hello = station.welcome(at=1)
-    assert (hello.le, hello.c) == (1, 1)
+    assert (hello.last_epoch, hello.cursor) == (1, 1)
     station.deliver(1, b"2")
     assert agent.receive(10).body == b"2"
 
@@ -70,12 +70,12 @@ def test_leaving_the_block_acknowledges_the_last_one_unless_by_an_error(credenti
         station.deliver(0, b"1", b"2")
         agent.receive(10)
     with pytest.raises(ZeroDivisionError), Agent(credential) as agent:
-        assert station.welcome(at=1).c == 1
+        assert station.welcome(at=1).cursor == 1
         station.deliver(1, b"2")
         agent.receive(10)
         raise ZeroDivisionError
     with Agent(credential):
-        assert station.expect(Hello).c == 1
+        assert station.expect(Hello).cursor == 1
 
 
 def test_accepted_message_is_in_the_file_and_goes_up_when_there_is_a_link(make_agent, station, credential):
@@ -172,7 +172,7 @@ def test_suspend_closes_sockets_and_context_and_resume_attaches(make_agent, stat
     agent.broadcast(b"meanwhile")
     assert agent.status["state"] == "off"
     agent.resume()
-    assert station.welcome().le == 1
+    assert station.welcome().last_epoch == 1
     assert station.expect(Data).body == b"meanwhile"
 
 
@@ -191,7 +191,7 @@ def test_drain_gives_all_that_waits_and_says_goodbye(make_agent, station):
     station.welcome()
     station.deliver(0, b"1", b"2")
     for _ in range(2):
-        while station.expect(Ping).c != 2:
+        while station.expect(Ping).cursor != 2:
             station.say(Pong(2))
         station.say(Pong(2))
     station.expect(Detach)
@@ -266,7 +266,7 @@ def test_station_list_with_an_impossible_entry_stops_nobody(make_agent, station,
     assert agent.wait_for(lambda: agent.status["state"] == "open", 10)
     agent.network_changed()
     assert agent.wait_for(lambda: "no connection" in (agent.status["problem"] or ""), 10)
-    assert station.welcome().e > 1  # of the credential: after a whole round
+    assert station.welcome().epoch > 1  # of the credential: after a whole round
 
 
 def test_move_knows_only_the_stations_of_the_list(make_agent):
@@ -291,7 +291,7 @@ def test_bad_frame_is_told_once_and_stays_in_sight(make_agent, station, caplog):
     for _ in range(2):
         station.welcome()
         station.socket.send_multipart([station.channel, b"\xff"])
-    assert station.welcome().e == 3
+    assert station.welcome().epoch == 3
     assert agent.wait_for(lambda: agent.status["state"] == "open", 10)
     assert agent.status["problem"].startswith("bad frame: ")
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]

@@ -97,7 +97,7 @@ async def test_a_cancelled_receive_loses_and_reorders_nothing(loaded, saved_stat
         await cancel_after_the_event_was_taken(2)
         assert (await agent.receive()).body == b"1"
         await cancel_after_the_event_was_taken(1)
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 @pytest.mark.parametrize("mode", ["auto", "manual"])
@@ -110,9 +110,9 @@ async def test_tasks_are_separate_readers_also_through_wait_for(loaded, saved_st
     async with loaded(acknowledge=mode) as agent:
         first = await asyncio.wait_for(agent.receive(), 10)
         await asyncio.create_task(read_the_rest())
-        assert (saved_state().c, parked_bodies()) == (3, [b"1"])
+        assert (saved_state().cursor, parked_bodies()) == (3, [b"1"])
         await agent.ack(first)
-        assert (saved_state().c, parked_bodies()) == (3, [])
+        assert (saved_state().cursor, parked_bodies()) == (3, [])
 
 
 @in_loop
@@ -124,15 +124,15 @@ async def test_a_task_does_not_acknowledge_what_an_earlier_task_left(loaded, sav
     async with loaded(acknowledge="manual") as agent:
         for _ in range(3):
             await asyncio.create_task(handle())
-    assert (saved_state().c, parked_bodies()) == (3, [b"1"])
+    assert (saved_state().cursor, parked_bodies()) == (3, [b"1"])
 
 
 @in_loop
 async def test_overlapping_receives_do_not_acknowledge_each_other(loaded, saved_state):
     async with loaded() as agent:
         events = await asyncio.gather(agent.receive(), agent.receive())
-        assert ([event.body for event in events], saved_state().c) == ([b"1", b"2"], 0)
-    assert saved_state().c == 2
+        assert ([event.body for event in events], saved_state().cursor) == ([b"1", b"2"], 0)
+    assert saved_state().cursor == 2
 
 
 @pytest.mark.parametrize("ending", ["raises", "cancelled", "swallows cancellation"])
@@ -156,7 +156,7 @@ async def test_the_event_of_an_unfinished_task_comes_again(loaded, saved_state, 
         assert event.body == b"1"
         await agent.ack(event)
         await asyncio.gather(read(), return_exceptions=True)
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 @in_loop
@@ -168,7 +168,7 @@ async def test_close_during_an_exception_does_not_acknowledge(loaded, saved_stat
                     raise ValueError
             finally:
                 await asyncio.shield(agent.close())
-    assert saved_state().c == 0
+    assert saved_state().cursor == 0
 
 
 @in_loop
@@ -181,7 +181,7 @@ async def test_drain(loaded, station, saved_state):
         answering = asyncio.create_task(asyncio.to_thread(answer))
         events = agent.drain()
         assert [event.body async for event in events] == [b"1", b"2", b"3"]
-        assert (events.complete, agent.status["state"], saved_state().c) == (True, "off", 3)
+        assert (events.complete, agent.status["state"], saved_state().cursor) == (True, "off", 3)
         await answering
         events = agent.drain(0.01)
         assert [event async for event in events] == []

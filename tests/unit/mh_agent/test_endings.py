@@ -170,5 +170,5 @@ def test_agent_whose_call_was_interrupted_goes_no_further(make_agent, station):
         agent.broadcast(b"next")
     agent.close()
     assert make_agent(state=state).broadcast(b"other").number == 1
-    assert station.welcome().le == 1
+    assert station.welcome().last_epoch == 1
     assert station.expect(Data).body == b"other"

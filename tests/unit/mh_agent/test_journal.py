@@ -80,14 +80,14 @@ def test_what_is_sent_is_told_with_what_had_been_given(make_agent, station, jour
     agent = make_agent(journal=journal, acknowledge="manual")
     agent.broadcast(b"before any session")
     station.welcome(at=5)
-    assert station.expect(Data).c == 5
+    assert station.expect(Data).cursor == 5
     station.deliver(5, b"1", b"2")
     agent.receive(10)
     agent.send("bob", b"x")
     data = station.expect(Data)
     agent.close(0)
     assert told(journal) == [(LOST,), (SENT, 1, 0, 0, ""), (SENT, 2, 1, 6, "bob")]
-    assert (data.number, data.e, data.c) == (2, 1, 6), "as the station is told"
+    assert (data.number, data.epoch, data.cursor) == (2, 1, 6), "as the station is told"
 
 
 def test_what_was_refused_was_not_sent(make_agent, station, journal):
@@ -121,7 +121,7 @@ def test_gaps_and_a_new_incarnation_are_told(make_agent, station, journal):
     station.deliver(3, b"1")
     agent.receive(10).ack()
     agent.network_changed()
-    station.say(Reset(station.expect(Hello).e))
+    station.say(Reset(station.expect(Hello).epoch))
     lost = station.expect(Hello)
     assert lost.incarnation != hello.incarnation
     event = agent.receive(10)
@@ -143,7 +143,7 @@ def test_messages_that_go_on_under_a_new_incarnation_are_sent_anew(make_agent, s
     agent.suspend()
     agent.send("bob", b"2")
     agent.resume()
-    station.say(Reset(station.expect(Hello).e))
+    station.say(Reset(station.expect(Hello).epoch))
     assert station.welcome().incarnation != hello.incarnation
     assert station.expect(Data).number == 1
     agent.close(0)
@@ -275,7 +275,7 @@ def test_command_listen_keeps_one(credential, station, journal, tmp_path):
     station.welcome()
     station.deliver(0, b"1", b"2")
     assert [listener.stdout.readline() for _ in range(2)] == ["bob\t1\n", "bob\t2\n"]
-    assert station.expect(Ack).c == 0
+    assert station.expect(Ack).cursor == 0
     listener.terminate()
     assert listener.wait(10) == 0
     assert told(journal) == [(LOST,), given_at(1), given_at(2)]

@@ -63,14 +63,14 @@ def test_close_during_an_exception_does_not_acknowledge(loaded, saved_state, err
                     raise error
         finally:
             agent.close()
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 def test_an_ordinary_close_acknowledges(loaded, saved_state):
     agent = loaded()
     agent.receive(10)
     agent.close()
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 def test_an_exception_older_than_the_event_does_not_count(loaded, saved_state):
@@ -79,7 +79,7 @@ def test_an_exception_older_than_the_event_does_not_count(loaded, saved_state):
     except ValueError:
         with loaded() as agent:
             agent.receive(10)
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 @pytest.mark.parametrize("mode", ["auto", "manual"])
@@ -89,8 +89,8 @@ def test_a_reader_does_not_acknowledge_for_another(loaded, saved_state, parked_b
         events = list(iter(lambda: agent.receive(0), None))
         if mode == "manual":
             events[-1].ack()
-        assert (len(events), saved_state().c, parked_bodies()) == (5, 6, [b"1"])
-    assert (saved_state().c, parked_bodies()) == (6, [])
+        assert (len(events), saved_state().cursor, parked_bodies()) == (5, 6, [b"1"])
+    assert (saved_state().cursor, parked_bodies()) == (6, [])
 
 
 def test_parked_events_come_first_in_every_run_until_they_are_finished(loaded, make_agent, station, parked_bodies):
@@ -100,7 +100,7 @@ def test_parked_events_come_first_in_every_run_until_they_are_finished(loaded, m
         agent.close(0)
     for expected in ([b"1", b"2", b"4"], [b"2", b"4"], [b"4"]):
         with make_agent(acknowledge="manual") as agent:
-            assert station.welcome(at=3).c == 3
+            assert station.welcome(at=3).cursor == 3
             station.deliver(3, b"4")
             events = [agent.receive(10) for _ in expected]
             assert [event.body for event in events] == expected
@@ -119,7 +119,7 @@ def test_a_crash_at_any_byte_neither_loses_nor_repeats_a_parked_event(loaded, cr
     outcomes = set()
     for end in range(start, len(content) + 1):
         state.write_bytes(content[:end])
-        outcomes.add((saved_state().c, *parked_bodies()))
+        outcomes.add((saved_state().cursor, *parked_bodies()))
     assert outcomes == {(0,), (2, b"1")}
 
 
@@ -135,8 +135,8 @@ def test_a_reader_that_holds_back_others_is_reported(make_agent, station, creden
         assert agent.status["problem"] is None
         agent.receive(10).ack()
         assert "call ack()" in agent.status["problem"]
-        assert saved_state().c == 0
-    assert saved_state().c == 2
+        assert saved_state().cursor == 0
+    assert saved_state().cursor == 2
     assert agent.status["problem"] is None
     assert caplog.text.count("holds back") == 1
 
@@ -145,7 +145,7 @@ def test_close_does_not_acknowledge_for_a_busy_thread(loaded, saved_state):
     agent = loaded()
     with busy_reader(agent):
         agent.close(0)
-    assert saved_state().c == 0
+    assert saved_state().cursor == 0
 
 
 def test_close_lets_a_handler_finish(loaded, saved_state, monkeypatch):
@@ -156,7 +156,7 @@ def test_close_lets_a_handler_finish(loaded, saved_state, monkeypatch):
         closer.start()
         assert agent.wait_for(lambda: agent._closing, 10)
     closer.join()
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 def run_in_thread(function):
@@ -186,7 +186,7 @@ def test_the_event_of_a_failed_reader_comes_again(loaded, saved_state, run, mode
     event.ack()
     run(fail)
     agent.close()
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1
 
 
 @pytest.mark.parametrize("run", [run_in_thread, run_in_pool])
@@ -195,9 +195,9 @@ def test_threads_that_fetch_one_event_each_count_as_one_reader(loaded, saved_sta
     bodies = []
     for _ in range(3):
         run(lambda: bodies.append(agent.receive(10).body))
-    assert (bodies, saved_state().c) == ([b"1", b"2", b"3"], 2)
+    assert (bodies, saved_state().cursor) == ([b"1", b"2", b"3"], 2)
     agent.close()
-    assert saved_state().c == 3
+    assert saved_state().cursor == 3
 
 
 @pytest.mark.parametrize("run", [run_in_thread, run_in_pool])
@@ -207,7 +207,7 @@ def test_a_job_does_not_acknowledge_what_an_earlier_job_left(loaded, saved_state
             run(lambda: agent.receive(10))
             run(lambda: agent.receive(10).ack())
         assert agent.status["parked"] == 2
-    assert (saved_state().c, parked_bodies()) == (4, [b"1", b"3"])
+    assert (saved_state().cursor, parked_bodies()) == (4, [b"1", b"3"])
 
 
 @pytest.mark.parametrize("last", [2, 3])
@@ -216,7 +216,7 @@ def test_events_fetched_by_helpers_are_acknowledged_as_a_batch(loaded, saved_sta
     with ThreadPoolExecutor(1) as pool:
         events = [pool.submit(agent.receive, 10).result() for _ in range(3)]
         events[last - 1].ack()
-    assert (saved_state().c, parked_bodies()) == (last, [])
+    assert (saved_state().cursor, parked_bodies()) == (last, [])
 
 
 def test_close_removes_finished_parked_events_from_the_file(make_agent, station, credential):
@@ -245,7 +245,7 @@ def test_close_in_a_signal_handler_does_not_acknowledge(loaded, saved_state):
             signal.raise_signal(signal.SIGUSR1)
     finally:
         signal.signal(signal.SIGUSR1, previous)
-    assert saved_state().c == 0
+    assert saved_state().cursor == 0
 
 
 @pytest.mark.parametrize(("ending", "position"), [("pass", 1), ("raise ValueError", 0)])
@@ -262,7 +262,7 @@ print(agent.receive(10).body)
         station.welcome()
         station.deliver(0, b"1")
         assert process.communicate(timeout=20)[0] == b"b'1'\n"
-    assert saved_state().c == position
+    assert saved_state().cursor == position
 
 
 def test_drain_reports_a_timeout(make_agent, station, caplog):
@@ -285,4 +285,4 @@ def test_a_failed_consumer_of_a_delegating_generator_acknowledges_nothing(creden
         for event in events():
             if event.body == b"2":
                 raise ValueError("handler")
-    assert saved_state().c == 1
+    assert saved_state().cursor == 1

@@ -50,7 +50,7 @@ def test_a_failed_send_is_never_sent_and_the_agent_continues(make_agent, station
         assert list(saved_state().outbox) == [1]
     assert agent.send("bob", b"after").number == 2
     assert [body for _, body, _ in saved_state().outbox.values()] == [b"before", b"after"]
-    station.welcome(lastseq=1)
+    station.welcome(last_number=1)
     station.expect(Data)
     assert [frame.body for frame in station.heard if isinstance(frame, Data)] == [b"before", b"after"]
 
@@ -60,7 +60,7 @@ def test_a_failure_in_the_background_pauses_the_agent(make_agent, station, fault
     agent = make_agent()
     hello = station.expect(Hello)
     with fault():
-        station.say(Welcome(PROTOCOL_VERSION, hello.e, 0, False, 0, 256 << 10, 512))
+        station.say(Welcome(PROTOCOL_VERSION, hello.epoch, 0, False, 0, 256 << 10, 512))
         assert agent.wait_for(lambda: "cannot be written" in (agent.status["problem"] or ""), 10)
         assert agent.receive(0.1) is None
         with pytest.raises(StateWriteError):
@@ -80,7 +80,7 @@ def test_a_failed_acknowledgement_is_saved_later(make_agent, station, saved_stat
     event = agent.receive(10)
     with size_limit(), pytest.raises(StateWriteError):
         event.ack()
-    assert station.expect(Hello).c == saved_state().c == 1
+    assert station.expect(Hello).cursor == saved_state().cursor == 1
 
 
 def test_a_failed_compaction_fails_no_call(make_agent, credential, saved_state):

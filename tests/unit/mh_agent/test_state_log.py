@@ -97,7 +97,7 @@ def test_lone_acknowledgements_have_a_short_form():
     log.save((Acked(1, 5, (), ((1023, (1 << 40) - 1),)),))
     assert len(store.content) == before + 24 + 34
     image = open_log(store).image
-    assert (image.c, image.seen) == (5, {1023: (1 << 40) - 1})
+    assert (image.cursor, image.seen) == (5, {1023: (1 << 40) - 1})
 
 
 def test_nothing_is_kept_without_a_store():

@@ -51,7 +51,7 @@ def test_a_topic_from_the_call_to_its_last_event(make_agent, station):
     assert receipt.wait(10) == "stored"
     assert receipt.id == (1, 5)
     agent.close()
-    while station.expect(Ack).c != 3:
+    while station.expect(Ack).cursor != 3:
         pass
 
 

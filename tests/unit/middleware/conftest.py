@@ -91,8 +91,8 @@ class Net:
 
     def records(self, slot: int, host: Host) -> list[RecordImage]:
         """The stored custody records of the host at a station."""
-        records = [record for record in self.disks[slot].records.values() if record.mh[0] == host.number]
-        return sorted(records, key=lambda record: record.arr)
+        records = [record for record in self.disks[slot].records.values() if record.host_id[0] == host.number]
+        return sorted(records, key=lambda record: record.arrival_epoch)
 
     def spooled(self, slot: int, host: Host) -> list[bytes]:
         """Bodies in the host's stored spools at a station."""

@@ -39,10 +39,10 @@ class Host:
         self.number = number
         self.incarnation = incarnation
         self.ping_s = 240
-        self.e = 0
+        self.epoch = 0
         self.last = number >> 32
-        self.le = 0
-        self.c = 0
+        self.last_epoch = 0
+        self.cursor = 0
         self.in_hand = 0
         self.own = 0
         self.outbox: dict[int, tuple[str | None, bytes]] = {}
@@ -56,19 +56,28 @@ class Host:
         self.ended: list[tuple[int, int, str]] = []  # subscriptions, as told
 
     @property
-    def mh(self) -> tuple[int, int]:
+    def host_id(self) -> tuple[int, int]:
         return (self.number, self.incarnation)
 
     # ---- up ----
 
     def hello(self, slot: int, **changes: Any) -> list[DownFrame]:
         """A new attempt on a fresh connection, as the books say but for `changes`. Returns what is heard at once."""
-        self.e += 1
+        self.epoch += 1
         self.channel = self.net.connect(self, slot)
         self.heard = []
-        una = min(self.outbox, default=self.own + 1)
+        first_unacked = min(self.outbox, default=self.own + 1)
         frame = Hello(
-            PROTOCOL_VERSION, self.name, self.incarnation, False, self.e, self.last, self.le, self.c, una, self.ping_s
+            PROTOCOL_VERSION,
+            self.name,
+            self.incarnation,
+            False,
+            self.epoch,
+            self.last,
+            self.last_epoch,
+            self.cursor,
+            first_unacked,
+            self.ping_s,
         )
         return self.say(replace(frame, **changes))
 
@@ -92,28 +101,28 @@ class Host:
 
     def ack(self) -> list[DownFrame]:
         """Everything in hand is acknowledged."""
-        self.c = self.in_hand
+        self.cursor = self.in_hand
         for frame in self.words(Msg):
             self.given.update({(item.slot, item.n): True for _, item in frame.entries})
-        return self.say(Ack(self.le, self.c))
+        return self.say(Ack(self.last_epoch, self.cursor))
 
     def send(self, body: bytes, to: str | None = None) -> list[DownFrame]:
         """A new message, queued and sent."""
         self.own += 1
         self.outbox[self.own] = (to, body)
-        return self.say(Data(self.le, self.own, self.in_hand, to, body))
+        return self.say(Data(self.last_epoch, self.own, self.in_hand, to, body))
 
     def publish(self, kind: Kind, topic: str, body: bytes = b"") -> list[DownFrame]:
         """The same on a topic; SUB, UNSUB."""
         self.own += 1
         self.outbox[self.own] = (None, body)
-        return self.say(TopicData(self.le, self.own, self.in_hand, kind, topic, body))
+        return self.say(TopicData(self.last_epoch, self.own, self.in_hand, kind, topic, body))
 
     def live(
         self, body: bytes, to: str | None = None, *, topic: bool = False, deadline: int = SECOND, tag: int = 0
     ) -> list[Any]:
         """A live message."""
-        return self.say(LiveData(self.le, self.own, to, topic, deadline, body, tag))
+        return self.say(LiveData(self.last_epoch, self.own, to, topic, deadline, body, tag))
 
     def write(self, *bodies: bytes, to: str | None = None) -> None:
         """Messages that arrive everywhere; what comes back of them is acknowledged."""
@@ -131,7 +140,7 @@ class Host:
     def resend(self) -> None:
         """Everything that no station has acknowledged."""
         for number, (to, body) in list(self.outbox.items()):
-            self.say(Data(self.le, number, self.in_hand, to, body))
+            self.say(Data(self.last_epoch, number, self.in_hand, to, body))
 
     def renew(self) -> None:
         """All state is lost: a new incarnation."""
@@ -148,9 +157,14 @@ class Host:
             return
         self.heard.append(frame)
         match frame:
-            case Welcome() if frame.e == self.e:
-                self.last, self.le, self.c, self.in_hand = self.net.links[channel][0], frame.e, frame.at, frame.at
-                self._stored(frame.lastseq)
+            case Welcome() if frame.epoch == self.epoch:
+                self.last, self.last_epoch, self.cursor, self.in_hand = (
+                    self.net.links[channel][0],
+                    frame.epoch,
+                    frame.at,
+                    frame.at,
+                )
+                self._stored(frame.last_number)
                 if frame.gap:
                     self.got.append(GAP)
                 self._ended(frame.ended)
@@ -176,15 +190,15 @@ class Host:
             case Unsubscribed():
                 self._ended(frame.ended)
             case Uack():
-                self._stored(frame.lastseq)
+                self._stored(frame.last_number)
 
     def _ended(self, ended: tuple[tuple[int, int, str], ...]) -> None:
         news = [one for one in ended if one not in self.ended or not one[2]]
         self.ended += news
         self.got += [b"~" + topic.encode() for _, _, topic in news]
 
-    def _stored(self, lastseq: int) -> None:
-        self.outbox = {number: what for number, what in self.outbox.items() if number > lastseq}
+    def _stored(self, last_number: int) -> None:
+        self.outbox = {number: what for number, what in self.outbox.items() if number > last_number}
 
     def entries(self) -> list[bytes]:
         """Bodies of all entries heard on the present connection."""

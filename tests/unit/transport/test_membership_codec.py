@@ -52,7 +52,7 @@ def key_order(key: str) -> tuple[int, bytes]:
 
 ext_keys = st.text("b\u00e4\u96ea\x00", min_size=1, max_size=10)
 exts = st.dictionaries(ext_keys, st.binary(max_size=9), max_size=4).map(
-    lambda ext: tuple((key, ext[key]) for key in sorted(ext, key=key_order))
+    lambda extensions: tuple((key, extensions[key]) for key in sorted(extensions, key=key_order))
 )
 images = st.builds(
     RecordImage, mhs, naturals, st.sampled_from(RECORD_STATES), st.none() | st.integers(EVERYWHERE, limits.SLOT_MAX),
@@ -84,8 +84,8 @@ def test_any_record_round_trips(image: RecordImage, parts: int, shift: int, orde
 
 
 @given(mhs, st.lists(spool_items, max_size=5))
-def test_any_spool_part_round_trips(mh: tuple[int, int], entries: list[SpoolItem]) -> None:
-    frame = sf.SpoolPart(mh, 1, 0, 1, tuple(entries))
+def test_any_spool_part_round_trips(host_id: tuple[int, int], entries: list[SpoolItem]) -> None:
+    frame = sf.SpoolPart(host_id, 1, 0, 1, tuple(entries))
     assert decode_peer(encode_peer(frame)) == frame
 
 
@@ -232,16 +232,20 @@ ENTRY = [-1, [3, 5, b"item"]]
 @pytest.mark.parametrize(
     ("name", "wrong"),
     [
-        *(("mh", wrong) for wrong in ([1], [1, -1], [1, 1 << 64], [-1, 1], None)),
+        *(("host_id", wrong) for wrong in ([1], [1, -1], [1, 1 << 64], [-1, 1], None)),
         *(("state", wrong) for wrong in (4, -1, "open", None)),
         *(("prev", wrong) for wrong in (-2, 1024, "x", [])),
-        *((name, wrong) for name in ("t_vector", "base", "sdep") for wrong in BAD_VECTORS),
-        *((name, wrong) for name in ("t_position", "base_c") for wrong in (1 << 62, -(1 << 62) - 1, None)),
+        *((name, wrong) for name in ("arrival_vector", "base", "send_floor") for wrong in BAD_VECTORS),
+        *((name, wrong) for name in ("arrival_position", "base_cursor") for wrong in (1 << 62, -(1 << 62) - 1, None)),
         *((name, wrong) for name in ("shift", "join") for wrong in (-1, 1 << 62, None)),
-        *((name, wrong) for name in ("arr", "le", "sess", "ep", "lastseq", "away_since") for wrong in (-1, 1 << 63)),
+        *(
+            (name, wrong)
+            for name in ("arrival_epoch", "last_epoch", "session_epoch", "highest_epoch", "last_number", "away_since")
+            for wrong in (-1, 1 << 63)
+        ),
         *((name, wrong) for name in ("last_id", "moved_to") for wrong in ([1024, 1], [-1, 1], [1, -1], [1], 1)),
-        *((name, 0) for name in ("link", "ready", "closed", "succ_ok", "gap", "exp_acked", "ephemeral")),
-        *(("ext", wrong) for wrong in ([], {"": b""}, {"x" * 33: b""}, {"x": 1}, {1: b""}, None)),
+        *((name, 0) for name in ("link", "ready", "closed", "successor_spooled", "gap", "expiry_acked", "ephemeral")),
+        *(("extensions", wrong) for wrong in ([], {"": b""}, {"x" * 33: b""}, {"x": 1}, {1: b""}, None)),
     ],
 )
 def test_a_bad_field_of_a_record_is_refused(name: str, wrong: Any) -> None:

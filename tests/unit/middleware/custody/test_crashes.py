@@ -170,7 +170,7 @@ def test_a_join_survives_any_death(make_net):
         a.ack()
         assert [body for body in a.got if body in (b"1", b"2")] == [b"1", b"2"]
         assert newest(net, a) == [a.incarnation] * 2
-        assert [record.mh for slot in (1, 2) for record in net.records(slot, a)] == [a.mh]
+        assert [record.host_id for slot in (1, 2) for record in net.records(slot, a)] == [a.host_id]
     assert alive, "every effect had its turn"
 
 
@@ -185,7 +185,7 @@ def test_a_crash_between_the_spooling_and_its_acceptance_leaves_no_guard_behind(
         a.misses = (Msg,)
         w.write(b"x")
         a.attach(2)
-        a.say(Ack(a.le, a.c))
+        a.say(Ack(a.last_epoch, a.cursor))
         a.cut()
         net.lose = lambda source, target, frame: isinstance(frame, Accept)
         net.run(4 * SECOND)

@@ -38,7 +38,7 @@ def write(w, *messages: bytes | tuple[bytes, str]):
     for message in messages:
         body, to = message if isinstance(message, tuple) else (message, None)
         w.own += 1
-        frame = Data(w.le, w.own, w.in_hand, to, body)
+        frame = Data(w.last_epoch, w.own, w.in_hand, to, body)
         calls.append(lambda core, frame=frame: core.receive_host(w.channel, w.number, frame))
     return frames(net, net.tick(1, *calls))
 
@@ -171,7 +171,7 @@ def test_a_partial_acknowledgement_opens_as_much(crowd):
     net, a, _, _, w = crowd(window_entries=2)
     backlog(net, a, w, b"0", b"1", b"2", b"3")
     first = a.words(Msg)[0].entries[0][0]
-    a.say(Ack(a.le, first))
+    a.say(Ack(a.last_epoch, first))
     assert a.got == [b"0", b"1", b"2"]
 
 
@@ -214,7 +214,7 @@ def test_a_full_queue_in_the_middle_of_a_cut_frame(crowd):
     write(w, b"1" + bytes(100), b"2" + bytes(100))
     assert net.choked[a.channel] == seen
     net.report_full(a)
-    a.say(Ping(a.le, a.in_hand))
+    a.say(Ping(a.last_epoch, a.in_hand))
     assert [body[:1] for body in a.got] == [b"\0", b"1", b"2"]
 
 
@@ -224,7 +224,7 @@ def test_a_lost_frame_shows_in_pong(crowd):
     a.misses = (Msg,)
     write(w, b"1")
     a.misses = ()
-    (pong,) = a.say(Ping(a.le, a.in_hand))
+    (pong,) = a.say(Ping(a.last_epoch, a.in_hand))
     assert isinstance(pong, Pong) and pong.sent > a.in_hand
     a.attach(1)
     assert a.got == [b"1"]
@@ -249,7 +249,9 @@ def test_a_host_that_has_more_than_is_logged_here(make_net):
     for host in (a, c):
         host.ack()
     c.own += 1
-    effects = net.tick(2, lambda core: core.receive_host(c.channel, c.number, Data(c.le, 1, c.in_hand, None, b"x")))
+    effects = net.tick(
+        2, lambda core: core.receive_host(c.channel, c.number, Data(c.last_epoch, 1, c.in_hand, None, b"x"))
+    )
     assert [sorted(names) for names, *_ in frames(net, effects)] == [["a", "c"]]
     assert a.got == [b"early", b"other", b"x"]
 

@@ -67,7 +67,7 @@ def test_a_tomb_is_durable_before_xack(net, pair):
     a.cut()
     b.write(b"m")
     b.busy(60)
-    assert XAck(a.mh, 2) in net.frames(XAck)
+    assert XAck(a.host_id, 2) in net.frames(XAck)
     net.restart(1)
     b.attach(1)
     b.busy(10)
@@ -84,7 +84,7 @@ def test_a_host_whose_former_station_knows_nothing_any_more_may_call_again(net, 
     (record,) = net.cores[1].ledger.of_host(a.number)
     net.tick(1, lambda core: core.ledger.drop(record))
     net.run(60 * SECOND)
-    assert [word.e for word in a.words(Replaced)] == [a.e], "0 would be: for good"
+    assert [word.epoch for word in a.words(Replaced)] == [a.epoch], "0 would be: for good"
 
 
 @pytest.mark.rules(**EXPIRY)
@@ -96,7 +96,7 @@ def test_s3_tombs_do_not_ask(net, pair):
     net.deliver()
     a.cut()
     b.busy(30)
-    assert XAck(a.mh, 2) in net.frames(XAck)
+    assert XAck(a.host_id, 2) in net.frames(XAck)
     net.sent.clear()
     b.busy(300)
     assert not net.frames(Probe, Query)
@@ -132,7 +132,7 @@ def test_own_messages_outlive_expiry(net, pair):
     b.busy(40)
     a.misses = ()
     welcome = a.attach(2)
-    assert welcome.gap and welcome.lastseq == 1
+    assert welcome.gap and welcome.last_number == 1
     a.resend()
     a.send(b"y")
     net.deliver()
@@ -159,7 +159,7 @@ def test_expired_before_it_was_past_the_arrival(net, pair):
     a.misses = (Msg,)
     b.write(b"m")
     a.attach(2)
-    a.say(Ack(a.le, a.in_hand))
+    a.say(Ack(a.last_epoch, a.in_hand))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"]
     a.cut()

@@ -18,7 +18,7 @@ def test_clean_handoff_is_four_messages(net, pair):
     net.sent.clear()
     a.arrive(2)
     net.run(60_000_000)
-    custody = [(source, target, type(frame)) for source, target, frame in net.sent if hasattr(frame, "mh")]
+    custody = [(source, target, type(frame)) for source, target, frame in net.sent if hasattr(frame, "host_id")]
     assert custody == [(2, 1, HandoffReq), (1, 2, State), (2, 1, Accept), (1, 2, Released)]
     assert net.records(1, a) == []
     (record,) = net.records(2, a)
@@ -34,7 +34,7 @@ def test_b2_accept_only_past_the_arrival(net, pair):
     b.write(b"m1", b"m2", b"m3")
     net.run(6 * SECOND)
     a.attach(2)
-    a.say(Ack(a.e, a.in_hand))
+    a.say(Ack(a.epoch, a.in_hand))
     net.run(12 * SECOND)
     a.misses = ()
     a.attach(2)
@@ -63,7 +63,7 @@ def test_accept_waits_for_the_last_entry_of_the_arrival(net, pair):
     a.misses = ()
     a.attach(2)
     positions = [position for frame in a.words(Msg) for position, _ in frame.entries]
-    a.say(Ack(a.le, positions[-2]))
+    a.say(Ack(a.last_epoch, positions[-2]))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"]
     a.ack()
@@ -78,11 +78,11 @@ def test_b3_the_third_station_frees_the_first(net, pair):
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
     a.attach(2)
-    a.say(Ack(a.e, a.in_hand))
+    a.say(Ack(a.epoch, a.in_hand))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"]
     a.attach(3)
-    a.say(Ack(a.e, a.in_hand))
+    a.say(Ack(a.epoch, a.in_hand))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"], "still needed"
     net.run(12 * SECOND)
@@ -122,7 +122,7 @@ def test_b5_an_overtaken_request_moves_nothing(net, pair):
     a.arrive(3)
     net.sent.clear()
     net.release()
-    assert Cancel(a.mh, 2, 3) in net.frames(Cancel)
+    assert Cancel(a.host_id, 2, 3) in net.frames(Cancel)
     net.run(5 * SECOND)
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [0, 0, 1]
 
@@ -200,7 +200,9 @@ def test_b11_accept_hits_one_record(net, pair):
     net.deliver()
     a.misses = ()
     net.release()
-    assert [(record.arr, record.state, record.moved_to) for record in net.records(1, a)] == [(3, "moved", (3, 4))]
+    assert [(record.arrival_epoch, record.state, record.moved_to) for record in net.records(1, a)] == [
+        (3, "moved", (3, 4))
+    ]
     a.arrive(1)
     net.run(5 * SECOND)
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [1, 0, 0]
@@ -248,8 +250,8 @@ def test_b14_second_attempt_at_the_same_station(net, pair):
 def test_b16_hello_of_an_abandoned_attempt(net, pair):
     """B16: it arrives after the host was elsewhere and came back; the session lives on."""
     a, b = pair
-    late = Hello((1, 0), a.name, a.incarnation, False, 2, 1, 1, a.c, 1, 240)
-    a.e = 2
+    late = Hello((1, 0), a.name, a.incarnation, False, 2, 1, 1, a.cursor, 1, 240)
+    a.epoch = 2
     a.arrive(2)
     a.arrive(1)
     channel = net.connect(a, 1)
@@ -271,12 +273,12 @@ def test_b18_a_tentative_record_is_not_used_again(net, pair):
     a.misses = ()
     net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     a.attach(2)
-    assert [record.arr for record in net.records(2, a)] == [tentative.arr + 1]
+    assert [record.arrival_epoch for record in net.records(2, a)] == [tentative.arrival_epoch + 1]
     net.lose = lambda source, target, frame: False
     a.ack()
     net.run(2 * SECOND)
     (record,) = net.records(2, a)
-    assert record.arr == tentative.arr + 1
+    assert record.arrival_epoch == tentative.arrival_epoch + 1
     assert a.got == [b"m1"]
 
 

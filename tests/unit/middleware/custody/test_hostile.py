@@ -70,8 +70,8 @@ def untouched(net, a, b) -> None:
 @pytest.mark.parametrize(
     ("changes", "code"),
     [
-        ({"c": HUGE}, "bad-claim"),
-        ({"e": HUGE}, "bad-hello"),
+        ({"cursor": HUGE}, "bad-claim"),
+        ({"epoch": HUGE}, "bad-hello"),
         ({"incarnation": 0}, "bad-hello"),
         ({"last": 9}, "bad-last"),
         ({"last": 0}, "bad-last"),
@@ -92,33 +92,33 @@ def test_hello_with_a_hostile_number(pair, changes, code):
 def test_claims_above_the_log_raise_the_alarm(pair):
     """Perhaps the host lies, perhaps this store went back in time."""
     net, a, _ = pair
-    a.hello(1, c=HUGE)
+    a.hello(1, cursor=HUGE)
     assert "host-knows-more" in net.rejected()
     net.faults.clear()
-    a.hello(1, una=7)
+    a.hello(1, first_unacked=7)
     assert net.rejected() == ["host-knows-more"]
 
 
-@pytest.mark.parametrize("changes", [{"c": -HUGE}, {"le": 77}, {"le": 0}], ids=str)
+@pytest.mark.parametrize("changes", [{"cursor": -HUGE}, {"last_epoch": 77}, {"last_epoch": 0}], ids=str)
 def test_hello_that_forgot(pair, changes):
     """c below the acknowledged one, a session that never was: the agent's state went back, RESET."""
     net, a, b = pair
-    assert a.hello(1, **changes) == [Reset(a.e)]
+    assert a.hello(1, **changes) == [Reset(a.epoch)]
     untouched(net, a, b)
 
 
 def test_an_old_epoch_is_answered_with_the_highest(pair):
     net, a, b = pair
-    a.e = 0
+    a.epoch = 0
     assert a.hello(1) == [Stale(1)]
     untouched(net, a, b)
 
 
 def test_a_leap_of_epochs_is_bounded_and_small_leaps_are_taken(pair):
     _net, a, _ = pair
-    a.e = 1 << 32
+    a.epoch = 1 << 32
     assert isinstance(a.hello(1)[0], Welcome)
-    a.e += (1 << 32) + 1
+    a.epoch += (1 << 32) + 1
     assert isinstance(a.hello(1)[0], Refused)
 
 
@@ -126,17 +126,17 @@ def test_a_leap_of_epochs_is_bounded_and_small_leaps_are_taken(pair):
 @pytest.mark.parametrize("c", [HUGE, -HUGE])
 def test_acknowledgement_of_what_was_not_sent(pair, frame, c):
     net, a, b = pair
-    (word,) = a.say(frame(a.le, c))
+    (word,) = a.say(frame(a.last_epoch, c))
     assert isinstance(word, Refused) and word.code == "bad-ack"
     assert ("host-knows-more" in net.rejected()) == (c == HUGE)
-    assert isinstance(a.say(Ping(a.le, a.in_hand))[0], Pong)
+    assert isinstance(a.say(Ping(a.last_epoch, a.in_hand))[0], Pong)
     untouched(net, a, b)
 
 
 @pytest.mark.parametrize("number", [0, -1])
 def test_data_with_an_impossible_number(pair, number):
     net, a, b = pair
-    words = a.say(Data(a.le, number, 0, None, b"x"))
+    words = a.say(Data(a.last_epoch, number, 0, None, b"x"))
     assert [type(word) for word in words] == [Refused, Uack] and words[0].code == "bad-number"
     assert b.got == [b"m"]
     untouched(net, a, b)
@@ -145,8 +145,8 @@ def test_data_with_an_impossible_number(pair, number):
 def test_data_beyond_the_next_number_is_answered_and_not_taken(pair):
     """P12."""
     net, a, b = pair
-    (word,) = a.say(Data(a.le, 5, 0, None, b"x"))
-    assert isinstance(word, Uack) and word.lastseq == 0
+    (word,) = a.say(Data(a.last_epoch, 5, 0, None, b"x"))
+    assert isinstance(word, Uack) and word.last_number == 0
     untouched(net, a, b)
 
 
@@ -167,25 +167,25 @@ def test_no_session_no_frame(pair, frame):
     for channel, host in ((fresh, a), (b.channel, a)):
         effects = net.tick(1, lambda core, c=channel, h=host: core.receive_host(c, h.number, frame))
         assert NoSession() in [effect.frame for effect in effects if hasattr(effect, "frame")]
-    assert a.say(replace(frame, e=9)) == [NoSession()]
+    assert a.say(replace(frame, epoch=9)) == [NoSession()]
     untouched(net, a, b)
 
 
 def test_a_hostile_claim_through_another_station(pair):
     """HANDOFF_REQ carries a host's words: checked again, refused, the record untouched."""
     net, a, b = pair
-    a.hello(2, c=HUGE)
+    a.hello(2, cursor=HUGE)
     net.deliver()
     assert a.words(Refused) and "bad-claim" in net.rejected()
     assert net.cores[1].status()["attached"] == ["a", "b"]
     untouched(net, a, b)
 
 
-@pytest.mark.parametrize("mh", [(1 << 32 | 1, 0), (1 << 32 | 99, 7)], ids=["incarnation 0", "nobody"])
-def test_a_request_for_a_host_that_is_not_here(pair, mh):
+@pytest.mark.parametrize("host_id", [(1 << 32 | 1, 0), (1 << 32 | 99, 7)], ids=["incarnation 0", "nobody"])
+def test_a_request_for_a_host_that_is_not_here(pair, host_id):
     net, a, b = pair
     net.sent.clear()
-    net.hand(2, 1, HandoffReq(mh, 5, 3, 0, 1))
+    net.hand(2, 1, HandoffReq(host_id, 5, 3, 0, 1))
     assert [type(frame) for frame in net.frames(HandoffNack, State)] == [HandoffNack]
     untouched(net, a, b)
 
@@ -193,20 +193,20 @@ def test_a_request_for_a_host_that_is_not_here(pair, mh):
 def test_custody_frames_that_nobody_asked_for_change_nothing(pair):
     """Unordered, lost and repeated frames are normal; so are those of attempts that never were."""
     net, a, b = pair
-    mh = a.mh
+    host_id = a.host_id
     before = dict(net.disks[1].records)
     for frame in (
-        State(mh, 1, (0, 9), (0, 9), 5, (1, 1), False, 0, 0),
-        State(mh, 7, (0, 9), (0, 9), 5, (1, 1), False, 0, 0),
-        SpoolPart(mh, 1, 0, 1, ()),
-        Accept(mh, 1),
-        Released(mh, 1),
-        Cancel(mh, 1, 9),
-        HandoffNack(mh, 1),
-        NoRec(mh, 1),
-        Expire(mh, 1, (0, 9, 9)),
-        XAck(mh, 1),
-        Spooled(mh, 1),
+        State(host_id, 1, (0, 9), (0, 9), 5, (1, 1), False, 0, 0),
+        State(host_id, 7, (0, 9), (0, 9), 5, (1, 1), False, 0, 0),
+        SpoolPart(host_id, 1, 0, 1, ()),
+        Accept(host_id, 1),
+        Released(host_id, 1),
+        Cancel(host_id, 1, 9),
+        HandoffNack(host_id, 1),
+        NoRec(host_id, 1),
+        Expire(host_id, 1, (0, 9, 9)),
+        XAck(host_id, 1),
+        Spooled(host_id, 1),
     ):
         net.hand(2, 1, frame)
     assert net.disks[1].records == before
@@ -222,8 +222,8 @@ def test_custody_frames_of_a_station_that_is_not_concerned(make_net):
     net.lose = lambda source, target, frame: isinstance(frame, Accept)
     a.arrive(2)
     before = dict(net.disks[2].records)
-    net.hand(3, 2, Released(a.mh, a.e))
-    net.hand(1, 2, Cancel(a.mh, a.e, 9))
+    net.hand(3, 2, Released(a.host_id, a.epoch))
+    net.hand(1, 2, Cancel(a.host_id, a.epoch, 9))
     assert net.disks[2].records == before and net.cores[2].status()["attached"] == ["a"]
 
 
@@ -244,11 +244,11 @@ def test_custody_of_an_older_attempt_is_not_taken(make_net):
     garbage = (SpoolItem(3, 77, b"garbage", 7),)
     for source, state in ((1, replace(old, parts=0)), (3, replace(new, parts=0)), (1, new)):
         net.hand(source, 2, state)
-    for source, e in ((1, old.e), (3, new.e)):
-        net.hand(source, 2, SpoolPart(a.mh, e, 0, 1, garbage))
+    for source, e in ((1, old.epoch), (3, new.epoch)):
+        net.hand(source, 2, SpoolPart(a.host_id, e, 0, 1, garbage))
     assert not net.records(2, a)
     net.release()
-    assert [record.arr for record in net.records(2, a)] == [new.e] and a.got == [b"m"]
+    assert [record.arrival_epoch for record in net.records(2, a)] == [new.epoch] and a.got == [b"m"]
 
 
 def test_a_state_wider_than_the_configuration_is_refused(pair):
@@ -256,7 +256,7 @@ def test_a_state_wider_than_the_configuration_is_refused(pair):
     net.lose = lambda source, target, frame: isinstance(frame, State)
     a.hello(2)
     net.deliver()
-    net.hand(1, 2, State(a.mh, a.e, (0,) * 9, (), 0, (0, 0), False, 0, 0))
+    net.hand(1, 2, State(a.host_id, a.epoch, (0,) * 9, (), 0, (0, 0), False, 0, 0))
     assert "bad-state" in net.rejected()
     assert not net.records(2, a)
 

@@ -23,7 +23,7 @@ from roamcast.middleware.model.station_frames import (
 
 def test_leave_is_answered_when_it_is_durable(trio):
     net, a, w = trio()
-    assert a.say(Leave(a.le)) == [Left()]
+    assert a.say(Leave(a.last_epoch)) == [Left()]
     assert net.records(1, a)[0].state == "tomb"
     net.restart(1)
     w.arrive(1)
@@ -47,7 +47,7 @@ def test_leave_ends_what_other_stations_still_hold(trio):
     net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     a.attach(2)
     assert [record.state for record in net.records(3, a)] == ["open"]
-    a.say(Leave(a.le))
+    a.say(Leave(a.last_epoch))
     net.deliver()
     assert [record.state for record in net.records(3, a)] != ["open"]
 
@@ -55,7 +55,7 @@ def test_leave_ends_what_other_stations_still_hold(trio):
 def test_leave_frees_the_former_station(trio):
     net, a, _ = trio()
     a.attach(2)
-    a.say(Leave(a.le))
+    a.say(Leave(a.last_epoch))
     net.run(10 * SECOND)
     assert not net.records(1, a)
 
@@ -128,7 +128,7 @@ def test_mail_to_one_that_has_left_or_was_revoked(trio):
     revoke(net, a)
     c = net.enrol("c", 2)
     c.arrive(2)
-    c.say(Leave(c.le))
+    c.say(Leave(c.last_epoch))
     net.deliver()
     w.write(b"1", to="a")
     w.write(b"2", to="c")
@@ -156,7 +156,7 @@ def test_a_refusal_waits_like_mail(trio):
     w.cut()
     w.misses = ()
     net.run(30 * SECOND)
-    assert w.attach(2).lastseq == 1
+    assert w.attach(2).last_number == 1
     w.ack()
     assert w.got == [b"refused"]
     w.attach(2)

@@ -254,7 +254,7 @@ def test_frames_stay_as_they_are_without_live_traffic(net, live_trio):
     b.send(b"row")
     net.deliver()
     assert len(net.frames(DataBatch)) >= 2 and not any(batch.live for batch in net.frames(DataBatch))
-    assert not any("live" in state.ext for state in net.frames(State))
+    assert not any("live" in state.extensions for state in net.frames(State))
     assert not net.frames(LiveCast) and c.words(Msg)
 
 

@@ -77,7 +77,11 @@ def test_no_other_session_is_told(net, live_trio):
     _, b, _ = live_trio
     waits(net, b)
     b.live(b"x", tag=1)
-    b.e += 1
-    b.say(Hello(PROTOCOL_VERSION, b.name, b.incarnation, False, b.e, b.last, b.le, b.c, b.own + 1, b.ping_s))
+    b.epoch += 1
+    b.say(
+        Hello(
+            PROTOCOL_VERSION, b.name, b.incarnation, False, b.epoch, b.last, b.last_epoch, b.cursor, b.own + 1, b.ping_s
+        )
+    )
     net.run(SECOND)
-    assert b.word(Welcome).e == b.e and told(b) == []
+    assert b.word(Welcome).epoch == b.epoch and told(b) == []

@@ -74,7 +74,7 @@ def test_a_subscription_of_the_same_tick_counts_from_its_place(busy):
     (second,), net.held = net.held, []
     net.hold = lambda source, target, frame: False
     a.own += 1
-    sub = TopicData(a.le, a.own, a.in_hand, SUB, "t5", b"")
+    sub = TopicData(a.last_epoch, a.own, a.in_hand, SUB, "t5", b"")
     channel, number = a.channel, a.number
     net.tick(
         1,

@@ -32,7 +32,7 @@ def test_record_and_row_of_an_enrolment_are_one_write(make_net):
 def test_first_attach_at_home_binds(trio):
     net, a, _ = trio()
     assert newest(net, a) == [a.incarnation] * 3
-    assert [record.mh for record in net.records(1, a)] == [a.mh]
+    assert [record.host_id for record in net.records(1, a)] == [a.host_id]
 
 
 def test_first_attach_elsewhere_binds_through_the_enrolling_station(make_net):
@@ -63,7 +63,7 @@ def test_binding_survives_a_crash_before_the_welcome(make_net):
         c.ack()
         net.run(2 * SECOND)
         assert newest(net, c) == [c.incarnation] * 2
-        assert [record.mh for record in net.records(1, c)] == [c.mh]
+        assert [record.host_id for record in net.records(1, c)] == [c.host_id]
 
 
 # ---- a new incarnation ----
@@ -85,7 +85,7 @@ def test_join_where_the_older_one_is_held(trio):
     assert a.got == [b"2"]
     net.run(60 * SECOND)
     assert newest(net, a) == [a.incarnation] * 3
-    assert [(record.mh, record.state) for record in net.records(1, a)] == [(a.mh, "open")]
+    assert [(record.host_id, record.state) for record in net.records(1, a)] == [(a.host_id, "open")]
     assert not net.disks[1].items and not any(disk.rows for disk in net.disks.values())
 
 
@@ -120,13 +120,13 @@ def test_join_elsewhere(trio):
     a.ack()
     net.run(60 * SECOND)
     assert newest(net, a) == [a.incarnation] * 3
-    assert [record.mh for slot in (1, 2, 3) for record in net.records(slot, a)] == [a.mh]
+    assert [record.host_id for slot in (1, 2, 3) for record in net.records(slot, a)] == [a.host_id]
 
 
 def test_the_older_one_is_told_for_good(trio):
     """Its channel where the row is delivered, and its HELLO anywhere."""
     net, a, _ = trio()
-    old_channel, old = a.channel, (a.incarnation, a.e, a.last, a.le)
+    old_channel, old = a.channel, (a.incarnation, a.epoch, a.last, a.last_epoch)
     told = []
     a.renew()
     hear = a.hear
@@ -136,9 +136,9 @@ def test_the_older_one_is_told_for_good(trio):
     net.deliver()
     assert told == [Replaced(0)] and old_channel in net.closed
     a.hear = hear
-    incarnation, e, last, le = old
+    incarnation, e, last, last_epoch = old
     for slot in (1, 2, 3):
-        assert a.hello(slot, incarnation=incarnation, e=e + slot, last=last, le=le) == [Replaced(0)]
+        assert a.hello(slot, incarnation=incarnation, epoch=e + slot, last=last, last_epoch=last_epoch) == [Replaced(0)]
 
 
 def test_messages_between_welcome_and_confirmation(trio):
@@ -235,7 +235,7 @@ def test_of_two_joins_the_later_is_the_newer(trio, mutants, right):
     net.run(2 * SECOND)
     net.release()
     assert (newest(net, a) == [a.incarnation] * 3) == right
-    assert (a.hello(1, incarnation=first, e=9, last=2, le=1) == [Replaced(0)]) == right
+    assert (a.hello(1, incarnation=first, epoch=9, last=2, last_epoch=1) == [Replaced(0)]) == right
 
 
 def test_a_second_binding_is_a_join(make_net):
@@ -258,7 +258,7 @@ def test_an_incarnation_without_a_record_that_is_no_new_one_is_reset(trio):
     net, a, _ = trio()
     a.arrive(2)
     net.run(5 * SECOND)
-    assert a.hello(1, le=0, last=1, c=0) == [Reset(a.e)]
+    assert a.hello(1, last_epoch=0, last=1, cursor=0) == [Reset(a.epoch)]
 
 
 def test_an_older_incarnation_that_is_confirmed_late_does_not_end_the_newer(make_net):
@@ -271,14 +271,14 @@ def test_an_older_incarnation_that_is_confirmed_late_does_not_end_the_newer(make
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch)
     a.renew()
     a.attach(1)
-    older = (a.channel, Ack(a.le, a.c))
+    older = (a.channel, Ack(a.last_epoch, a.cursor))
     a.renew()
     a.attach(1)
     a.ack()
     net.up(*older)
-    assert [r.state for r in net.records(1, a) if r.mh == a.mh] == ["open"]
+    assert [r.state for r in net.records(1, a) if r.host_id == a.host_id] == ["open"]
     net.lose = lambda *flight: False
     net.run(10 * SECOND)
     assert newest(net, a) == [a.incarnation] * 2
-    assert [r.mh for r in net.records(1, a) if r.state == "open"] == [a.mh]
+    assert [r.host_id for r in net.records(1, a) if r.state == "open"] == [a.host_id]
     assert a.channel not in net.closed

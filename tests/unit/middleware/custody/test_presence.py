@@ -32,9 +32,9 @@ def test_presence_is_said_on_attachment_and_after_a_grace(net, crowd):
     net.run(9 * SECOND)
     assert value(net, 3, a)[1]
     net.run(3 * SECOND)
-    assert value(net, 3, a) == (a.e, False) and b.got[-1] == b"off $presence/a"
+    assert value(net, 3, a) == (a.epoch, False) and b.got[-1] == b"off $presence/a"
     a.arrive(2)
-    assert value(net, 3, a) == (a.e, True) and b.got[-1] == b"on $presence/a"
+    assert value(net, 3, a) == (a.epoch, True) and b.got[-1] == b"on $presence/a"
     del p
 
 
@@ -46,7 +46,7 @@ def test_custody_carries_what_was_said(net, crowd):
     net.tick(2, lambda core: core.set_uplinks("the disk is full"))
     a.arrive(2)
     net.run(SECOND)
-    assert [record.shown for record in net.cores[2].ledger.all_records() if record.mh == a.mh] == [(1, True)]
+    assert [record.shown for record in net.cores[2].ledger.all_records() if record.host_id == a.host_id] == [(1, True)]
     a.cut()
     net.run(20 * SECOND)
     net.tick(2, lambda core: core.set_uplinks(None))
@@ -76,8 +76,8 @@ def test_scenario_16_a_late_word_about_an_old_session(net, crowd):
     net.run(3 * SECOND)
     net.release()
     net.run(10 * SECOND)
-    assert ("OFFLINE", a.e - 2) in said(net, a)
-    assert value(net, 3, a) == (a.e, True)
+    assert ("OFFLINE", a.epoch - 2) in said(net, a)
+    assert value(net, 3, a) == (a.epoch, True)
 
 
 def test_presence_is_off_unless_it_is_wanted(net, crowd):
@@ -97,4 +97,4 @@ def test_switched_off_and_on_again_presence_is_said_anew(net, crowd):
     assert not any(disk.last for disk in net.disks.values())
     configure(net, presence=True)
     net.run(12 * SECOND)
-    assert value(net, 3, a) == (a.e, True)
+    assert value(net, 3, a) == (a.epoch, True)

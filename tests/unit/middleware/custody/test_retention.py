@@ -143,7 +143,7 @@ def test_a_tomb_is_purged_and_its_host_reset(duo):
     net.run(2 * HOUR)
     write(w)
     assert state(net, a) == []
-    assert a.hello(1) == [Reset(a.e)]
+    assert a.hello(1) == [Reset(a.epoch)]
 
 
 def test_an_ephemeral_member_goes_after_a_minute(duo):

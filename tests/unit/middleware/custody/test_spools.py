@@ -65,7 +65,7 @@ def test_scenario_4_an_older_claim_means_nothing_here(net, pair):
     assert net.spooled(1, a) == [b"m2", b"m3"]
     a.misses = (Welcome, Msg)
     a.hello(1)
-    assert a.c > 0
+    assert a.cursor > 0
     a.misses = ()
     a.attach(1)
     assert a.got == [b"m1", b"m2", b"m3"]
@@ -143,7 +143,7 @@ def test_spooled_before_the_frame_was_made(net):
     b.arrive(1)
     net.run(12 * SECOND)
     channel, c = b.channel, b.in_hand
-    frames = [Data(b.le, n, c, None, b"m%d" % n) for n in (1, 2, 3, 4)]
+    frames = [Data(b.last_epoch, n, c, None, b"m%d" % n) for n in (1, 2, 3, 4)]
     net.tick(1, *[lambda core, frame=frame: core.receive_host(channel, b.number, frame) for frame in frames])
     assert not net.rows
     assert a.got == [b"m1", b"m2", b"m3", b"m4"]
@@ -158,13 +158,15 @@ def test_a_spool_moves_with_custody(net, pair):
     b.write(*bodies)
     net.run(20 * SECOND)
     lost: list[int] = []
-    net.lose = lambda source, target, frame: isinstance(frame, SpoolPart) and len(lost) < 3 and not lost.append(frame.i)
+    net.lose = lambda source, target, frame: (
+        isinstance(frame, SpoolPart) and len(lost) < 3 and not lost.append(frame.index)
+    )
     a.hello(2)
     net.run(2 * SECOND)
     assert len(lost) == 3 and a.got == bodies
     a.ack()
     net.run(10 * SECOND)
-    assert not net.disks[1].spools.get(a.mh) and not net.records(1, a)
+    assert not net.disks[1].spools.get(a.host_id) and not net.records(1, a)
     assert not net.disks[1].items and not net.disks[2].items
 
 
@@ -194,10 +196,10 @@ def test_spooled_by_one_successor_is_not_spooled_by_the_next(net, pair):
     net.deliver()
     a.cut()
     net.run(30 * SECOND)
-    assert [record.succ_ok for record in net.records(1, a)] == [True]
+    assert [record.successor_spooled for record in net.records(1, a)] == [True]
     a.hello(3)
     net.deliver()
-    assert [(record.moved_to, record.succ_ok) for record in net.records(1, a)] == [((3, a.e), False)]
+    assert [(record.moved_to, record.successor_spooled) for record in net.records(1, a)] == [((3, a.epoch), False)]
 
 
 def test_a_host_is_told_at_once_that_its_spool_is_gathered(net, pair):

@@ -25,7 +25,7 @@ def test_b1_sent_but_lost_on_the_air(net, pair):
 def test_b6_late_data_of_the_old_session(net, pair):
     """B6: a frame of the old session arrives after STATE has left; the host repeats it at the new station."""
     a, b = pair
-    old, e, c = a.channel, a.le, a.in_hand
+    old, e, c = a.channel, a.last_epoch, a.in_hand
     a.own, a.outbox[1] = 1, (None, b"x")
     net.hold = lambda source, target, frame: isinstance(frame, Accept)
     a.arrive(2)
@@ -42,7 +42,7 @@ def test_b7_uack_lost_then_moved(net, pair):
     a.misses = (Uack, Msg)
     a.send(b"x")
     a.misses = ()
-    assert a.attach(2).lastseq == 1
+    assert a.attach(2).last_number == 1
     a.resend()
     net.deliver()
     assert b.got == [b"x"]
@@ -149,8 +149,8 @@ def test_mail_rides_beside_the_shared_frame(net, pair):
     channel, c = b.channel, b.in_hand
     net.tick(
         1,
-        lambda core: core.receive_host(channel, b.number, Data(b.le, 1, c, "a", b"mail")),
-        lambda core: core.receive_host(channel, b.number, Data(b.le, 2, c, None, b"all")),
+        lambda core: core.receive_host(channel, b.number, Data(b.last_epoch, 1, c, "a", b"mail")),
+        lambda core: core.receive_host(channel, b.number, Data(b.last_epoch, 2, c, None, b"all")),
     )
     assert a.got == [b"mail", b"all"]
     assert b.got == [b"all"]

@@ -77,13 +77,15 @@ class Membership:
     # ---- hosts of a lost station ----
 
     @staticmethod
-    def seen(host: Any, stands: tuple = (), tx: int = 0, stored: tuple[int, ...] = ()) -> Seen:
+    def seen(host: Any, stands: tuple = (), highest_sent: int = 0, stored: tuple[int, ...] = ()) -> Seen:
         """What a host with these books says of itself; `stands`: what stations have told it of where it stands."""
         highest: dict[int, int] = dict(stands)
         for (slot, n), acked in host.given.items():
             if acked:
                 highest[slot] = max(n, highest.get(slot, 0))
-        return Seen(host.e, tuple(sorted(highest.items())), max(stored, default=0), tx or host.own, tuple(stored))
+        return Seen(
+            host.epoch, tuple(sorted(highest.items())), max(stored, default=0), highest_sent or host.own, tuple(stored)
+        )
 
     def admit(self, host: Any, slot: int, **said: Any) -> Welcome:
         """Attach at a station that has to ask."""

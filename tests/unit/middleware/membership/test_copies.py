@@ -39,7 +39,7 @@ def test_nothing_is_acknowledged_or_given_to_anybody_before(alone, mutants):
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
     assert b.got == [b"x"]
-    assert a.word(Uack).lastseq == 1
+    assert a.word(Uack).last_number == 1
 
 
 def test_one_copy_is_enough_by_default(alone):
@@ -57,7 +57,7 @@ def test_of_several_those_that_have_a_copy_are_acknowledged_at_once(alone):
     net.deliver()
     a.send(b"y")
     net.run(SECOND)
-    assert a.word(Uack).lastseq == 1
+    assert a.word(Uack).last_number == 1
 
 
 def test_custody_does_not_move_away_from_what_is_here_alone(alone):
@@ -69,19 +69,19 @@ def test_custody_does_not_move_away_from_what_is_here_alone(alone):
     assert net.frames(State) == []
     net.lose = lambda *flight: False
     net.run(10 * SECOND)
-    assert a.word(Welcome).lastseq == 1
+    assert a.word(Welcome).last_number == 1
 
 
 def test_a_welcome_counts_only_what_has_its_copy(alone):
     net, a, _ = alone()
     a.send(b"x")
     a.cut()
-    assert a.attach(1).lastseq == 0
+    assert a.attach(1).last_number == 0
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
     a.resend()
     net.run(SECOND)
-    assert a.word(Uack).lastseq == 1
+    assert a.word(Uack).last_number == 1
 
 
 def test_the_copy_of_a_station_that_does_not_serve_yet_does_not_count(alone):
@@ -120,7 +120,7 @@ def test_the_loss_of_one_station_loses_nothing_that_was_acknowledged(make_net):
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and target == 2
     a.send(b"x")
     net.run(SECOND)
-    assert a.word(Uack).lastseq == 1, "the third has it"
+    assert a.word(Uack).last_number == 1, "the third has it"
     net.held.clear()
     net.release()
     net.lose_station(1)

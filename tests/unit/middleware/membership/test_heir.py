@@ -42,13 +42,18 @@ def asleep(make_net):
 def test_what_is_held_serves_nobody_before_the_end_is_settled(asleep):
     net, a, _ = asleep()
     net.hand_over(1, 2)
-    assert net.disks[2].held.keys() == {(*a.mh, 0)}
+    assert net.disks[2].held.keys() == {(*a.host_id, 0)}
     assert states(net, a)[2] == []
     net.sent.clear()
-    for frame in (Probe(a.mh, 1), HandoffReq(a.mh, 5, 1, 0, 1), Accept(a.mh, 1), Cancel(a.mh, 1, 9)):
+    for frame in (
+        Probe(a.host_id, 1),
+        HandoffReq(a.host_id, 5, 1, 0, 1),
+        Accept(a.host_id, 1),
+        Cancel(a.host_id, 1, 9),
+    ):
         net.hand(3, 2, frame)
     assert net.frames(NoRec) == []
-    assert net.disks[2].held.keys() == {(*a.mh, 0)}
+    assert net.disks[2].held.keys() == {(*a.host_id, 0)}
     net.end(1, 2)
     assert net.disks[2].held == {}
     assert states(net, a)[2] == [("open", False)]
@@ -104,7 +109,7 @@ def test_positions_of_the_retired_station_are_translated(make_net, mutants, agai
     a.arrive(1)
     w.arrive(2)
     w.write(b"one", b"two", b"three")
-    a.c = a.in_hand - 1  # the application has acknowledged two; the station has not heard of it
+    a.cursor = a.in_hand - 1  # the application has acknowledged two; the station has not heard of it
     a.cut()
     net.run(20 * SECOND)
     net.hand_over(1, 2)
@@ -284,13 +289,13 @@ def test_parts_in_any_order_and_of_another_cut_make_no_other_spool(asleep):
     net.held.clear()
     net.hand(1, 2, parts[1])  # before its record
     net.hand(1, 2, adopt)
-    net.hand(1, 2, replace(parts[0], k=3))
-    net.hand(1, 2, replace(parts[0], i=-1))
-    net.hand(1, 2, replace(parts[0], i=2))
+    net.hand(1, 2, replace(parts[0], count=3))
+    net.hand(1, 2, replace(parts[0], index=-1))
+    net.hand(1, 2, replace(parts[0], index=2))
     net.hand(1, 2, parts[1])
     assert net.disks[2].held == {}
     net.hand(1, 2, parts[0])
-    assert net.disks[2].held.keys() == {(*a.mh, 0)}
+    assert net.disks[2].held.keys() == {(*a.host_id, 0)}
     before = dict(net.disks[2].spools)
     for frame in (adopt, *parts):
         net.hand(1, 2, frame)
@@ -305,7 +310,7 @@ def test_a_spool_whose_positions_do_not_ascend_is_refused(asleep):
     net.run(3 * SECOND)
     adopt = next(frame for _, _, frame in net.held if isinstance(frame, Adopt))
     one, two = [frame for _, _, frame in net.held if isinstance(frame, AdoptPart)][:2]
-    for frame in (adopt, replace(one, i=1), replace(two, i=0)):
+    for frame in (adopt, replace(one, index=1), replace(two, index=0)):
         net.hand(1, 2, frame)
     assert "bad-spool" in net.rejected()
     assert net.disks[2].held == {}
@@ -338,7 +343,7 @@ def test_a_join_that_was_confirmed_elsewhere_meanwhile_is_not_activated(make_net
     a.cut()
     net.run(20 * SECOND)
     net.hand_over(1, 2)
-    assert net.disks[2].held.keys() == {(*a.mh, a.e)}
+    assert net.disks[2].held.keys() == {(*a.host_id, a.epoch)}
     a.misses = ()
     a.arrive(3)
     net.end(1, 2)

@@ -37,7 +37,9 @@ WIDE = (COUNTER,) * (SLOT + 1)
 
 NOBODY = (3 << 32 | 77, 5)
 ITEM = SpoolItem(1, COUNTER, b"item", 4)
-IMAGE = Record(NOBODY, NATURAL, le=NATURAL, base=WIDE, sdep=WIDE, t_vector=WIDE, moved_to=(SLOT, NATURAL)).image()
+IMAGE = Record(
+    NOBODY, NATURAL, last_epoch=NATURAL, base=WIDE, send_floor=WIDE, arrival_vector=WIDE, moved_to=(SLOT, NATURAL)
+).image()
 GROUP = GroupView((1, 2, 3))
 
 
@@ -150,7 +152,7 @@ def test_what_a_host_cannot_have_seen_is_refused(three, frame):
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    a.say(replace(frame, e=a.e))
+    a.say(replace(frame, epoch=a.epoch))
     assert a.word(Refused).code == "bad-seen"
     assert net.records(2, a) == []
 
@@ -161,7 +163,7 @@ def test_what_a_host_says_of_slots_that_nobody_has_is_nothing(three):
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    a.say(Seen(a.e, ((2, 0), (SLOT, COUNTER)), 0, 0, ()))
+    a.say(Seen(a.epoch, ((2, 0), (SLOT, COUNTER)), 0, 0, ()))
     assert a.words(Welcome)
     assert len(net.records(2, a)[0].base) == net.cores[2].ledger.table.width
 
@@ -169,16 +171,16 @@ def test_what_a_host_says_of_slots_that_nobody_has_is_nothing(three):
 def test_seen_out_of_turn_says_nothing(three):
     net, a, w = three
     before = len(a.heard)
-    a.say(Seen(a.le + 1, ((2, COUNTER),), 0, 0, ()))
-    net.tick(2, lambda core: core.receive_host(w.channel, a.number, Seen(w.le, (), 0, 0, ())))
+    a.say(Seen(a.last_epoch + 1, ((2, COUNTER),), 0, 0, ()))
+    net.tick(2, lambda core: core.receive_host(w.channel, a.number, Seen(w.last_epoch, (), 0, 0, ())))
     net.tick(2, lambda core: core.receive_host(999, a.number, Seen(1, (), 0, 0, ())))
     assert len(a.heard) == before
 
 
-@pytest.mark.parametrize("vector", ["base", "sdep", "t_vector"])
+@pytest.mark.parametrize("vector", ["base", "send_floor", "arrival_vector"])
 def test_an_adopted_record_has_no_more_slots_than_there_are(three, vector):
     net, *_ = three
-    image = replace(IMAGE, base=(0,), sdep=(0,), t_vector=(0,))
+    image = replace(IMAGE, base=(0,), send_floor=(0,), arrival_vector=(0,))
     net.hand(1, 2, Adopt(replace(image, **{vector: WIDE}), 0, 0, 0))
     assert (net.rejected(), net.disks[2].held) == (["bad-adopt"], {})
     net.hand(1, 2, Adopt(image, 0, 0, 0))

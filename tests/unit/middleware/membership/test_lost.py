@@ -75,7 +75,7 @@ def test_a_host_that_was_never_told_where_it_stands_starts_at_the_end(three):
     w.write(b"x")
     a.hello(2)
     net.deliver()
-    a.say(Seen(a.e, (), 0, 0, ()))
+    a.say(Seen(a.epoch, (), 0, 0, ()))
     net.deliver()
     assert a.word(Welcome).gap
     assert a.got == [b"<gap>"]
@@ -88,8 +88,8 @@ def test_own_messages_that_no_station_has_are_named(three):
     a.send(b"sent")
     a.outbox.clear()
     net.lose_station(1)
-    welcome = net.admit(a, 2, stands=((2, 0),), tx=2, stored=(1,))
-    assert (welcome.lastseq, welcome.absent) == (2, (1, 2))
+    welcome = net.admit(a, 2, stands=((2, 0),), highest_sent=2, stored=(1,))
+    assert (welcome.last_number, welcome.absent) == (2, (1, 2))
     a.own = 2
     a.send(b"next")
     net.deliver()
@@ -109,8 +109,8 @@ def test_what_was_delivered_and_dropped_is_not_sent_again(three, mutants, absent
     net.run(60 * SECOND)
     assert net.rows == 0
     net.lose_station(1)
-    welcome = net.admit(a, 2, stands=((2, 0),), tx=1)
-    assert (welcome.lastseq, welcome.absent) == (1, absent)
+    welcome = net.admit(a, 2, stands=((2, 0),), highest_sent=1)
+    assert (welcome.last_number, welcome.absent) == (1, absent)
 
 
 def test_an_attached_host_is_asked_until_it_has_heard_of_its_losses(three):
@@ -123,11 +123,11 @@ def test_an_attached_host_is_asked_until_it_has_heard_of_its_losses(three):
     a.arrive(2)
     net.lose_station(1)
     assert a.words(Ask)
-    a.say(replace(net.seen(a, stored=(1,)), e=a.le))
+    a.say(replace(net.seen(a, stored=(1,)), epoch=a.last_epoch))
     assert a.word(Fates).absent == (1,)
     net.run(2 * SECOND)
     assert len(a.words(Ask)) > 1, "the answer may have been lost"
-    a.say(replace(net.seen(a), e=a.le))
+    a.say(replace(net.seen(a), epoch=a.last_epoch))
     asked = len(a.words(Ask))
     net.run(10 * SECOND)
     assert len(a.words(Ask)) == asked
@@ -171,7 +171,7 @@ def test_what_cannot_be_is_refused(three, said):
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    a.say(replace(said, e=a.e))
+    a.say(replace(said, epoch=a.epoch))
     assert a.word(Refused).code == "bad-seen"
     assert net.records(2, a) == []
 
@@ -189,8 +189,8 @@ def test_what_was_taken_counts_before_its_host_is_bound_again(make_net):
     net.tick(2, lambda core: core.release_station(1))
     net.run(30 * SECOND)
     assert [(net.disks[slot].rows, net.disks[slot].hosts[a.number].incarnation) for slot in (2, 3)] == [({}, 0)] * 2
-    welcome = net.admit(a, 3, stands=((2, 0),), tx=1)
-    assert (welcome.lastseq, welcome.absent) == (1, ())
+    welcome = net.admit(a, 3, stands=((2, 0),), highest_sent=1)
+    assert (welcome.last_number, welcome.absent) == (1, ())
     a.ack()
     net.run(5 * SECOND)
     entries = [net.disks[slot].hosts[a.number] for slot in (2, 3)]

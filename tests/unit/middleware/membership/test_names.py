@@ -116,7 +116,7 @@ def test_a_binding_that_comes_while_its_order_is_asked_for_is_no_reset(make_net)
     a.arrive(4)
     rows, net.held = net.held, []
     net.hold = lambda source, target, frame: isinstance(frame, HandoffNack)
-    a.hello(3, last=1, le=0)
+    a.hello(3, last=1, last_epoch=0)
     net.deliver()
     for flight in rows:
         net.hand(*flight)
@@ -167,7 +167,7 @@ def test_an_incarnation_that_nobody_can_bind_any_more_is_outlived(make_net):
     net.crash(2)
     net.start(2, linked=False)  # it says nothing again
     net.lose_station(1)
-    old = a.mh
+    old = a.host_id
     a.renew()
     a.arrive(3)
     net.run(10 * SECOND)
@@ -188,7 +188,7 @@ def test_a_newer_incarnation_is_not_outlived_by_the_one_that_is_known(three):
     a.arrive(2)
     net.run(20 * SECOND)
     assert net.disks[2].hosts[a.number].incarnation == known
-    assert [(record.mh, record.state) for record in net.records(2, a)] == [(a.mh, "open")]
+    assert [(record.host_id, record.state) for record in net.records(2, a)] == [(a.host_id, "open")]
     assert a.channel not in net.closed
 
 

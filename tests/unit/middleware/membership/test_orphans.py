@@ -22,7 +22,10 @@ from tests.mutation.harness import use_mutants
 
 def states(net, host) -> dict[int, list[tuple[int, str, bool]]]:
     """(attempt, state, linked) of all records of the host at the stations that are up."""
-    return {slot: [(record.arr, record.state, record.link) for record in net.records(slot, host)] for slot in net.cores}
+    return {
+        slot: [(record.arrival_epoch, record.state, record.link) for record in net.records(slot, host)]
+        for slot in net.cores
+    }
 
 
 @pytest.mark.parametrize(("mutants", "linked"), [((), False), (("no_claimed",), True)])
@@ -36,7 +39,7 @@ def test_all_note_where_the_host_of_a_lost_station_is_now(three, mutants, linked
     net.admit(a, 2, stands=((2, 0),))
     a.ack()
     net.run(10 * SECOND)
-    assert states(net, a) == {2: [(a.e, "open", linked)], 3: []}
+    assert states(net, a) == {2: [(a.epoch, "open", linked)], 3: []}
     noted = [(source, target) for source, target, frame in net.sent if isinstance(frame, Noted)]
     assert noted == ([] if mutants else [(3, 2)]), "the own station is asked without a frame"
 
@@ -55,7 +58,7 @@ def test_what_was_promised_to_a_lost_station_is_open_again(three):
     a.arrive(3)
     net.run(10 * SECOND)
     assert a.got == [b"x"]
-    assert states(net, a) == {2: [], 3: [(a.e, "open", False)]}
+    assert states(net, a) == {2: [], 3: [(a.epoch, "open", False)]}
 
 
 def test_an_older_record_at_the_station_that_admits_the_host_goes_too(three):
@@ -71,7 +74,7 @@ def test_an_older_record_at_the_station_that_admits_the_host_goes_too(three):
     net.admit(a, 2, stands=((2, 0),))
     a.ack()
     net.run(10 * SECOND)
-    assert states(net, a) == {2: [(a.e, "open", False)], 3: []}
+    assert states(net, a) == {2: [(a.epoch, "open", False)], 3: []}
 
 
 def promised_on(make_net):
@@ -101,7 +104,7 @@ def test_a_claim_meets_a_later_record_that_is_promised_on(make_net):
     assert not states(net, a)[1]
     a.arrive(4)
     net.run(10 * SECOND)
-    assert states(net, a) == {1: [], 3: [], 4: [(a.e, "open", False)]}
+    assert states(net, a) == {1: [], 3: [], 4: [(a.epoch, "open", False)]}
 
 
 @pytest.mark.parametrize("lost", [((1, 3),), ((1, 3), (4, 1))])
@@ -115,7 +118,7 @@ def test_a_claim_that_was_noted_meets_a_custody_that_was_on_its_way(make_net, lo
     net.run(2 * SECOND)
     net.lose = lambda source, target, frame: False
     net.run(30 * SECOND)
-    assert states(net, a) == {1: [], 3: [], 4: [(a.e, "open", False)]}
+    assert states(net, a) == {1: [], 3: [], 4: [(a.epoch, "open", False)]}
 
 
 def test_of_two_that_claim_a_host_the_later_attempt_has_it(three):
@@ -126,8 +129,8 @@ def test_of_two_that_claim_a_host_the_later_attempt_has_it(three):
     a.ack()
     before = states(net, a)
     net.sent.clear()
-    net.hand(2, 3, Claimed(a.mh, a.e - 1))
-    assert Claimed(a.mh, a.e) in net.frames(Claimed)
+    net.hand(2, 3, Claimed(a.host_id, a.epoch - 1))
+    assert Claimed(a.host_id, a.epoch) in net.frames(Claimed)
     assert net.frames(Noted) == []
     assert states(net, a) == before
 
@@ -139,7 +142,7 @@ def test_an_attempt_that_waits_here_is_over_when_the_host_is_elsewhere(three):
     net.hold = lambda source, target, frame: isinstance(frame, State)
     b.hello(2)
     waits = b.channel
-    net.hand(3, 2, Claimed(b.mh, b.e + 1))
+    net.hand(3, 2, Claimed(b.host_id, b.epoch + 1))
     assert net.closed[waits] == "the host is at another station"
 
 
@@ -153,7 +156,7 @@ def test_custody_that_points_to_a_station_whose_end_is_not_settled_is_kept(three
     net.crash(1)
     net.tick(2, lambda core: core.close_station(1, 0))
     before = states(net, a)
-    net.hand(3, 2, Claimed(a.mh, a.e + 1))
+    net.hand(3, 2, Claimed(a.host_id, a.epoch + 1))
     assert states(net, a) == before
     assert net.frames(Noted) == []
 
@@ -174,7 +177,7 @@ def test_an_unconfirmed_stay_asks_all_whether_the_host_has_been_elsewhere(three,
     net.lose = lambda source, target, frame: isinstance(frame, Cancel) and source == 1
     a.arrive(3)
     net.run(10 * SECOND)
-    assert states(net, a)[3] == [(a.e, "open", False)], "released by the station that is lost next"
+    assert states(net, a)[3] == [(a.epoch, "open", False)], "released by the station that is lost next"
     assert len(states(net, a)[2]) == 1
     net.lose_station(1)
     net.run(20 * SECOND)
@@ -192,7 +195,7 @@ def test_what_waited_for_released_of_a_lost_station_goes(three):
     net.lose = lambda *flight: False
     net.lose_station(1)
     net.run(10 * SECOND)
-    assert states(net, a) == {2: [], 3: [(a.e, "open", False)]}
+    assert states(net, a) == {2: [], 3: [(a.epoch, "open", False)]}
 
 
 # ---- what a message of such a host follows ----
@@ -284,12 +287,12 @@ def test_vectors_of_custody_name_nothing_that_exists_nowhere(three):
     a.send(b"alone")
     a.ack()
     a.arrive(2)
-    assert net.records(2, a)[0].sdep[1] == net.disks[1].streams[1].stored
+    assert net.records(2, a)[0].send_floor[1] == net.disks[1].streams[1].stored
     net.lose_station(1)
     cut = net.view(2).final[1].cut
     assert cut < net.disks[1].streams[1].stored
     (record,) = net.records(2, a)
-    assert (record.sdep[1], record.base[1]) == (cut, cut)
+    assert (record.send_floor[1], record.base[1]) == (cut, cut)
 
 
 def test_older_records_beside_the_newest_go_when_another_station_claims_one(three):
@@ -303,7 +306,7 @@ def test_older_records_beside_the_newest_go_when_another_station_claims_one(thre
     assert [(state, link) for _, state, link in states(net, a)[2]] == [("moved", False), ("open", False)]
     net.lose_station(1)
     net.run(60 * SECOND)
-    assert states(net, a) == {2: [(a.e, "open", False)], 3: []}
+    assert states(net, a) == {2: [(a.epoch, "open", False)], 3: []}
 
 
 @pytest.mark.parametrize(("mutants", "left"), [((), []), (("held_not_claimed",), [(0, "open", False)])])
@@ -328,4 +331,4 @@ def test_a_claim_that_the_retiring_station_did_not_answer_ends_what_its_heir_hol
     net.lose_station(2)
     net.end(1, 3)
     net.run(30 * SECOND)
-    assert states(net, a) == {3: left, 5: [(a.e, "open", False)]}
+    assert states(net, a) == {3: left, 5: [(a.epoch, "open", False)]}

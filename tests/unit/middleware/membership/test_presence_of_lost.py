@@ -92,7 +92,7 @@ def test_what_is_left_of_a_stay_from_before_keeps_nobody_attached(make_net, muta
     net.deliver()
     w.ack()
     net.deliver()
-    assert [record.le for record in net.records(2, w)] != [w.e - 1], "nobody has confirmed it"
+    assert [record.last_epoch for record in net.records(2, w)] != [w.epoch - 1], "nobody has confirmed it"
     net.lose_station(1)
     net.run(30 * SECOND)
     assert away(net, w) == [told]

@@ -72,7 +72,7 @@ def test_a_claim_of_a_position_at_the_retired_station_is_understood(make_net):
     a.arrive(1)
     w.arrive(2)
     w.write(b"one", b"two", b"three")
-    a.c = a.in_hand  # had and acknowledged by the application; the station has not heard of it
+    a.cursor = a.in_hand  # had and acknowledged by the application; the station has not heard of it
     a.cut()
     net.run(20 * SECOND)
     net.hand_over(1, 2)
@@ -89,7 +89,7 @@ def test_what_a_host_sends_after_follows_what_it_had_before(house):
     a.arrive(2)
     a.write(b"reply")
     assert w.got[-1] == b"reply"
-    assert net.records(2, a)[0].sdep[2] >= 3
+    assert net.records(2, a)[0].send_floor[2] >= 3
 
 
 def test_a_spool_goes_in_parts_that_may_be_lost_and_doubled(make_net):

@@ -106,8 +106,8 @@ class Rig:
     def epoch(self) -> int:
         return self.core.status()["epoch"]
 
-    def welcome(self, at: int = 0, lastseq: int = 0, gap: bool = False, window: int = 512, **more: Any) -> Welcome:
-        return Welcome(PROTOCOL_VERSION, self.epoch, lastseq, gap, at, 256 << 10, window, **more)
+    def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, window: int = 512, **more: Any) -> Welcome:
+        return Welcome(PROTOCOL_VERSION, self.epoch, last_number, gap, at, 256 << 10, window, **more)
 
     def attach(self, **said: Any) -> list[Any]:
         """Start if need be, and be welcomed. Returns the effects of the WELCOME's tick."""

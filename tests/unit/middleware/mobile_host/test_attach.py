@@ -48,9 +48,9 @@ def test_welcome_is_saved_before_the_first_acknowledgement(rig):
 
 def test_epoch_rises_with_every_attempt(rig):
     rig.tick(AgentCore.start)
-    assert rig.hello.e == 1
+    assert rig.hello.epoch == 1
     rig.tick(after=2 * SECOND)
-    assert rig.hello.e == 2
+    assert rig.hello.epoch == 2
 
 
 def test_stations_in_turn_two_seconds_each_then_a_pause(rig):
@@ -97,7 +97,7 @@ def test_last_station_comes_first_after_a_lost_session(rig):
     rig.attach(at=9)
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     assert rig.connects == [3]
-    assert (rig.hello.last, rig.hello.le, rig.hello.c) == (3, 2, 9)
+    assert (rig.hello.last, rig.hello.last_epoch, rig.hello.cursor) == (3, 2, 9)
 
 
 def test_short_sessions_back_off_after_the_first(rig):
@@ -169,7 +169,7 @@ def test_stale_goes_above_the_highest_epoch_on_the_same_connection(rig):
     rig.tick(AgentCore.start)
     rig.hear(Stale(41))
     assert rig.connects == []
-    assert rig.hello.e == 42
+    assert rig.hello.epoch == 42
     rig.hear(Stale(41))
     assert rig.sent() == []
 
@@ -181,7 +181,7 @@ def test_stale_for_ever_is_a_failed_attempt(rig):
         assert rig.connects == []
     rig.hear(Stale(40))
     assert rig.connects != []
-    assert rig.hello.e == 41
+    assert rig.hello.epoch == 41
 
 
 def test_epoch_is_saved_before_its_hello_and_goes_on_after_a_crash(rig):
@@ -189,7 +189,7 @@ def test_epoch_is_saved_before_its_hello_and_goes_on_after_a_crash(rig):
     rig.tick(after=2 * SECOND)
     assert Epoch(2) in facts(rig)
     rig.crash()
-    assert rig.hello.e == 3
+    assert rig.hello.epoch == 3
 
 
 def test_other_refusals_back_off(rig):
@@ -214,7 +214,7 @@ def test_suspend_stops_everything_and_resume_starts_again(rig):
     assert rig.core.next_deadline() is None
     assert rig.tick(after=10**12) == []
     rig.tick(AgentCore.resume)
-    assert (rig.hello.le, rig.hello.c, rig.hello.last) == (1, 4, 1)
+    assert (rig.hello.last_epoch, rig.hello.cursor, rig.hello.last) == (1, 4, 1)
 
 
 def test_network_change_reconnects_at_once(rig):
@@ -235,7 +235,7 @@ def test_detach_says_the_acknowledgements_and_goodbye(rig, make_item):
     assert rig.of(Disconnect) == [Disconnect(polite=True)]
     assert rig.core.status()["state"] == "off"
     rig.tick(AgentCore.resume)
-    assert rig.hello.c == 1
+    assert rig.hello.cursor == 1
 
 
 def test_leave_is_repeated_until_it_is_answered(rig):
@@ -267,5 +267,5 @@ def test_hello_says_what_is_durable(rig, make_item):
     rig.msg(3, 7)
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     assert Acked(1, 7) in facts(rig)
-    assert (rig.hello.c, rig.hello.una) == (7, 1)
-    assert rig.disk.c == 7
+    assert (rig.hello.cursor, rig.hello.first_unacked) == (7, 1)
+    assert rig.disk.cursor == 7

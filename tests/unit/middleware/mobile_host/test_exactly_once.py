@@ -29,7 +29,7 @@ class StreamModel:
         """Session -> number of log entries before its first."""
         self.at = {0: 0}
         self.sent = 0
-        self.lastseq = 0
+        self.last_number = 0
         self.stored: list[bytes] = []
         self.value = 0
         """Number of the last value of every topic; 0: there is none."""
@@ -38,13 +38,13 @@ class StreamModel:
         self._rng = rng
 
     def hello(self, frame: Hello) -> None:
-        if frame.le == self.session:
-            self.claim(frame.c)
+        if frame.last_epoch == self.session:
+            self.claim(frame.cursor)
         else:
-            assert frame.le == self.confirmed, "the agent names a session that was never welcomed"
-        self.session = frame.e
-        self.origin[frame.e] = self.base
-        self.at[frame.e] = self._rng.randrange(-50, 50)
+            assert frame.last_epoch == self.confirmed, "the agent names a session that was never welcomed"
+        self.session = frame.epoch
+        self.origin[frame.epoch] = self.base
+        self.at[frame.epoch] = self._rng.randrange(-50, 50)
         self.sent = self.base
 
     def claim(self, c: int) -> None:
@@ -134,20 +134,20 @@ class Run:
                 self.store(e, number, body, Kind.BROADCAST, "")
             case SendUp(TopicData(e, number, _, kind, topic, body)):
                 self.store(e, number, topic.encode() + body, kind, topic)
-            case SendUp(Seen(_, seen, ack, tx, doubtful)):
+            case SendUp(Seen(_, seen, ack, highest_sent, doubtful)):
                 self.said.append(dict(seen).get(1, 0))
                 assert (
                     max(model.base, self.said[-2])
                     <= self.said[-1]
                     <= sum(isinstance(one, int) for one in self.acknowledged)
                 )
-                assert ack <= model.lastseq <= tx
+                assert ack <= model.last_number <= highest_sent
                 assert not doubtful or max(doubtful) <= ack
 
     def store(self, e: int, number: int, what: bytes, kind: Kind, topic: str) -> None:
         model = self.model
-        if e == model.session and number == model.lastseq + 1:
-            model.lastseq = number
+        if e == model.session and number == model.last_number + 1:
+            model.last_number = number
             model.stored.append(what)
             self.answers.append(Uack(e, number, 1, number))
             low = self.rig.disk.incarnation & 0xFFFFFFFF
@@ -196,7 +196,7 @@ class Run:
                 self.hear(answer)
             elif self.rig.epoch == model.session:
                 stands = ((1, model.base),)
-                self.hear(self.rig.welcome(at=model.at[model.session], lastseq=model.lastseq, passed=stands))
+                self.hear(self.rig.welcome(at=model.at[model.session], last_number=model.last_number, passed=stands))
         elif core.status()["state"] == "open" and self.rig.epoch == model.session:
             self.hear(model.next_msg())
         else:

@@ -30,7 +30,12 @@ def test_reset_takes_a_new_incarnation_and_says_so(rig):
     assert rig.disk.incarnation not in (0, before)
     assert rig.receipts == [(1, "unknown"), (2, "renumbered")]
     assert rig.of(Receipt)[1].became == 1
-    assert (rig.hello.incarnation, rig.hello.last, rig.hello.le, rig.hello.c) == (rig.disk.incarnation, 1, 0, 0)
+    assert (rig.hello.incarnation, rig.hello.last, rig.hello.last_epoch, rig.hello.cursor) == (
+        rig.disk.incarnation,
+        1,
+        0,
+        0,
+    )
     assert isinstance(rig.take(), StateLost)
     rig.attach()
     assert [(frame.number, frame.body) for frame in rig.sent(Data)] == [(1, b"never on a link")]
@@ -78,10 +83,10 @@ def test_reset_again_and_again_backs_off(rig):
 def test_lastseq_above_the_own_numbers_means_that_the_state_went_back(rig):
     rig.tick(AgentCore.start)
     before = rig.core.status()["incarnation"]
-    rig.hear(rig.welcome(lastseq=20))
+    rig.hear(rig.welcome(last_number=20))
     assert "state-lost" in rig.reports
     assert rig.core.status()["incarnation"] != before
-    assert (rig.hello.le, rig.connects) == (0, [1])
+    assert (rig.hello.last_epoch, rig.connects) == (0, [1])
     assert not any(isinstance(fact, Welcomed) for fact in facts(rig))
 
 
@@ -89,7 +94,7 @@ def test_lastseq_of_numbers_that_were_never_on_a_link_means_the_same(rig):
     rig.submit(b"1")
     rig.crash()
     rig.submit(b"2")
-    rig.hear(rig.welcome(lastseq=2))
+    rig.hear(rig.welcome(last_number=2))
     assert rig.receipts == [(1, "renumbered"), (2, "renumbered")]
     rig.attach()
     assert [frame.body for frame in rig.sent(Data)] == [b"1", b"2"]

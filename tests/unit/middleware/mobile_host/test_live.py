@@ -33,13 +33,13 @@ def test_it_needs_no_acknowledgement_and_its_token_is_that_of_the_message_before
     rig.hear(live(0))
     first = rig.take()
     rig.ack(first)
-    assert (first.token, rig.disk.c) == (0, 0)
+    assert (first.token, rig.disk.cursor) == (0, 0)
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.hear(live(1))
     message, second = rig.take_all()
     assert isinstance(message, Delivered) and isinstance(second, LiveDelivered)
     rig.ack(second)
-    assert rig.disk.c == 1
+    assert rig.disk.cursor == 1
     event = event_of(second, lambda token: None)
     assert isinstance(event, Live)
     assert (event.sender, event.body, event.mail, event.topic, event.id) == ("other", b"x", False, None, (70, 2))

@@ -58,7 +58,7 @@ def test_seen_is_saved_with_the_position_that_it_follows_from(rig, make_item):
     rig.attach(passed=STANDS)
     rig.msg(0, 2, (1, make_item(2, 1)), (2, make_item(5, 3)))
     rig.ack(rig.take_all()[1])
-    assert (rig.disk.c, rig.disk.seen) == (2, {2: 1, 5: 3, 9: 0})
+    assert (rig.disk.cursor, rig.disk.seen) == (2, {2: 1, 5: 3, 9: 0})
     rig.crash()
     assert ask(rig).seen == ((2, 1), (5, 3), *STANDS)
 
@@ -139,7 +139,7 @@ def test_ack_and_tx_are_what_was_acknowledged_and_what_was_on_a_link(rig):
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.submit()
     frame = ask(rig)
-    assert (frame.ack, frame.tx, frame.stored) == (1, 3, (1,))
+    assert (frame.ack, frame.highest_sent, frame.stored) == (1, 3, (1,))
 
 
 def test_after_a_restart_it_says_what_may_have_been_on_a_link(rig):
@@ -153,8 +153,8 @@ def test_after_a_restart_it_says_what_may_have_been_on_a_link(rig):
     rig.crash()
     rig.submit()
     frame = ask(rig)
-    assert (frame.ack, frame.tx, frame.stored) == (1, 2, ())
-    rig.hear(rig.welcome(lastseq=2, absent=(2,)))
+    assert (frame.ack, frame.highest_sent, frame.stored) == (1, 2, ())
+    rig.hear(rig.welcome(last_number=2, absent=(2,)))
     assert [data.number for data in rig.sent(Data)] == [3, 4]
 
 
@@ -179,7 +179,7 @@ def test_stored_are_those_that_are_not_known_to_be_everywhere_though_one_came_ba
     assert ask(rig).stored == (2, 3, 4)
     rig.hear(Pong(3))
     assert ask(rig).stored == (2, 3, 4)
-    rig.reattach(at=7, lastseq=5)
+    rig.reattach(at=7, last_number=5)
     assert ask(rig).stored == (2, 3, 4, 5)
 
 
@@ -201,7 +201,7 @@ def test_absent_ones_are_lost_if_acknowledged_else_unknown_and_none_goes_out_aga
         rig.submit()
     rig.hear(Uack(1, 2, 1, 2))
     rig.submit()
-    rig.reattach(lastseq=5, absent=(1, 3, 5), at=9)
+    rig.reattach(last_number=5, absent=(1, 3, 5), at=9)
     assert rig.receipts == [(1, "lost"), (3, "unknown"), (4, "stored"), (5, "unknown")]
     assert rig.sent(Data) == []
     assert rig.disk.outbox == {}
@@ -213,7 +213,7 @@ def test_what_never_was_on_a_link_is_sent_after_the_absent_ones(rig):
     rig.submit(b"1")
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.submit(b"2")
-    rig.attach(lastseq=1, absent=(1,))
+    rig.attach(last_number=1, absent=(1,))
     assert rig.receipts == [(1, "unknown")]
     assert [(frame.number, frame.body) for frame in rig.sent(Data)] == [(2, b"2")]
 
@@ -224,7 +224,7 @@ def test_the_fate_of_a_message_is_told_once(rig):
     rig.hear(Uack(1, 1, 1, 1))
     rig.hear(Fates(1, (1,)), Fates(1, (1,)))
     assert rig.receipts == [(1, "lost")]
-    rig.reattach(lastseq=1, absent=(1,))
+    rig.reattach(last_number=1, absent=(1,))
     assert rig.receipts == []
 
 

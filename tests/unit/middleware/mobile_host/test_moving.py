@@ -97,7 +97,7 @@ def test_move_attaches_elsewhere_at_once_and_loses_nothing(rig, make_item):
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.hear(Move(()), after=10 * SECOND)
     assert rig.connects in ([2], [3])
-    assert (rig.hello.last, rig.hello.le, rig.hello.c) == (1, 1, 0)
+    assert (rig.hello.last, rig.hello.last_epoch, rig.hello.cursor) == (1, 1, 0)
     assert "other" in rig.core.status()["problem"]
     rig.submit(b"meanwhile")
     rig.attach()

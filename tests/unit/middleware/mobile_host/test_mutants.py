@@ -35,7 +35,7 @@ def welcome_late(rig, make_item) -> bool:
     rig.tick(lambda core: core.receive(rig.welcome(at=-4)), crash_at=2)
     acknowledged = left(rig, Ack)
     rig.crash()
-    return not acknowledged or (rig.hello.le, rig.hello.c) == (1, -4)
+    return not acknowledged or (rig.hello.last_epoch, rig.hello.cursor) == (1, -4)
 
 
 def c_late(rig, make_item) -> bool:
@@ -44,9 +44,9 @@ def c_late(rig, make_item) -> bool:
     rig.msg(0, 1, (1, make_item(2, 1)))
     given = rig.take()
     rig.tick(lambda core: core.ack(given.token), crash_at=1)
-    said = [frame.c for frame in left(rig, Ack)]
+    said = [frame.cursor for frame in left(rig, Ack)]
     rig.crash()
-    return not said or rig.hello.c >= said[-1]
+    return not said or rig.hello.cursor >= said[-1]
 
 
 def own_not_dropped(rig, make_item) -> bool:
@@ -86,7 +86,7 @@ def msg_before_welcome(rig, make_item) -> bool:
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.hear(Msg(9, 12, ()))
     rig.tick(after=2 * SECOND)
-    return rig.hello.c == 0
+    return rig.hello.cursor == 0
 
 
 def hand_kept(rig, make_item) -> bool:
@@ -125,9 +125,9 @@ def epoch_late(rig, make_item) -> bool:
     """No epoch is used again after a crash: a late HELLO of the former life would pass for the newer one."""
     rig.tick(AgentCore.start)
     rig.tick(after=2 * SECOND)
-    used = rig.hello.e
+    used = rig.hello.epoch
     rig.crash()
-    return rig.hello.e > used
+    return rig.hello.epoch > used
 
 
 def seen_not_saved(rig, make_item) -> bool:
@@ -150,7 +150,7 @@ def value_unheld(rig, make_item) -> bool:
     rig.msg(0, 1, (1, own), (1, Item(2, 3, "other", 7, 1, Kind.RETAINED, b"value", "t")))
     rig.ack(rig.take())
     rig.crash()
-    return rig.hello.c == 0
+    return rig.hello.cursor == 0
 
 
 def end_not_saved(rig, make_item) -> bool:

@@ -29,7 +29,7 @@ def test_presence_is_given_with_attempt_and_never_backwards(subscribed):
     ]  # fmt: skip
     assert {g.sender for g in given} == {"bob"}
     rig.ack(given[-1])
-    assert rig.disk.c == 9
+    assert rig.disk.cursor == 9
 
 
 def test_old_presence_alone_is_passed_and_acknowledged(subscribed):
@@ -67,7 +67,7 @@ def test_a_presence_value_older_than_what_was_given_is_not_given_and_holds_nothi
     change = rig.take()
     assert rig.take() is None
     rig.ack(change)
-    assert rig.disk.c == 3
+    assert rig.disk.cursor == 3
 
 
 # ---- subscriptions that ended ----
@@ -160,7 +160,7 @@ def test_an_end_outlives_what_was_in_hand_before_it(subscribed, shape):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
     rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
-    rig.reattach(at=5, lastseq=1)
+    rig.reattach(at=5, last_number=1)
     assert shape(rig.take_all()) == [SubscriptionEnded]
 
 
@@ -229,11 +229,11 @@ def test_crash_at_every_effect_loses_no_change_no_value_and_doubles_no_number(ma
         rig.crash()
         said = rig.hello
         stored = bool(frames)
-        rig.attach(at=10, lastseq=int(stored), ended=((1, 5, "t"),) if tick_cut > 2 else ())
+        rig.attach(at=10, last_number=int(stored), ended=((1, 5, "t"),) if tick_cut > 2 else ())
         frames += rig.sent(TopicData)
         if not rig.disk.highest:
             assert rig.submit_on(Kind.SUB) == 1
-        if said.c < 2:
+        if said.cursor < 2:
             rig.msg(10, 12, (12, rig.sub()), (12, rig.on(3, 1, Kind.RETAINED)))
         for one in rig.take_all():
             rig.ack(one)

@@ -52,7 +52,7 @@ def test_a_slow_handshake_continues_while_the_next_station_is_tried(rig):
     second = dial(rig, after=2 * SECOND)
     assert second.slot != first.slot and first.connection in second.keep
     report(rig, first, "established", after=SECOND)
-    assert rig.of(Connect)[-1].connection == first.connection and rig.hello.e == 3
+    assert rig.of(Connect)[-1].connection == first.connection and rig.hello.epoch == 3
     rig.hear(rig.welcome())
     assert status(rig, "station") == "s1" and status(rig, "round_trip") == 0.6
     assert rig.of(Connect)[-1].keep == ()
@@ -150,7 +150,7 @@ def test_timeouts_back_off_until_an_interrupted_transfer_completes(rig):
     for expected in (10, 40, 70, 130, 130):
         rig.attach()
         assert seconds_until_the_session_ends() == expected
-    rig.attach(lastseq=1)
+    rig.attach(last_number=1)
     next_timer(rig)
     rig.hear(Pong(0))
     rig.submit()

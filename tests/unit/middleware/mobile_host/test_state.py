@@ -35,7 +35,7 @@ START = (NewIncarnation(99, 3, False), Queued(1, None, b"a"), Queued(2, "bob", b
 
 def test_new_incarnation_starts_from_the_enrolling_station():
     image = image_of(*START, Welcomed(5, 4, -3, True, 0), NewIncarnation(100, 3, True))
-    assert (image.incarnation, image.last, image.le, image.c, image.highest) == (100, 3, 0, 0, 0)
+    assert (image.incarnation, image.last, image.last_epoch, image.cursor, image.highest) == (100, 3, 0, 0, 0)
     assert (image.outbox, image.epoch, image.gap, image.lost) == ({}, 4, True, True)
 
 
@@ -46,16 +46,16 @@ def test_highest_number_outlives_the_outbox():
 
 def test_what_may_have_been_on_a_link_is_the_highest_that_was():
     waiting = Queued(4, None, b"d", sent=False)
-    assert [image_of(*START, *more).tx for more in [(), (waiting,), (waiting, Sent(4))]] == [3, 3, 4]
+    assert [image_of(*START, *more).highest_sent for more in [(), (waiting,), (waiting, Sent(4))]] == [3, 3, 4]
     image = image_of(*START, waiting)
-    assert image_of(*image.snapshot()).tx == 3
+    assert image_of(*image.snapshot()).highest_sent == 3
 
 
 def test_of_a_state_of_a_former_release_all_may_have_been_on_a_link():
     tag, number, to, body, *_ = to_plain(Queued(1, None, b"a", sent=False))
-    assert image_of(from_plain([tag, number, to, body])).tx == 1
+    assert image_of(from_plain([tag, number, to, body])).highest_sent == 1
     *plain, _ = to_plain(Checkpoint(99, 1, 3, 0, 0, 7, False, False, 2))
-    assert image_of(from_plain(plain)).tx == 7
+    assert image_of(from_plain(plain)).highest_sent == 7
 
 
 def test_without_topics_a_former_release_can_read_it():
@@ -97,12 +97,12 @@ def test_the_list_of_stations_outlives_everything():
 
 def test_welcome_sets_the_session_and_trims():
     image = image_of(*START, Welcomed(5, 4, -3, False, 2))
-    assert (image.last, image.le, image.c, image.epoch, list(image.outbox)) == (5, 4, -3, 4, [3])
+    assert (image.last, image.last_epoch, image.cursor, image.epoch, list(image.outbox)) == (5, 4, -3, 4, [3])
 
 
 def test_c_of_another_session_is_not_taken():
     image = image_of(*START, Welcomed(5, 4, 0, False, 0), Acked(4, 7), Acked(3, 99))
-    assert image.c == 7
+    assert image.cursor == 7
 
 
 def test_late_acknowledgements_go_with_the_c_that_covers_them():

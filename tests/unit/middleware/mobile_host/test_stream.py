@@ -96,9 +96,9 @@ def test_c_is_the_position_before_the_first_unacknowledged(rig, make_item):
     rig.msg(0, 9, (2, make_item(2, 1)), (5, make_item(2, 2)))
     first, second = rig.take_all()
     rig.ack(first)
-    assert rig.disk.c == 4
+    assert rig.disk.cursor == 4
     rig.ack(second)
-    assert rig.disk.c == 9
+    assert rig.disk.cursor == 9
 
 
 def test_acknowledgement_is_cumulative_and_durable_with_the_flush(rig, make_item):
@@ -189,9 +189,9 @@ def test_given_but_not_acknowledged_is_not_given_again(rig, make_item):
     rig.msg(100, 105, (102, make_item(3, 1)), (104, make_item(2, 1)), (105, make_item(3, 2)))
     assert rig.bodies() == [b"3.2"]
     rig.ack(first)
-    assert rig.disk.c == 101
+    assert rig.disk.cursor == 101
     rig.ack(second)
-    assert rig.disk.c == 104
+    assert rig.disk.cursor == 104
 
 
 def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
@@ -200,9 +200,9 @@ def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
     given = rig.take()
     rig.tick(AgentCore.suspend)
     rig.ack(given)
-    assert rig.disk.c == 1
+    assert rig.disk.cursor == 1
     rig.tick(AgentCore.resume)
-    assert rig.hello.c == 1
+    assert rig.hello.cursor == 1
 
 
 def test_acknowledgement_behind_the_hello_is_late_and_leaves_c_alone(rig, make_item):
@@ -210,11 +210,11 @@ def test_acknowledgement_behind_the_hello_is_late_and_leaves_c_alone(rig, make_i
     rig.msg(0, 1, (1, make_item(2, 1)))
     given = rig.take()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    assert rig.hello.c == 0
+    assert rig.hello.cursor == 0
     rig.ack(given)
     assert saved(rig, LateAck) == [LateAck(2, 1)]
     rig.tick(after=2 * SECOND)
-    assert (rig.hello.le, rig.hello.c, rig.disk.c) == (1, 0, 0)
+    assert (rig.hello.last_epoch, rig.hello.cursor, rig.disk.cursor) == (1, 0, 0)
 
 
 def test_late_acknowledgement_survives_a_crash_and_counts_when_the_message_comes_back(rig, make_item):
@@ -229,7 +229,7 @@ def test_late_acknowledgement_survives_a_crash_and_counts_when_the_message_comes
     assert rig.bodies() == [b"2.2"]
     rig.tick(after=SECOND)
     assert rig.sent(Ack) == [Ack(rig.epoch, 52)]
-    assert rig.disk.c == 52
+    assert rig.disk.cursor == 52
     assert rig.disk.late == {}
 
 
@@ -240,10 +240,10 @@ def test_acknowledgement_between_welcome_and_replay_is_late_too(rig, make_item):
     rig.reattach(at=50)
     rig.ack(given)
     assert rig.disk.late == {(2, 1): None}
-    assert rig.disk.c == 50
+    assert rig.disk.cursor == 50
     rig.msg(50, 51, (51, make_item(2, 1)))
     rig.tick(after=SECOND)
-    assert (rig.disk.c, rig.disk.late) == (51, {})
+    assert (rig.disk.cursor, rig.disk.late) == (51, {})
 
 
 def test_late_acknowledgement_stays_until_the_new_c_is_durable(rig, make_item):
@@ -271,7 +271,7 @@ def test_what_fell_into_a_gap_is_forgotten_when_its_origin_goes_on(rig, make_ite
     rig.ack(third)
     assert saved(rig, LateAck) == []
     rig.ack(message)
-    assert (rig.disk.late, rig.disk.c) == ({}, 10)
+    assert (rig.disk.late, rig.disk.cursor) == ({}, 10)
 
 
 def test_late_acknowledgements_are_bounded(make_rig, make_item):

@@ -107,11 +107,11 @@ def test_a_subscription_is_given_in_its_place_and_acknowledged_by_position(subsc
     assert (change.kind, change.topic, change.own, change.id) == (Kind.SUB, "t", True, (1, 5))
     assert (message.topic, message.hlc, message.retained, message.own) == ("t", 70, False, False)
     rig.ack(before)
-    assert rig.disk.c == 4
+    assert rig.disk.cursor == 4
     rig.ack(change)
-    assert rig.disk.c == 6
+    assert rig.disk.cursor == 6
     rig.ack(message)
-    assert (rig.disk.c, rig.disk.seen) == (9, {1: 5, 2: 2, 9: 0})
+    assert (rig.disk.cursor, rig.disk.seen) == (9, {1: 5, 2: 2, 9: 0})
 
 
 @pytest.mark.parametrize("kind", [Kind.SUB, Kind.UNSUB, Kind.NOSUB])
@@ -123,7 +123,7 @@ def test_every_change_is_given_and_trims_the_outbox_with_the_c_that_covers_it(su
     assert (change.kind, change.body) == (kind, b"why" if kind is Kind.NOSUB else b"")
     rig.ack(change)
     assert rig.saved(OutboxTrimmed) == [OutboxTrimmed(1)]
-    assert (rig.disk.c, rig.disk.outbox) == (1, {})
+    assert (rig.disk.cursor, rig.disk.outbox) == (1, {})
 
 
 def test_changes_of_another_incarnation_of_this_host_pass_silently(subscribed):
@@ -140,11 +140,11 @@ def test_a_change_given_and_not_acknowledged_comes_once_in_this_process_and_agai
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
     rig.take()
-    rig.reattach(at=5, lastseq=1)
+    rig.reattach(at=5, last_number=1)
     rig.msg(5, 6, (6, rig.sub()))
     assert rig.take() is None
     rig.crash()
-    rig.attach(at=9, lastseq=1)
+    rig.attach(at=9, last_number=1)
     rig.msg(9, 10, (10, rig.sub()))
     assert shape(rig.take_all()) == [(Kind.SUB, (1, 5), False)]
 
@@ -158,10 +158,12 @@ def test_the_last_value_comes_behind_its_subscription(subscribed):
     change, value = rig.take_all()
     assert (value.retained, value.topic, value.hlc, value.id, value.place) == (True, "t", 9, (3, 1), (1, 2))
     rig.ack(change)
-    assert (rig.disk.c, rig.disk.late) == (1, {(1, 5): None}), "the change was acknowledged, its position is not passed"
+    assert (rig.disk.cursor, rig.disk.late) == (1, {(1, 5): None}), (
+        "the change was acknowledged, its position is not passed"
+    )
     assert rig.disk.seen == {9: 0}
     rig.ack(value)
-    assert (rig.disk.c, rig.disk.late) == (2, {})
+    assert (rig.disk.cursor, rig.disk.late) == (2, {})
     assert rig.disk.seen == {1: 5, 9: 0}, "of what was seen a last value says nothing"
 
 
@@ -170,13 +172,13 @@ def test_a_value_older_than_what_its_station_sent_before_drops_nothing(subscribe
     rig = subscribed
     rig.msg(0, 2, (1, rig.on(3, 4, Kind.TOPIC)), (2, rig.on(3, 5, Kind.TOPIC)))
     rig.take_all()
-    rig.reattach(at=10, lastseq=1)
+    rig.reattach(at=10, last_number=1)
     rig.msg(10, 13, (11, rig.sub()), (11, rig.on(3, 9, Kind.RETAINED)), (12, rig.on(3, 4, Kind.TOPIC)),
             (13, rig.on(3, 5, Kind.TOPIC)))  # fmt: skip
     given = rig.take_all()
     assert shape(given) == [(Kind.SUB, (1, 5), False), (Kind.RETAINED, (3, 9), True)]
     rig.ack(given[-1])
-    assert rig.disk.c == 13
+    assert rig.disk.cursor == 13
     assert rig.disk.seen[3] == 5
 
 
@@ -184,24 +186,24 @@ def test_the_same_value_replayed_is_not_given_again_and_another_one_is(subscribe
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     first = rig.take_all()
-    rig.reattach(at=10, lastseq=1)
+    rig.reattach(at=10, last_number=1)
     rig.msg(10, 11, (11, rig.sub()), (11, rig.on(3, 1, Kind.RETAINED)))
     assert rig.take() is None
-    rig.reattach(at=20, lastseq=1)
+    rig.reattach(at=20, last_number=1)
     rig.msg(20, 21, (21, rig.sub()), (21, rig.on(2, 8, Kind.RETAINED)))
     (other,) = rig.take_all()
     assert shape([other]) == [(Kind.RETAINED, (2, 8), True)]
     rig.ack(first[-1])
-    assert rig.disk.c == 20, "the value that came this time is not acknowledged"
+    assert rig.disk.cursor == 20, "the value that came this time is not acknowledged"
     rig.ack(other)
-    assert (rig.disk.c, rig.disk.late) == (21, {})
+    assert (rig.disk.cursor, rig.disk.late) == (21, {})
 
 
 def test_a_value_that_was_never_given_comes_again_without_its_subscription(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     rig.take()
-    rig.reattach(at=10, lastseq=1)
+    rig.reattach(at=10, last_number=1)
     rig.msg(10, 11, (11, rig.sub()), (11, rig.on(3, 1, Kind.RETAINED)))
     assert shape(rig.take_all()) == [(Kind.RETAINED, (3, 1), True)]
 
@@ -211,14 +213,14 @@ def test_a_value_that_follows_in_the_stream_this_time_holds_nothing_up(subscribe
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     given = rig.take_all()
-    rig.reattach(at=10, lastseq=1)
+    rig.reattach(at=10, last_number=1)
     rig.msg(10, 12, (11, rig.sub()), (12, rig.on(3, 1, Kind.RETAINED)))
     (news,) = rig.take_all()
     assert shape([news]) == [(Kind.RETAINED, (3, 1), False)]
     rig.ack(given[0])
-    assert rig.disk.c == 11
+    assert rig.disk.cursor == 11
     rig.ack(news)
-    assert rig.disk.c == 12
+    assert rig.disk.cursor == 12
 
 
 def test_the_position_given_counts_a_subscription_before_its_value(subscribed):
@@ -227,7 +229,7 @@ def test_the_position_given_counts_a_subscription_before_its_value(subscribed):
     places = []
     for _ in range(4):
         rig.submit_on(Kind.TOPIC)
-        places.append(rig.sent(TopicData)[-1].c)
+        places.append(rig.sent(TopicData)[-1].cursor)
         rig.take()
     assert places == [1, 2, 4, 9]
 
@@ -240,25 +242,25 @@ def test_late_acknowledgement_of_a_subscription_is_durable_and_its_value_comes_a
     rig.ack(value)
     assert rig.saved(LateAck) == [LateAck(1, 5)]
     rig.crash()
-    rig.attach(at=50, lastseq=1)
+    rig.attach(at=50, last_number=1)
     rig.msg(50, 51, (51, rig.sub()), (51, rig.on(3, 1, Kind.RETAINED)))
     (again,) = rig.take_all()
     assert shape([again]) == [(Kind.RETAINED, (3, 1), True)]
-    assert (rig.disk.c, rig.disk.late) == (50, {(1, 5): None})
+    assert (rig.disk.cursor, rig.disk.late) == (50, {(1, 5): None})
     rig.ack(again)
-    assert (rig.disk.c, rig.disk.late) == (51, {})
+    assert (rig.disk.cursor, rig.disk.late) == (51, {})
 
 
 def test_late_acknowledgements_of_both_hold_in_this_process(subscribed):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     value = rig.take_all()[-1]
-    rig.reattach(at=50, lastseq=1)
+    rig.reattach(at=50, last_number=1)
     rig.ack(value)
     rig.msg(50, 51, (51, rig.sub()), (51, rig.on(3, 1, Kind.RETAINED)))
     assert rig.take() is None
     rig.tick(after=SECOND)
-    assert (rig.disk.c, rig.disk.late) == (51, {})
+    assert (rig.disk.cursor, rig.disk.late) == (51, {})
 
 
 def test_crash_between_the_acknowledgements_gives_the_value_again_and_not_the_change(subscribed, shape):
@@ -266,8 +268,8 @@ def test_crash_between_the_acknowledgements_gives_the_value_again_and_not_the_ch
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     rig.ack(rig.take_all()[0])
     rig.crash()
-    assert rig.hello.c == 1
-    rig.attach(at=5, lastseq=1)
+    assert rig.hello.cursor == 1
+    rig.attach(at=5, last_number=1)
     rig.msg(5, 6, (6, rig.sub()), (6, rig.on(3, 1, Kind.RETAINED)))
     assert shape(rig.take_all()) == [(Kind.RETAINED, (3, 1), True)]
 

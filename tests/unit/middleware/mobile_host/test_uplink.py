@@ -29,9 +29,9 @@ def test_number_and_outbox_entry_are_saved_before_the_data(rig):
 def test_what_goes_on_a_link_later_is_said_durably_before(rig):
     rig.submit(b"1")
     rig.submit(b"2")
-    assert (rig.disk.tx, rig.disk.highest) == (0, 2)
+    assert (rig.disk.highest_sent, rig.disk.highest) == (0, 2)
     rig.attach()
-    assert rig.disk.tx == 2
+    assert rig.disk.highest_sent == 2
     effects = list(rig.effects)
     marked = next(i for i, e in enumerate(effects) if isinstance(e, Save) and Sent(2) in e.facts)
     assert marked < min(i for i, e in enumerate(effects) if isinstance(e, SendUp) and isinstance(e.frame, Data))
@@ -41,7 +41,7 @@ def test_outbox_goes_up_after_the_welcome_without_what_is_stored(rig):
     rig.attach()
     for body in (b"1", b"2", b"3"):
         rig.submit(body)
-    rig.reattach(at=7, lastseq=1)
+    rig.reattach(at=7, last_number=1)
     assert saved(rig, Welcomed)
     assert rig.sent() == [Ack(2, 7), Data(2, 2, 7, None, b"2"), Data(2, 3, 7, None, b"3")]
     assert rig.receipts == [(1, "stored")]
@@ -132,9 +132,9 @@ def test_data_says_what_was_given_when_it_was_queued(rig, make_item):
     rig.submit()
     rig.take()
     rig.submit()
-    assert rig.sent(Data)[-1].c == 9
+    assert rig.sent(Data)[-1].cursor == 9
     rig.reattach(at=20)
-    assert [frame.c for frame in rig.sent(Data)] == [20, 20, 20]
+    assert [frame.cursor for frame in rig.sent(Data)] == [20, 20, 20]
 
 
 def test_given_position_of_each_call(rig, make_item):
@@ -143,7 +143,7 @@ def test_given_position_of_each_call(rig, make_item):
     seen = []
     for _ in range(3):
         rig.submit()
-        seen += [frame.c for frame in rig.sent(Data)]
+        seen += [frame.cursor for frame in rig.sent(Data)]
         rig.take()
     assert seen == [1, 5, 9]
 

@@ -31,10 +31,10 @@ def test_closed_uplinks_take_nothing_and_say_why(duo):
 def test_the_reason_is_repeated_but_not_for_every_frame(duo):
     net, _, w = duo()
     net.tick(1, lambda core: core.set_uplinks("disk full"))
-    said = [waits(w.say(Data(w.le, 1, 0, None, b"x"))) for _ in range(10)]
+    said = [waits(w.say(Data(w.last_epoch, 1, 0, None, b"x"))) for _ in range(10)]
     assert said == [["disk full"], *[[]] * 9]
     net.run(net.settings.wait_interval)
-    assert waits(w.say(Data(w.le, 1, 0, None, b"x"))) == ["disk full"]
+    assert waits(w.say(Data(w.last_epoch, 1, 0, None, b"x"))) == ["disk full"]
 
 
 def test_closed_uplinks_close_nothing_else(duo):
@@ -105,7 +105,7 @@ def test_a_held_hello_goes_with_its_channel(make_net):
     a.cut()
     net.tick(1, lambda core: core.set_linked())
     assert not a.words(Welcome)
-    assert [record.mh[1] for record in net.records(1, a)] == [0]
+    assert [record.host_id[1] for record in net.records(1, a)] == [0]
 
 
 # ---- log full ----
@@ -192,7 +192,7 @@ def test_a_tick_that_could_not_be_stored_is_as_if_it_had_not_been(duo):
     net, a, w = duo()
     core = net.cores[1]
     core.begin(net.now, net.now)
-    core.receive_host(w.channel, w.number, Data(w.le, 1, w.in_hand, None, b"x"))
+    core.receive_host(w.channel, w.number, Data(w.last_epoch, 1, w.in_hand, None, b"x"))
     core.flush()
     net.restart(1)
     assert net.disks[1].streams[1].stored == net.disks[1].streams[1].floor

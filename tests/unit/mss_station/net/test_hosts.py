@@ -129,7 +129,7 @@ def test_attachments_are_limited_by_a_bucket_for_each_host(make_port: Callable[.
     for e in range(1, 6):
         port.router.arrive(A, "host:ann", hello("ann", e))
     port.router.arrive(B, "host:bob", hello("bob"))
-    assert [frame.e for channel, _, frame in port.drain() if channel == A] == [1, 2, 3]  # type: ignore[union-attr]
+    assert [frame.epoch for channel, _, frame in port.drain() if channel == A] == [1, 2, 3]  # type: ignore[union-attr]
     assert [(frame.code) for _, frame in port.told()] == ["rate", "rate"]  # type: ignore[union-attr]
     port.router.arrive(A, "host:ann", hello("ann", 9))
     assert port.drain(now=SECOND - 1) == []

@@ -29,7 +29,9 @@ from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
 from roamcast.transport.wire.host_fast import encode_item
 
 CHILD = Path(__file__).parent / "children" / "commits.py"
-RECORD: RecordImage = replace(runpy.run_path(str(CHILD))["RECORD"], state="open", arr=7, lastseq=40, shift=12)
+RECORD: RecordImage = replace(
+    runpy.run_path(str(CHILD))["RECORD"], state="open", arrival_epoch=7, last_number=40, shift=12
+)
 VIEW = View((1, 2, 3), {2: (3, (0, 9)), 3: (0, ())}, {2: Ending(3, 9, (4, 0))}, frozenset([3]), frozenset([2]))
 INVITATION = Invitation("k" * 40, 4, 1_000_000, Newcomer((1 << 64) - 1, "s" * 40))
 
@@ -125,7 +127,7 @@ def test_the_spool_of_a_held_record_is_nobody_elses(directory: Path, identity: S
 
 def test_the_heir_takes_the_spool_over_with_the_record(directory: Path, identity: StationIdentity) -> None:
     """Also under a record whose spool gets longer in the same tick, and if one is held again."""
-    ours = replace(RECORD, base_c=-3)
+    ours = replace(RECORD, base_cursor=-3)
     with Store.open(directory, identity) as store:
         hold(store)
         more = SpoolAdd(RECORD.key, ((10, 3, 7, 0, (0, 0)),), (SpoolItem(3, 7, b"seven", 5),))

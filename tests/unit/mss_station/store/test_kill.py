@@ -89,7 +89,9 @@ def check(directory: Path, identity: StationIdentity, reported: int) -> None:
         assert all(
             row.position == row.n and len(store.load_item(*row.id) or b"") == 3000 for row in image.rows.values()
         )
-        assert image.last_position == image.hlc == stored == sum(record.lastseq for record in image.records.values())
+        assert (
+            image.last_position == image.hlc == stored == sum(record.last_number for record in image.records.values())
+        )
         lines = [(n, 1, n, n % 5 + 1, (1, n)) for n in range(3, stored + 1, 3)]
         assert image.spools.get(COMMITS["KEY"], []) == lines
         last = LastValue(stored, (stored, 1, 0), 1, stored - 1, stored - 1, False)

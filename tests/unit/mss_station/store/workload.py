@@ -88,7 +88,7 @@ class Workload:
         self.image = DurableState()
         self.bytes_of: dict[MessageId, bytes] = {}
         hosts = [(rng_slot << 32 | 1, incarnation) for rng_slot, incarnation in ((0, 0), (1, 1), (2, (1 << 64) - 1))]
-        self.keys: list[RecordKey] = [(*mh, arr) for mh in hosts for arr in (0, 5, 9)]
+        self.keys: list[RecordKey] = [(*host_id, arrival_epoch) for host_id in hosts for arrival_epoch in (0, 5, 9)]
         self.makers = (
             *(self.put_row,) * 8,
             *(self.place_row,) * 3,
@@ -168,9 +168,13 @@ class Workload:
         return DropRows(slot, self.rng.randint(stream.floor, stream.stored)) if stream else None
 
     def put_record(self) -> Write:
-        number, incarnation, arr = self.rng.choice(self.keys)
+        number, incarnation, arrival_epoch = self.rng.choice(self.keys)
         image: RecordImage = any_instance(
-            self.rng, RecordImage, mh=(number, incarnation), arr=arr, base_c=self.rng.randrange(-9, 9)
+            self.rng,
+            RecordImage,
+            host_id=(number, incarnation),
+            arrival_epoch=arrival_epoch,
+            base_cursor=self.rng.randrange(-9, 9),
         )
         return PutRecord(image)
 
@@ -258,8 +262,10 @@ class Workload:
         return PutClock(self.rng.randrange(1 << 40))
 
     def put_held(self) -> Write:
-        number, incarnation, arr = self.rng.choice(self.keys)
-        image: RecordImage = any_instance(self.rng, RecordImage, mh=(number, incarnation), arr=arr)
+        number, incarnation, arrival_epoch = self.rng.choice(self.keys)
+        image: RecordImage = any_instance(
+            self.rng, RecordImage, host_id=(number, incarnation), arrival_epoch=arrival_epoch
+        )
         return PutHeld(self.rng.randrange(1, SLOTS), image)
 
     def drop_held(self) -> Write:

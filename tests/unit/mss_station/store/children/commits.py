@@ -64,28 +64,28 @@ from roamcast.mss_station.system.datadir import DirectoryLock
 
 KEY = (1 << 32, 5, 0)
 RECORD = RecordImage(
-    mh=KEY[:2],
-    arr=0,
+    host_id=KEY[:2],
+    arrival_epoch=0,
     state="open",
     prev=None,
     link=False,
-    t_vector=(),
-    t_position=0,
+    arrival_vector=(),
+    arrival_position=0,
     ready=True,
-    le=0,
-    sess=0,
-    ep=0,
+    last_epoch=0,
+    session_epoch=0,
+    highest_epoch=0,
     base=(),
-    base_c=0,
+    base_cursor=0,
     closed=False,
-    lastseq=0,
+    last_number=0,
     last_id=(0, 0),
-    sdep=(),
+    send_floor=(),
     moved_to=None,
-    succ_ok=False,
+    successor_spooled=False,
     join=False,
     gap=False,
-    exp_acked=False,
+    expiry_acked=False,
     ephemeral=False,
     away_since=0,
 )
@@ -136,7 +136,7 @@ def make_last(n: int) -> list[Write]:
 
 def make_group(n: int) -> list[Write]:
     """What the tick that ends with row n changes of the group: one record is held, with a spool of one."""
-    held, before = replace(RECORD, arr=n + 1, away_since=n), (*KEY[:2], n - 2)
+    held, before = replace(RECORD, arrival_epoch=n + 1, away_since=n), (*KEY[:2], n - 2)
     return [
         PutView(View((1, 2), {2: (1, (0, n))}, {2: Ending(1, n, (n, 0))}, frozenset([2]))),
         PutReservation(n % 2 + 3, n),
