@@ -1,1 +1,1 @@
-"""Benchmarks; run them with `python3 dev.py bench`."""
+"""Benchmarks. Run them with `python3 dev.py bench`; docs/internals/benchmarks.md describes each one."""

@@ -1,16 +1,7 @@
-"""``python3 dev.py bench``: what the station costs, side by side with bare pyzmq, in one run.
+"""The command line of the benchmarks: `python3 dev.py bench`, or `python -m benchmarks`.
 
-Real sockets on loopback with CURVE, real SQLite stores, real processes. Rounds of the station and of the baseline go in
-turn, and the best of each counts, for other work on the machine makes single figures worthless: read the ratios.
-``--lan`` measures the replicated configuration instead, partly in virtual time, and the setting `copies`; ``--log`` the
-delivery log; ``--audit`` the audit of such logs, beside Spark's own shuffle and sort, and DuckDB; ``--topics`` messages
-on topics, subscriptions, rights, presence, and mail by number of stations; ``--live`` live messages against offered
-load, and floods; ``--publish`` broadcasts between stations on DEALERs and by PUB/SUB. Exit codes: 0 done; 1 the bytes
-of header or what is logged of a message depend on the number of hosts, or the bytes of header on that of topics, a
-message was lost, a live one late, stations do not come to hold the same, or an audit takes more than its gate; 3 it
-could not be run.
-
-``--links`` compares Roamcast with MQTT on shaped links; it exits with 1 if a Roamcast transfer fails.
+Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each. Other load on the
+machine distorts absolute figures much more than the ratios between them.
 """
 
 from __future__ import annotations
@@ -54,78 +45,83 @@ from benchmarks.child import ChildFailed, Json
 from benchmarks.plan import Plan, default_plan, quick_plan
 from examples.support.cluster import CommandFailed
 
-LIMIT_S, LONG_LIMIT_S = 540, 1_200
-JUDGED = lan.NotEqual, log_cost.NotFlat, topic_costs.HeadersDiffer
-"""What was measured is not as it should be."""
+LIMIT_S = 540
+LONG_LIMIT_S = 1_200
+CHECK_FAILURES = lan.NotConverged, log_cost.LogGrowsWithHosts, topic_costs.HeadersDiffer
+"""Errors that mean a failed check (exit code 1), as opposed to a run that could not finish (exit code 3)."""
 
 BUSY = 0.7
-"""Load per core from which on the figures are called noisy."""
+"""Load average per core above which the output warns of noisy figures."""
 
+EPILOG = """\
+exit codes:
+  0  success
+  1  a check failed: a message was lost, duplicated, reordered or late; a header or the
+     delivery log grew with the number of hosts or topics; causal headers exceeded
+     8 + 2 x stations bytes; stations did not converge; or the audit exceeded its CPU limit
+  2  usage error
+  3  the benchmark could not run
+"""
 
 Measure = Callable[[Path, Plan], Json]
 
 
-class TookTooLong(Exception):
-    """The whole run has a limit."""
+class TimeLimitExceeded(Exception):
+    """The run exceeded its time limit."""
 
 
-def options(arguments: list[str]) -> argparse.Namespace:
-    """Read the command line; wrong use ends the process with 2."""
+def parse_arguments(arguments: list[str]) -> argparse.Namespace:
+    """Parse the command line, or exit with code 2."""
     parser = argparse.ArgumentParser(
         prog="dev.py bench",
-        description="CPU, latency, handoff time, memory and header bytes of stations, beside bare pyzmq in the same "
-        "run. Exit code 1: the bytes of header depend on the number of hosts, a handoff lost something, or stations "
-        "do not come to hold the same, or causal headers are above 8 + 2 x stations; 3: it could not be run.",
+        description="Measure a station's CPU, latency, handoff time, memory and header sizes against a bare\n"
+        "pyzmq relay, or run one of the other benchmarks below.",
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--quick", action="store_true", help="about a minute: fewer and shorter rounds")
-    parser.add_argument("--hosts", default="100,1000", help="fan-outs to measure, with commas (default %(default)s)")
+    parser.add_argument("--quick", action="store_true", help="run fewer and shorter rounds")
     parser.add_argument(
-        "--lan",
-        action="store_true",
-        help="instead: one recovery and one change of the configuration, and what the setting copies costs",
+        "--hosts", default="100,1000", help="comma-separated host counts for the fan-out rounds (default: %(default)s)"
     )
     parser.add_argument(
-        "--log", action="store_true", help="instead: the delivery log, beside the same ticks without it"
+        "--json",
+        type=Path,
+        default=Path("bench.json"),
+        metavar="FILE",
+        help="file for all results (default: %(default)s)",
     )
-    parser.add_argument(
-        "--audit", action="store_true", help="instead: the audit of large logs on Spark, in one process, and peers"
-    )
-    parser.add_argument(
-        "--topics", action="store_true", help="instead: topics, subscriptions, rights, presence; mail by stations"
-    )
-    parser.add_argument(
-        "--headers", action="store_true", help="instead: causal headers by number of stations and by who sends"
-    )
-    parser.add_argument(
-        "--live", action="store_true", help="instead: live messages against offered load, and what floods do"
-    )
-    parser.add_argument(
-        "--publish", action="store_true", help="instead: broadcasts between stations, DEALERs beside PUB/SUB"
-    )
-    parser.add_argument(
-        "--clusters", action="store_true", help="instead: one flat cluster beside composite ones, for many stations"
-    )
-    parser.add_argument(
+    modes = parser.add_argument_group("other benchmarks (choose one)")
+    for flag, description in {
+        "--lan": "configuration replication: recovery and propagation; latency cost of the setting `copies`",
+        "--log": "CPU and bytes per delivery log event",
+        "--audit": "the audit on Spark and in one process, against a Spark sort and DuckDB",
+        "--topics": "topics, subscriptions, permissions, presence and direct messages",
+        "--headers": "causal header size by station count and traffic pattern",
+        "--live": "latency and loss of live messages by offered load, and under floods",
+        "--publish": "broadcasts between stations over DEALER sockets and over PUB/SUB",
+        "--clusters": "load per station in a flat group and in composite clusters",
+    }.items():
+        modes.add_argument(flag, action="store_true", help=description)
+    modes.add_argument(
         "--links",
         nargs="*",
         choices=list(links.LINKS),
         metavar="PROFILE",
-        help="instead: attach time, goodput and reconnects on shaped links, beside paho-mqtt with mosquitto "
+        help="attach time, goodput and reconnects on shaped links, against paho-mqtt with mosquitto "
         f"(default: all of {', '.join(links.LINKS)})",
     )
-    parser.add_argument("--json", type=Path, default=Path("bench.json"), metavar="FILE", help="default %(default)s")
-    given = parser.parse_args(arguments)
+    args = parser.parse_args(arguments)
     try:
-        given.hosts = tuple(int(number) for number in given.hosts.split(","))
+        args.hosts = tuple(int(number) for number in args.hosts.split(","))
     except ValueError:
-        parser.error("--hosts: numbers with commas between them")
-    if not all(2 <= number <= 5_000 for number in given.hosts):
-        parser.error("--hosts: from 2 to 5000")
-    return given
+        parser.error("--hosts takes comma-separated integers, such as 100,1000")
+    if not all(2 <= number <= 5_000 for number in args.hosts):
+        parser.error("--hosts: each count must be between 2 and 5000")
+    return args
 
 
 def machine() -> Json:
-    """Where this was measured."""
+    """Describe the machine and the library versions."""
     return {
         "python": platform.python_version(),
         "system": platform.platform(),
@@ -137,138 +133,139 @@ def machine() -> Json:
 
 
 def load_line(when: str) -> str:
-    """The load average, and what to think of the figures under it."""
-    load, cores = os.getloadavg()[0], os.cpu_count() or 1
+    """Format the load average, with a warning if the machine is busy."""
+    load = os.getloadavg()[0]
+    cores = os.cpu_count() or 1
     line = f"load average {when}: {load:.2f} on {cores} cores"
     if load > BUSY * cores:
         line += ". WARNING: the machine is busy; figures are noisy, compare ratios only"
     return line
 
 
-def measure(home: Path, plan: Plan) -> Json:
-    """All sections."""
+def measure(workdir: Path, plan: Plan) -> Json:
+    """Run the default benchmark."""
     return {
-        "fan_out": [fan_out.measure(home, hosts, plan) for hosts in plan.hosts],
-        "latency": latency.paths(home, plan),
-        "agents": latency.agents(home, plan),
-        "headers": [headers.measure(home, hosts, plan) for hosts in plan.headers_at],
+        "fan_out": [fan_out.measure(workdir, hosts, plan) for hosts in plan.hosts],
+        "latency": latency.paths(workdir, plan),
+        "agents": latency.agents(workdir, plan),
+        "headers": [headers.measure(workdir, hosts, plan) for hosts in plan.headers_at],
     }
 
 
-def chosen(given: argparse.Namespace) -> tuple[Measure, Callable[[Json], str], Callable[[Json], bool]]:
-    """What is measured, its tables, and whether it is as it should be."""
-    if given.links is not None:
-        names = given.links or list(links.LINKS)
-        return lambda home, plan: links.measure(home, plan, names, given.quick), link_tables.report, links.is_good
-    if given.lan:
-        return measure_lan, lan_tables.report, lambda found: True
-    if given.log:
-        return lambda home, plan: {"log": log_cost.measure(home, plan)}, log_cost.report, lambda found: True
-    if given.headers:
-        return measure_headers, lambda found: causal_headers.report(found["headers"]), are_within_bound
-    if given.topics:
-        return measure_topics, topic_tables.report, lambda found: True
-    if given.live:
-        return measure_live, live_tables.report, lambda found: live_flood.is_good(found["flood"])
-    if given.publish:
-        return publish.measure, publish.report, lambda found: True
-    if given.clusters:
-        return cluster_load.measure, cluster_tables.report, lambda found: True
-    if given.audit:
+def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json], str], Callable[[Json], bool]]:
+    """Return the selected benchmark's functions: (measure, format the results, check the results)."""
+    if args.links is not None:
+        names = args.links or list(links.LINKS)
+        return lambda workdir, plan: links.measure(workdir, plan, names, args.quick), link_tables.report, links.passed
+    if args.lan:
+        return measure_lan, lan_tables.report, lambda results: True
+    if args.log:
+        return lambda workdir, plan: {"log": log_cost.measure(workdir, plan)}, log_cost.report, lambda results: True
+    if args.headers:
+        return measure_headers, lambda results: causal_headers.report(results["headers"]), are_within_bound
+    if args.topics:
+        return measure_topics, topic_tables.report, lambda results: True
+    if args.live:
+        return measure_live, live_tables.report, lambda results: live_flood.passed(results["flood"])
+    if args.publish:
+        return publish.measure, publish.report, lambda results: True
+    if args.clusters:
+        return cluster_load.measure, cluster_tables.report, lambda results: True
+    if args.audit:
         from benchmarks import audit, audit_tables
 
-        return audit.measure, audit_tables.report, audit_tables.is_good
-    return measure, report, is_good
+        return audit.measure, audit_tables.report, audit_tables.passed
+    return measure, report, passed
 
 
-def measure_headers(home: Path, plan: Plan) -> Json:
-    """The section of --headers."""
+def measure_headers(workdir: Path, plan: Plan) -> Json:
+    """Run the benchmark of `--headers`."""
     return {"headers": causal_headers.measure(plan)}
 
 
-def are_within_bound(found: Json) -> bool:
-    """The verdict of --headers."""
-    return causal_headers.is_good(found["headers"])
+def are_within_bound(results: Json) -> bool:
+    """Return whether the results of `--headers` pass."""
+    return causal_headers.passed(results["headers"])
 
 
-def measure_lan(home: Path, plan: Plan) -> Json:
-    """The sections of --lan."""
-    return {"lan": lan.measure(home, plan), "copies": latency.copies(home, plan)}
+def measure_lan(workdir: Path, plan: Plan) -> Json:
+    """Run the benchmarks of `--lan`."""
+    return {"lan": lan.measure(workdir, plan), "copies": latency.copies(workdir, plan)}
 
 
-def measure_topics(home: Path, plan: Plan) -> Json:
-    """The sections of --topics."""
+def measure_topics(workdir: Path, plan: Plan) -> Json:
+    """Run the benchmarks of `--topics`."""
     return {
-        "headers": topic_costs.headers(home, plan),
-        "subscribing": topic_costs.subscribing(home, plan),
-        "attaching": topic_costs.attaching(home, plan),
-        "revoking": topic_costs.revoking(home, plan),
-        "presence": topic_costs.presence(home, plan),
-        "mail": mail_rate.measure(home, plan),
-        "fan": topic_fan.measure(home, plan),
+        "headers": topic_costs.headers(workdir, plan),
+        "subscribing": topic_costs.subscribing(workdir, plan),
+        "attaching": topic_costs.attaching(workdir, plan),
+        "revoking": topic_costs.revoking(workdir, plan),
+        "presence": topic_costs.presence(workdir, plan),
+        "mail": mail_rate.measure(workdir, plan),
+        "fan": topic_fan.measure(workdir, plan),
     }
 
 
-def measure_live(home: Path, plan: Plan) -> Json:
-    """The sections of --live."""
-    load = [live_load.measure(home, stations, plan) for stations in plan.live_stations]
-    return {"load": load, "flood": live_flood.measure(home, load[0]["capacity"][live_load.STATION], plan)}
+def measure_live(workdir: Path, plan: Plan) -> Json:
+    """Run the benchmarks of `--live`."""
+    load = [live_load.measure(workdir, stations, plan) for stations in plan.live_stations]
+    return {"load": load, "flood": live_flood.measure(workdir, load[0]["capacity"][live_load.STATION], plan)}
 
 
-def report(found: Json) -> str:
-    """All tables of `measure`."""
-    agents = found["agents"]
+def report(results: Json) -> str:
+    """Format the results of the default benchmark."""
+    agents = results["agents"]
     return "\n".join(
         [
-            tables.fan_out(found["fan_out"]),
-            tables.split(found["fan_out"]),
-            tables.latency(found["latency"], agents),
+            tables.fan_out(results["fan_out"]),
+            tables.split(results["fan_out"]),
+            tables.latency(results["latency"], agents),
             tables.handoff(agents["handoff"]),
-            tables.memory(found["fan_out"]),
-            tables.headers(found["headers"], found["fan_out"]),
+            tables.memory(results["fan_out"]),
+            tables.headers(results["headers"], results["fan_out"]),
         ]
     )
 
 
-def give_up(*_: object) -> None:
-    """The alarm of the run's limit."""
-    raise TookTooLong("not done in the time that is set")
+def on_alarm(*_: object) -> None:
+    """Handle SIGALRM, which marks the end of the time limit."""
+    raise TimeLimitExceeded("the run exceeded its time limit; try --quick or a less busy machine")
 
 
 def main(arguments: list[str]) -> int:
-    """Measure, print, write. Returns the exit code."""
-    given = options(arguments)
-    plan = (quick_plan if given.quick else default_plan)(given.hosts)
-    signal.signal(signal.SIGALRM, give_up)
+    """Run the selected benchmark, print its tables, write the JSON file and return the exit code."""
+    args = parse_arguments(arguments)
+    plan = (quick_plan if args.quick else default_plan)(args.hosts)
+    signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    long = given.audit or given.topics or given.live or given.headers or given.clusters
+    long = args.audit or args.topics or args.live or args.headers or args.clusters
     signal.alarm(LONG_LIMIT_S if long else LIMIT_S)
     plan.say(load_line("before"))
-    home = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
+    workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
     try:
-        work, tables_of, is_as_it_should = chosen(given)
-        found = {"machine": machine(), **work(home, plan)}
-    except (ChildFailed, CommandFailed, TookTooLong, *JUDGED) as error:
-        print(f"bench: {error}\nbench: what the processes said is in {home}", file=sys.stderr)
-        return 1 if isinstance(error, JUDGED) else 3
+        work, format_results, check = select_benchmark(args)
+        results = {"machine": machine(), **work(workdir, plan)}
+    except (ChildFailed, CommandFailed, TimeLimitExceeded, *CHECK_FAILURES) as error:
+        print(f"bench: {error}\nbench: the process logs are in {workdir}", file=sys.stderr)
+        return 1 if isinstance(error, CHECK_FAILURES) else 3
     except BaseException:  # interrupted
-        shutil.rmtree(home)
+        shutil.rmtree(workdir)
         raise
     signal.alarm(0)
-    shutil.rmtree(home)
-    given.json.write_text(json.dumps(found, indent=1) + "\n")
-    about = found["machine"]
+    shutil.rmtree(workdir)
+    args.json.write_text(json.dumps(results, indent=1) + "\n")
+    info = results["machine"]
     print(
-        f"Python {about['python']}, pyzmq {about['pyzmq']}, libzmq {about['libzmq']}, {about['system']}\n"
-        f"{load_line('after')}\n\n{tables_of(found)}\nall figures: {given.json}"
+        f"Python {info['python']}, pyzmq {info['pyzmq']}, libzmq {info['libzmq']}, {info['system']}\n"
+        f"{load_line('after')}\n\n{format_results(results)}\nall figures: {args.json}"
     )
-    return 0 if is_as_it_should(found) else 1
+    return 0 if check(results) else 1
 
 
-def is_good(found: Json) -> bool:
-    """Whether nothing was lost, and the bytes of header do not depend on the number of hosts."""
-    moved = found["agents"]["handoff"]
-    return tables.headers_are_equal(found["headers"]) and not any(
+def passed(results: Json) -> bool:
+    """Return whether delivery was correct during handoffs and header sizes are independent of the host count."""
+    moved = results["agents"]["handoff"]
+    return tables.headers_are_equal(results["headers"]) and not any(
         moved[fault] for fault in ("lost", "doubled", "disordered")
     )
 

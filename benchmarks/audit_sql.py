@@ -1,8 +1,7 @@
-"""DuckDB as a peer: sorting the deliveries, and those checks of the audit that can be said in a query.
+"""DuckDB baselines for the audit: sorting the deliveries, and the checks that fit in one SQL query.
 
-The query looks at less than the audit does: that nobody was given a message twice, that each sender's messages came in
-the order of its own numbers, and how many rows came behind one with a later clock, without asking whether the two are
-in happened-before.
+The query checks less than the audit. It finds duplicates and violations of per-sender FIFO order, and counts deliveries
+that follow one with a later clock, without testing whether the two are causally related.
 """
 
 from __future__ import annotations
@@ -12,24 +11,24 @@ from pathlib import Path
 THREADS = 2
 
 CHECKS = """
-with given as (
+with deliveries as (
     select d.client, d.place, d.slot, d.n, m.client as sender, m.number, m.hlc
     from read_parquet('{deliveries}') d join read_parquet('{messages}') m using (slot, n)
-), told as (
+), compared as (
     select
         number - lag(number) over (partition by client, sender order by place) as step,
         hlc < max(hlc) over before as late
-    from given
+    from deliveries
     window before as (partition by client order by place rows between unbounded preceding and 1 preceding)
 )
 select count(*), count(*) filter (step <= 0), count(*) filter (late),
-    (select count(*) from (select 1 from given group by client, slot, n having count(*) > 1))
-from told
+    (select count(*) from (select 1 from deliveries group by client, slot, n having count(*) > 1))
+from compared
 """
 
 
 def sort(deliveries: Path) -> None:
-    """Sort by (host, place) into a table."""
+    """Sort the deliveries by (host, place) into a table."""
     import duckdb  # type: ignore[import-not-found]
 
     with duckdb.connect(config={"threads": THREADS}) as database:
@@ -37,7 +36,7 @@ def sort(deliveries: Path) -> None:
 
 
 def checks(deliveries: Path, messages: Path) -> tuple[int, int, int, int]:
-    """(rows, out of order by sender, behind a later clock, given more than once)."""
+    """Return the counts of (rows, FIFO violations, clock inversions, duplicates)."""
     import duckdb
 
     with duckdb.connect(config={"threads": THREADS}) as database:

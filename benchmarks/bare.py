@@ -1,7 +1,8 @@
-"""The baseline: a bare pyzmq relay. What comes from a host goes to every host, here and behind the peers.
+"""The baseline: a minimal pyzmq relay that forwards each message to all hosts, local and behind its peers.
 
-``python -m bench.bare [--plain]``: ROUTERs with CURVE (or none), poll, drain, two sends per peer with one shared frame:
-the cheapest form there is. No order, no store, no acknowledgement, no check of keys; a full queue drops silently.
+Run as `python -m benchmarks.bare [--plain]`. It uses ROUTER sockets with CURVE (none with `--plain`) and shares one
+frame among all recipients. It has no ordering, storage, acknowledgements or key checks, and drops messages when a queue
+is full.
 """
 
 from __future__ import annotations
@@ -45,12 +46,12 @@ class Relay:
         return socket, f"tcp://127.0.0.1:{port}"
 
     def hello(self) -> Json:
-        """Where to connect, and the key."""
+        """Return the relay's endpoints and public key."""
         key = None if self.keys is None else self.keys.public
         return {"hosts": self.hosts_endpoint, "stations": self.stations_endpoint, "key": key}
 
     def connect(self, endpoint: str, key: str) -> Json:
-        """Connect to a peer; what comes from hosts goes there too."""
+        """Connect to a peer, and forward the local hosts' messages to it."""
         dealer = self._context.socket(zmq.DEALER)
         set_client(dealer, generate(), key)
         dealer.connect(endpoint)
@@ -70,7 +71,8 @@ class Relay:
                 self._drain(self._stations, [])
 
     def _drain(self, source: zmq.Socket[bytes], dealers: list[zmq.Socket[bytes]]) -> None:
-        recv, send = source.recv, self._hosts.send
+        recv = source.recv
+        send = self._hosts.send
         for _ in range(DRAIN_MAX):
             try:
                 channel = recv(zmq.NOBLOCK)
@@ -90,7 +92,7 @@ class Relay:
                 send(shared, 0, False)
 
     def stop(self) -> None:
-        """Let `run` return."""
+        """Make `run` return."""
         self._running = False
 
     def close(self) -> None:

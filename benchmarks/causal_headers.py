@@ -1,8 +1,8 @@
-"""Bytes of causal header of a message between stations, by number of stations and by who sends.
+"""Size of the causal header between stations, by number of stations and traffic pattern.
 
-Real cores and the real codec in one process; nothing dies and nothing is lost, so nothing is stored. Numbers are as
-they are after a million messages of each station. The causal header is what a row says of order: origin and number,
-hybrid clock, stamp (docs/internals/fifo-broadcast.md). It is counted in the frames of first sends.
+Real cores and the real codec run in one process, without failures and therefore without a store. Counters start at a
+million messages per station. The causal header is the ordering part of a log entry: origin, number, hybrid clock and
+vector timestamp (docs/internals/fifo-broadcast.md). Only first transmissions are counted.
 """
 
 from __future__ import annotations
@@ -30,47 +30,50 @@ from roamcast.transport.wire.peer import decode_peer, encode_peer
 STATIONS = (2, 8, 20, 50, 100)
 LOADS = ("all equally", "one alone", "hot pairs")
 EARLIER = 1_000_000
-"""Rows of each station before, all gone."""
+"""Messages that each station has sent, and all have collected, before the measurement."""
 
 BODY = bytes(128)
 WALL = 1_800_000_000 * SECOND
 TURN = 10 * MS
 EQUALLY = 0.1
-"""In a turn a station that sends as often as all others has a message with this probability."""
+"""Probability that a station sends in a tick under the load "all equally"."""
 
 HOT_PAIRS = 2
-"""Two stations that answer each other, turn by turn."""
+"""Number of station pairs that answer each other in alternate ticks under the load "hot pairs"."""
 
 RARELY = 0.01
-"""A turn of any other station."""
+"""Probability that any other station sends in a tick under the load "hot pairs"."""
 
 
 def bound(stations: int) -> int:
-    """Bytes that the causal header of a message may have on average."""
+    """Return the allowed mean size of a causal header in bytes."""
     return 8 + 2 * stations
 
 
 class Count:
-    """What DATA frames hold, each counted once, however many peers it goes to."""
+    """Byte counts of DATA frames. A frame counts once, regardless of the number of recipients."""
 
     def __init__(self) -> None:
         self.messages = self.header = self.whole = 0
 
     def see(self, data: bytes) -> None:
-        """Bytes of causal header; bytes of all but the items."""
+        """Add a frame's causal header bytes to `header`, and all bytes except the payloads to `whole`."""
         _, origin, rows, _ = loads(data)
         self.messages += len(rows)
         self.header += len(dumps(origin))
         self.whole += len(data)
         for row in rows:
-            number, clock, stamp, item = row[0], row[1], row[-2], row[-1]
+            number = row[0]
+            clock = row[1]
+            stamp = row[-2]
+            item = row[-1]
             parts = [number, stamp] if len(row) == SHORT_ROW_ELEMENTS else [number, clock, stamp]
             self.header += sum(len(dumps(part)) for part in parts)
             self.whole -= len(item)
 
 
 class CoreGroup:
-    """Stations 1 to `stations`, one host at each, the frames of one turn taken in the next."""
+    """Station cores with one host each. Frames sent in one tick arrive in the next."""
 
     def __init__(self, stations: int) -> None:
         self.slots = tuple(range(1, stations + 1))
@@ -79,11 +82,13 @@ class CoreGroup:
         self._inbox: dict[int, list[tuple[int, PeerFrame]]] = {slot: [] for slot in self.slots}
         self._own = dict.fromkeys(self.slots, 0)
         self._at = dict.fromkeys(self.slots, 0)
-        settings = Settings(claims_tick=SECOND)  # CLAIMS are no part of it, and would take most of the time
+        settings = Settings(claims_tick=SECOND)  # CLAIMS are not measured, and would dominate the run time
         self._cores = {}
         for slot in self.slots:
             image = DurableState(
-                streams={one: Stream(EARLIER, EARLIER, EARLIER) for one in self.slots}, last_position=EARLIER, hlc=WALL
+                streams={entry: Stream(EARLIER, EARLIER, EARLIER) for entry in self.slots},
+                last_position=EARLIER,
+                hlc=WALL,
             )
             self._cores[slot] = StationCore(
                 slot=slot, founders=self.slots, settings=settings, image=image, encode_item=encode_item
@@ -92,7 +97,7 @@ class CoreGroup:
         hello = (1 << 63, False, 1)
         self._tick(
             {
-                slot: self._say(slot, Hello(PROTOCOL_VERSION, f"host{slot}", *hello, slot, 0, 0, 1, 240))
+                slot: self._host_input(slot, Hello(PROTOCOL_VERSION, f"host{slot}", *hello, slot, 0, 0, 1, 240))
                 for slot in self.slots
             }
         )
@@ -104,23 +109,23 @@ class CoreGroup:
 
         return enter
 
-    def _say(self, slot: int, frame: UpFrame) -> Callable[[StationCore], None]:
+    def _host_input(self, slot: int, frame: UpFrame) -> Callable[[StationCore], None]:
         return lambda core: core.receive_host(slot, slot << 32 | 1, frame)
 
     def turn(self, senders: Iterator[int]) -> None:
-        """The hosts of these stations send a message each."""
+        """Run one tick in which the host of each station in `senders` broadcasts a message."""
         calls = {}
         for slot in senders:
             self._own[slot] += 1
-            calls[slot] = self._say(slot, Data(1, self._own[slot], self._at[slot], None, BODY))
+            calls[slot] = self._host_input(slot, Data(1, self._own[slot], self._at[slot], None, BODY))
         self._tick(calls)
 
     def _tick(self, calls: dict[int, Callable[[StationCore], None]]) -> None:
         self._now += TURN
-        came, self._inbox = self._inbox, {slot: [] for slot in self.slots}
+        incoming, self._inbox = self._inbox, {slot: [] for slot in self.slots}
         for slot, core in self._cores.items():
             core.begin(self._now, WALL + self._now)
-            for peer, frame in came[slot]:
+            for peer, frame in incoming[slot]:
                 core.receive_peer(peer, frame)
             if slot in calls:
                 calls[slot](core)
@@ -142,8 +147,8 @@ class CoreGroup:
         for peer in peers:
             self._inbox[peer].append((slot, on_the_wire(read, _nothing_left_out)))
 
-    def is_level(self) -> bool:
-        """Whether everything has been delivered everywhere."""
+    def all_delivered(self) -> bool:
+        """Return whether all stations have delivered the same messages."""
         return len({tuple(core.ledger.table.vector("delivered")) for core in self._cores.values()}) == 1
 
 
@@ -152,7 +157,7 @@ def _nothing_left_out(slot: int, n: int) -> bytes:
 
 
 def senders(load: str, slots: tuple[int, ...], turn: int, random: Random) -> Iterator[int]:
-    """The stations that have a message in this turn."""
+    """Yield the stations that send in this tick."""
     for slot in slots:
         match load:
             case "all equally":
@@ -166,9 +171,11 @@ def senders(load: str, slots: tuple[int, ...], turn: int, random: Random) -> Ite
 
 
 def measure_one(stations: int, load: str, turns: int) -> Json:
-    """One group under one load, `turns` long, after the first rows of all (the hosts are enrolled).
+    """Run one group under one load for `turns` ticks.
 
-    Returns: bytes per message: `header`; `first`, that of the first rows; `whole`, of all but the item.
+    Returns:
+        Mean bytes per message: `header` for the causal header, `first` for that of the enrolment entries after startup,
+            and `whole` for everything except the payload.
     """
     random = Random(load)
     group = CoreGroup(stations)
@@ -179,36 +186,42 @@ def measure_one(stations: int, load: str, turns: int) -> Json:
         group.turn(senders(load, group.slots, turn, random))
     for _ in range(3):
         group.turn(iter(()))
-    if not group.is_level():
-        raise RuntimeError(f"{stations} stations, {load}: not all is delivered everywhere")
+    if not group.all_delivered():
+        raise RuntimeError(f"{stations} stations, {load}: some messages were not delivered everywhere")
     seen = group.count
     return {
-        "stations": stations, "load": load, "bound": bound(stations), "messages": seen.messages,
-        "header": seen.header / seen.messages, "first": first.header / first.messages,
+        "stations": stations,
+        "load": load,
+        "bound": bound(stations),
+        "messages": seen.messages,
+        "header": seen.header / seen.messages,
+        "first": first.header / first.messages,
         "whole": seen.whole / seen.messages,
-    }  # fmt: skip
+    }
 
 
 def measure(plan: Plan, sizes: tuple[int, ...] = STATIONS) -> list[Json]:
-    """All sizes under all loads."""
-    found = []
+    """Measure every group size under every load."""
+    results = []
     for stations, load in product(sizes, LOADS):
         plan.say(f"causal headers: {stations} stations, {load}")
-        found.append(measure_one(stations, load, max(20, 400 // stations)))
-    return found
+        results.append(measure_one(stations, load, max(20, 400 // stations)))
+    return results
 
 
-def is_good(found: list[Json]) -> bool:
-    """Whether the average is within the bound everywhere."""
-    return all(one["header"] <= one["bound"] for one in found)
+def passed(results: list[Json]) -> bool:
+    """Return whether every mean header size is within its bound."""
+    return all(entry["header"] <= entry["bound"] for entry in results)
 
 
-def report(found: list[Json]) -> str:
-    """The table."""
+def report(results: list[Json]) -> str:
+    """Format the results."""
     rows = []
-    for one in found:
-        averages = (f"{one[key]:.1f}" for key in ("header", "first", "whole"))
-        rows.append([f"{one['stations']} stations, {one['load']}", *averages, str(one["bound"]), str(one["messages"])])
-    head = ["", "causal header", "of first rows", "all but the item", "8 + 2 x stations", "messages"]
-    notes = ["Bytes per message in first sends: origin, number, hybrid clock and stamp. First rows: after a start."]
+    for entry in results:
+        averages = (f"{entry[key]:.1f}" for key in ("header", "first", "whole"))
+        rows.append(
+            [f"{entry['stations']} stations, {entry['load']}", *averages, str(entry["bound"]), str(entry["messages"])]
+        )
+    head = ["", "causal header", "after startup", "all but payload", "8 + 2 x stations", "messages"]
+    notes = ["Mean bytes per message in first transmissions. Header: origin, number, hybrid clock, vector timestamp."]
     return table("Causal header between stations", head, rows, notes)

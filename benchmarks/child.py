@@ -1,6 +1,6 @@
-"""Processes of the benchmark: a parent asks with a line of JSON on stdin, the child answers with one on stdout.
+"""Child processes of a benchmark, controlled by one JSON line per request on stdin and per reply on stdout.
 
-A child ends when its stdin does, so nothing outlives the benchmark.
+A child exits when its stdin closes, so no process outlives the benchmark.
 """
 
 from __future__ import annotations
@@ -23,23 +23,22 @@ Json = dict[str, Any]
 Handler = Callable[..., Json]
 
 ANSWER_S_MAX = 120.0
-AGAIN_S = 0.02
-TESTS = Path(__file__).resolve().parents[1]
+RESIGNAL_S = 0.02
+REPOSITORY = Path(__file__).resolve().parents[1]
 
 
 class ChildFailed(Exception):
-    """A process of the benchmark ended or did not answer; the text says which, and what it said."""
+    """A child process exited, timed out or reported an error. The message includes the end of its log."""
 
 
 class Child:
-    """A running module of the benchmark, with what it prints on stderr in a file."""
+    """A benchmark module that runs as a child process."""
 
-    def __init__(self, name: str, home: Path, module: str, *arguments: object) -> None:
-        """`home`: where its log goes. Starts the process; it answers `hello` when it is ready."""
+    def __init__(self, name: str, workdir: Path, module: str, *arguments: object) -> None:
+        """Start `benchmarks.<module>` and wait for its reply to `hello`. Its stderr goes to a log in `workdir`."""
         self.name = name
-        self._log = home / f"{name}.log"
-        folders = [str(TESTS), str(TESTS.parent / "examples")]
-        environment = dict(os.environ, PYTHONPATH=os.pathsep.join(folders), PYTHONHASHSEED="0")
+        self._log = workdir / f"{name}.log"
+        environment = dict(os.environ, PYTHONPATH=str(REPOSITORY), PYTHONHASHSEED="0")
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 [sys.executable, "-m", f"benchmarks.{module}", *map(str, arguments)],
@@ -60,45 +59,45 @@ class Child:
             self._answers.put(line)
         self._answers.put("")
 
-    def tell(self, command: str, **fields: object) -> None:
-        """Send a command; its answer is to be taken with `answer`."""
+    def send(self, command: str, **fields: object) -> None:
+        """Send a command without waiting. Fetch the reply with `answer`."""
         assert self._process.stdin is not None
         try:
             self._process.stdin.write(json.dumps({"command": command, **fields}) + "\n")
             self._process.stdin.flush()
         except OSError:
-            raise ChildFailed(f"{self.name} has ended: {self._said()}") from None
+            raise ChildFailed(f"{self.name} has exited: {self._log_tail()}") from None
 
     def answer(self, timeout_s: float = ANSWER_S_MAX) -> Json:
-        """The next answer. Raises ChildFailed."""
+        """Return the next reply, or raise ChildFailed."""
         try:
             line = self._answers.get(timeout=timeout_s)
         except queue.Empty:
-            raise ChildFailed(f"{self.name} did not answer within {timeout_s:g} s: {self._said()}") from None
+            raise ChildFailed(f"{self.name} did not answer within {timeout_s:g} s: {self._log_tail()}") from None
         if not line:
-            raise ChildFailed(f"{self.name} has ended: {self._said()}")
+            raise ChildFailed(f"{self.name} has exited: {self._log_tail()}")
         answer: Json = json.loads(line)
         if "error" in answer:
-            raise ChildFailed(f"{self.name}: {answer['error']}: {self._said()}")
+            raise ChildFailed(f"{self.name}: {answer['error']}: {self._log_tail()}")
         return answer
 
     def ask(self, command: str, **fields: object) -> Json:
         """Send a command and wait for its answer."""
-        self.tell(command, **fields)
+        self.send(command, **fields)
         return self.answer()
 
     def resident_kib(self) -> int:
-        """Memory of the process that is resident now, KiB."""
-        told = subprocess.run(["ps", "-o", "rss=", "-p", str(self._process.pid)], capture_output=True, text=True)
-        return int(told.stdout or 0)
+        """Return the resident memory of the process in KiB."""
+        result = subprocess.run(["ps", "-o", "rss=", "-p", str(self._process.pid)], capture_output=True, text=True)
+        return int(result.stdout or 0)
 
-    def _said(self) -> str:
+    def _log_tail(self) -> str:
         return "\n" + self._log.read_text(errors="replace")[-3000:]
 
     def close(self) -> None:
-        """End of stdin, and wait; kill what does not end."""
+        """Close stdin and wait for the process to exit; kill it after 15 s."""
         if self._process.stdin is not None and not self._process.stdin.closed:
-            with contextlib.suppress(OSError):  # it had gone before it read all
+            with contextlib.suppress(OSError):  # the child exited before reading all input
                 self._process.stdin.close()
         try:
             self._process.wait(15)
@@ -114,12 +113,13 @@ def serve(handlers: Mapping[str, Handler]) -> None:
 
 
 def serve_beside(handlers: Mapping[str, Handler], end: Callable[[], None]) -> None:
-    """Answer commands while the main thread works: each is carried out in the main thread, by a signal handler.
+    """Answer commands in the background by interrupting the main thread with a signal.
 
-    So `usage` can tell the CPU of the main thread from that of all. The reading thread only ever waits.
+    Handlers run in the main thread, so `usage` can separate that thread's CPU time from the rest.
 
     Args:
-        end: called when stdin has ended; makes the main thread's work return.
+        handlers: Functions by command name.
+        end: Called when stdin closes; must make the main thread's work return.
     """
     lines: queue.SimpleQueue[str] = queue.SimpleQueue()
     answered = threading.Semaphore(0)
@@ -129,12 +129,12 @@ def serve_beside(handlers: Mapping[str, Handler], end: Callable[[], None]) -> No
         for line in sys.stdin:
             lines.put(line)
             signal.pthread_kill(main, signal.SIGUSR1)
-            while not answered.acquire(timeout=AGAIN_S):  # it came when the main thread was just about to wait
+            while not answered.acquire(timeout=RESIGNAL_S):  # the signal arrived just before a blocking call
                 signal.pthread_kill(main, signal.SIGUSR1)
         end()
 
     def handle(*_: object) -> None:
-        if not lines.empty():  # never more than one: an answer is not begun within another one
+        if not lines.empty():  # at most one line is queued, so handlers never nest
             answer(handlers, lines.get())
             answered.release()
 
@@ -143,18 +143,18 @@ def serve_beside(handlers: Mapping[str, Handler], end: Callable[[], None]) -> No
 
 
 def answer(handlers: Mapping[str, Handler], line: str) -> None:
-    """Carry out one command and print its answer."""
+    """Run one command and print its reply."""
     fields = json.loads(line)
     try:
-        told = handlers[fields.pop("command")](**fields)
+        result = handlers[fields.pop("command")](**fields)
     except Exception as error:
-        told = {"error": f"{type(error).__name__}: {error}"}
+        result = {"error": f"{type(error).__name__}: {error}"}
         sys.excepthook(type(error), error, error.__traceback__)
-    print(json.dumps(told), flush=True)
+    print(json.dumps(result), flush=True)
 
 
 def usage() -> Json:
-    """CPU of this process so far, seconds: all, and user and system of the calling thread and of all others."""
+    """Return CPU seconds so far: the total, and user and system time of the calling thread and of all others."""
     everything = resource.getrusage(resource.RUSAGE_SELF)
     own = resource.getrusage(getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF))
     return {
@@ -167,7 +167,7 @@ def usage() -> Json:
 
 
 def difference(after: Json, before: Json) -> Json:
-    """What was used between two calls of `usage`: every number subtracted, dicts entry by entry."""
+    """Subtract two nested dictionaries of counters, such as two results of `usage`."""
     return {
         key: difference(value, before.get(key, {})) if isinstance(value, dict) else value - before.get(key, 0)
         for key, value in after.items()
@@ -175,7 +175,7 @@ def difference(after: Json, before: Json) -> Json:
 
 
 def percentile(values: list[float], share: float) -> float:
-    """The value below which `share` (0..1) of `values` lie; 0.0 if there is none."""
+    """Return the quantile `share` (0 to 1) of `values`, or 0.0 if there are none."""
     if not values:
         return 0.0
     ordered = sorted(values)

@@ -1,4 +1,4 @@
-"""The tables of `bench --clusters`, as text."""
+"""Result tables of `--clusters`."""
 
 from __future__ import annotations
 
@@ -7,27 +7,27 @@ from benchmarks.cluster_load import CLAIMS, COMPOSITE, DATA, FLAT_GROUP
 from benchmarks.tables import table
 
 
-def report(found: Json) -> str:
-    """Both tables."""
-    cores = [row for one in found["cores"] for row in _rows(one)]
-    head = ["stations", "clusters", "who", "DATA", "CLAIMS", "CPU us", "busiest us", "flat / this"]
+def report(results: Json) -> str:
+    """Format the results."""
+    cores = [row for entry in results["cores"] for row in _rows(entry)]
+    head = ["stations", "clusters", "role", "DATA", "CLAIMS", "CPU us", "busiest us", "flat / this"]
     return "\n".join(
         [
-            table("Cores in one process: received and used for each message of the group", head, cores),
-            table("Processes", head, _rows(found["processes"])),
+            table("Frames received and CPU per message, cores in one process", head, cores),
+            table("Frames received and CPU per message, station processes", head, _rows(results["processes"])),
         ]
     )
 
 
-def _rows(one: Json) -> list[list[str]]:
+def _rows(entry: Json) -> list[list[str]]:
     rows = []
-    for name, clusters in ((FLAT_GROUP, 1), (COMPOSITE, one["clusters"])):
-        told = one[name]
-        gain = one[FLAT_GROUP]["busiest"]["us"] / told["busiest"]["us"]
-        ends = [f"{told['busiest']['us']:.0f}", f"{gain:.2f}"]
+    for name, clusters in ((FLAT_GROUP, 1), (COMPOSITE, entry["clusters"])):
+        result = entry[name]
+        gain = entry[FLAT_GROUP]["busiest"]["us"] / result["busiest"]["us"]
+        ends = [f"{result['busiest']['us']:.0f}", f"{gain:.2f}"]
         for who in ("station", "gateway"):
-            if told[who] is not None:
-                load = [f"{told[who][DATA]:.2f}", f"{told[who][CLAIMS]:.2f}", f"{told[who]['us']:.0f}"]
-                rows.append([str(one["stations"]), str(clusters), who, *load, *ends])
+            if result[who] is not None:
+                load = [f"{result[who][DATA]:.2f}", f"{result[who][CLAIMS]:.2f}", f"{result[who]['us']:.0f}"]
+                rows.append([str(entry["stations"]), str(clusters), who, *load, *ends])
                 ends = ["", ""]
     return rows

@@ -1,8 +1,8 @@
-"""Stations in one process: real cores, codec and SQLite stores, with every commit synced; no sockets, no delivery log.
+"""A group of stations in one process, with real cores, codec and synced SQLite stores, in virtual time.
 
-What one input costs is seen here without the noise of sixteen processes on two cores. Each station's CPU is that of
-its own ticks: decoding, core, commit, encoding. Hosts cost nothing: they are objects that acknowledge what they are
-sent. Frames between stations are the bytes of the station link; time is virtual.
+This measures the cost of one input without the scheduling noise of many processes on few cores. There are no sockets
+and no delivery log. A station's CPU time covers its own ticks: decoding, core, commit and encoding. Hosts are stubs
+that acknowledge what they receive, and are not timed. Frames between stations are encoded as on the station link.
 """
 
 from __future__ import annotations
@@ -40,22 +40,22 @@ from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 WALL = 1_800_000_000 * SECOND
 TURN = 10 * MS
-"""Virtual time of one tick of all stations."""
+"""Virtual duration of one tick of all stations."""
 
 PING_S = 240
 
 
 class CoreStation:
-    """One station: its core, its store, what it has used and sent."""
+    """A station's core and store, with counters of CPU time and traffic."""
 
     def __init__(self, world: CoreWorld, slot: int) -> None:
         self._world = world
         self.slot = slot
-        home = world.home / f"core{slot}"
-        home.mkdir()
+        workdir = world.workdir / f"core{slot}"
+        workdir.mkdir()
         identity = StationIdentity(f"s{slot}", slot, slot)
-        Store.create(home, identity)
-        self.store = Store.open(home, identity)
+        Store.create(workdir, identity)
+        self.store = Store.open(workdir, identity)
         self.core = StationCore(
             slot=slot, founders=world.slots, settings=world.settings, image=self.store.load(), encode_item=encode_item
         )
@@ -64,14 +64,14 @@ class CoreStation:
         """(channel, host number, frame)."""
         self.cpu_s = 0.0
         self.sent: Counter[str] = Counter()
-        """Bytes to peers, by kind of frame; `rows`: how many rows were in them, to all peers together."""
+        """Bytes sent to peers, by frame type. The key `rows` counts log entries, summed over all peers."""
         self.received: Counter[str] = Counter()
-        """Frames from peers, by kind."""
+        """Frames received from peers, by type."""
         self.downs: list[tuple[int, bytes]] = []
-        """Frames to hosts of the last tick: the last position (-1: not a MSG), bytes."""
+        """Frames sent to hosts in the last tick, as (last position, or -1 if not a MSG; encoded frame)."""
 
     def tick(self, *calls: Callable[[StationCore], Any]) -> None:
-        """One tick: what has come, `calls`, the commit, what is sent."""
+        """Run one tick: process queued input and `calls`, commit, and send."""
         inbox, self.inbox = self.inbox, []
         inputs, self.inputs = self.inputs, []
         began = time.thread_time()
@@ -116,10 +116,10 @@ class CoreStation:
             case Deliver(channels, prev, last, entries):
                 self.downs.append((last, data))
                 for channel in channels:
-                    self._world.channels[channel].take(prev, last, len(entries))
+                    self._world.channels[channel].receive_msg(prev, last, len(entries))
             case SendHost(channel, frame):
                 self.downs.append((-1, data))
-                self._world.channels[channel].told(frame)
+                self._world.channels[channel].receive_frame(frame)
             case SendPeer(slot, frame):
                 self._post([slot], frame, data)
             case Broadcast(frame, to):
@@ -137,75 +137,86 @@ SENT = (Deliver, SendHost, SendPeer, Broadcast, CloseChannel)
 
 
 class CoreHost:
-    """A host: where it stands, and that it acknowledges."""
+    """A stub host that tracks its session and acknowledges deliveries."""
 
     def __init__(self, world: CoreWorld, name: str, number: int) -> None:
         self._world = world
-        self.name, self.number = name, number
+        self.name = name
+        self.number = number
         self.incarnation = 1 << 63 | number
         self.slot = self.last = number >> 32
         self.epoch = self.last_epoch = self.cursor = self.acked = self.own = 0
         self.channel = 0
         self.open = False
-        self.given = 0
+        self.delivered = 0
         self.stored = 0
 
     def attach(self, slot: int) -> None:
-        """HELLO on a fresh connection."""
+        """Send HELLO to the station `slot` on a new connection."""
         self.epoch += 1
         self.open = False
         self.channel = self._world.connect(self)
         self.slot = slot
         hello = Hello(
-            PROTOCOL_VERSION, self.name, self.incarnation, False, self.epoch, self.last, self.last_epoch, self.cursor, self.own + 1,
+            PROTOCOL_VERSION,
+            self.name,
+            self.incarnation,
+            False,
+            self.epoch,
+            self.last,
+            self.last_epoch,
+            self.cursor,
+            self.own + 1,
             PING_S,
-        )  # fmt: skip
-        self.say(hello)
+        )
+        self.send_frame(hello)
 
-    def told(self, frame: object) -> None:
-        """A frame for this host alone."""
+    def receive_frame(self, frame: object) -> None:
+        """Handle a frame other than MSG."""
         if isinstance(frame, Welcome):
             self.open = True
-            self.last, self.last_epoch, self.cursor = self.slot, frame.epoch, frame.at
+            self.last = self.slot
+            self.last_epoch = frame.e
+            self.cursor = frame.at
             self.acknowledge()
         elif isinstance(frame, Uack):
             self.stored = frame.last_number
         elif isinstance(frame, Refused):
             raise RuntimeError(f"{self.name} was refused: {frame}")
 
-    def take(self, prev: int, last: int, entries: int) -> None:
-        """A MSG."""
+    def receive_msg(self, prev: int, last: int, entries: int) -> None:
+        """Handle a MSG frame with `entries` messages."""
         if prev != self.cursor:
-            raise RuntimeError(f"{self.name} has {self.cursor} in hand, a frame follows {prev}")
+            raise RuntimeError(f"{self.name} is at position {self.cursor}, but a frame continues from {prev}")
         self.cursor = last
-        self.given += entries
+        self.delivered += entries
 
     def acknowledge(self) -> None:
-        """Everything in hand."""
+        """Acknowledge everything received."""
         self.acked = self.cursor
-        self.say(Ack(self.last_epoch, self.cursor))
+        self.send_frame(Ack(self.last_epoch, self.cursor))
 
     def send(self, body: bytes, to: str | None = None) -> None:
-        """A message to all, or to one host."""
+        """Send a broadcast, or a direct message to `to`."""
         self.own += 1
-        self.say(Data(self.last_epoch, self.own, self.cursor, to, body))
+        self.send_frame(Data(self.last_epoch, self.own, self.cursor, to, body))
 
     def publish(self, kind: Kind, topic: str, body: bytes = b"") -> None:
-        """The same on a topic; SUB, UNSUB."""
+        """Send a topic message, a SUB or an UNSUB."""
         self.own += 1
-        self.say(TopicData(self.last_epoch, self.own, self.cursor, kind, topic, body))
+        self.send_frame(TopicData(self.last_epoch, self.own, self.cursor, kind, topic, body))
 
-    def say(self, frame: UpFrame) -> None:
-        """A frame up, to come in the station's next tick."""
+    def send_frame(self, frame: UpFrame) -> None:
+        """Queue a frame for the station's next tick."""
         self._world.stations[self.slot].inputs.append((self.channel, self.number, encode_up(frame)))
 
 
 class CoreWorld:
-    """Stations 1 to `stations`, linked all to all."""
+    """Fully connected stations with slots 1 to `stations`."""
 
-    def __init__(self, home: Path, stations: int, **settings: int) -> None:
-        home.mkdir()
-        self.home = home
+    def __init__(self, workdir: Path, stations: int, **settings: int) -> None:
+        workdir.mkdir()
+        self.workdir = workdir
         self.settings = Settings(**settings)
         self.slots = tuple(range(1, stations + 1))
         self.now = 1_000 * SECOND
@@ -216,13 +227,13 @@ class CoreWorld:
             station.tick(StationCore.set_linked)
 
     def connect(self, host: CoreHost) -> int:
-        """A new connection of a host."""
+        """Open a channel for `host` and return its number."""
         self.channels[len(self.channels) + 1] = host
         return len(self.channels)
 
-    def enrol(self, names: Sequence[str], home: int, subs: Subs | None = None) -> list[CoreHost]:
-        """Hosts of one station, as if they had been subscribed like this for long."""
-        fresh = [CoreHost(self, name, home << 32 | len(self.hosts) + i) for i, name in enumerate(names, 1)]
+    def enrol(self, names: Sequence[str], home_slot: int, subs: Subs | None = None) -> list[CoreHost]:
+        """Enrol hosts at the station `home_slot`, with `subs` written directly into their custody records."""
+        fresh = [CoreHost(self, name, home_slot << 32 | len(self.hosts) + i) for i, name in enumerate(names, 1)]
         self.hosts += fresh
 
         def enrol(core: StationCore) -> None:
@@ -237,22 +248,22 @@ class CoreWorld:
                 core.learn_host(host.number, host.name)
 
         for slot, station in self.stations.items():
-            station.tick(enrol if slot == home else learn)
+            station.tick(enrol if slot == home_slot else learn)
         return fresh
 
     def set_topics(self, topics: Topics) -> None:
-        """The configuration says so, everywhere."""
+        """Set the topic configuration at all stations."""
         for station in self.stations.values():
             station.tick(lambda core: core.set_topics(topics))
 
     def turn(self) -> None:
-        """A tick of each station."""
+        """Advance the clock and run one tick at each station."""
         self.now += TURN
         for station in self.stations.values():
             station.tick()
 
     def settle(self, turns: int = 6) -> None:
-        """Turns until what was begun is everywhere; hosts acknowledge."""
+        """Run `turns` ticks, let the hosts acknowledge, and run one more."""
         for _ in range(turns):
             self.turn()
         for host in self.hosts:
@@ -261,7 +272,7 @@ class CoreWorld:
         self.turn()
 
     def attach(self, hosts: Sequence[CoreHost], at: Callable[[int], int]) -> None:
-        """Hosts attach, the i-th of them at station `at(i)`. Raises RuntimeError when one is not welcomed."""
+        """Attach the i-th host at station `at(i)`. Raise RuntimeError if a session does not open."""
         for i, host in enumerate(hosts):
             host.attach(at(i))
         self.settle()
@@ -269,7 +280,7 @@ class CoreWorld:
             raise RuntimeError(f"not welcomed: {missing[:5]}")
 
     def cut(self, hosts: Sequence[CoreHost]) -> None:
-        """Their connections end, and the stations notice."""
+        """Close the hosts' connections and notify their stations."""
         for slot, station in self.stations.items():
             lost = [host for host in hosts if host.slot == slot]
             station.tick(*(partial(StationCore.channel_lost, channel=host.channel) for host in lost))
@@ -277,13 +288,13 @@ class CoreWorld:
                 host.open = False
 
     def collect(self) -> None:
-        """Time passes until all stations have collected twice."""
+        """Advance the clock through two garbage collections."""
         for _ in range(2):
             self.now += self.settings.collect_interval
             self.settle()
 
     def reset(self) -> None:
-        """Counts begin from here."""
+        """Reset the counters of CPU time and traffic."""
         for station in self.stations.values():
             station.cpu_s = 0.0
             station.sent.clear()

@@ -1,4 +1,4 @@
-"""CPU and memory of this process and all that it has started: a JVM and its workers too. Linux, from /proc."""
+"""CPU time and peak memory of this process and its descendants, such as a JVM and its workers. Linux only."""
 
 from __future__ import annotations
 
@@ -14,51 +14,52 @@ TICK_S = 1 / os.sysconf("SC_CLK_TCK")
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What one piece of work took."""
+    """Elapsed and CPU seconds of one piece of work."""
 
     wall_s: float
     cpu_s: float
 
 
-def family() -> list[int]:
-    """This process and its living descendants."""
+def process_tree() -> list[int]:
+    """Return the ids of this process and its running descendants."""
     parents: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             with contextlib.suppress(OSError):
                 parents.setdefault(int(_stat(int(entry.name))[1]), []).append(int(entry.name))
-    found = [os.getpid()]
-    for pid in found:
-        found += parents.get(pid, [])
-    return found
+    results = [os.getpid()]
+    for pid in results:
+        results += parents.get(pid, [])
+    return results
 
 
 def cpu_s() -> float:
-    """User and system seconds of the family so far, those of its members that have ended included."""
+    """Return the user and system seconds of the process tree so far, including children that have exited."""
     total = 0
-    for pid in family():
+    for pid in process_tree():
         with contextlib.suppress(OSError):
             total += sum(int(value) for value in _stat(pid)[11:15])
     return total * TICK_S
 
 
 def peak_mib() -> dict[str, int]:
-    """The most memory that each living member of the family has had, MiB, by pid and name."""
-    found = {}
-    for pid in family():
+    """Return the peak resident memory in MiB of each running process in the tree, keyed by "name pid"."""
+    results = {}
+    for pid in process_tree():
         with contextlib.suppress(OSError):
             lines = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
-            found[f"{lines['Name'].strip()} {pid}"] = int(lines.get("VmHWM", "0 kB").split()[0]) >> 10
-    return found
+            results[f"{lines['Name'].strip()} {pid}"] = int(lines.get("VmHWM", "0 kB").split()[0]) >> 10
+    return results
 
 
 def measured(work: Callable[[], object]) -> Cost:
-    """Do it once."""
-    begin, cpu = time.monotonic(), cpu_s()
+    """Call `work` once and return its cost."""
+    begin = time.monotonic()
+    cpu = cpu_s()
     work()
     return Cost(time.monotonic() - begin, cpu_s() - cpu)
 
 
 def _stat(pid: int) -> list[str]:
-    """Fields of /proc/PID/stat from the state on: the name before it may hold anything."""
+    """Return the fields of /proc/PID/stat after the process name, which may contain spaces and parentheses."""
     return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()

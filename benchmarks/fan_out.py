@@ -1,4 +1,4 @@
-"""CPU of a station per delivery and its memory per host, beside a bare relay; and where the CPU goes."""
+"""A station's CPU time per delivery and memory per host, compared with a bare relay."""
 
 from __future__ import annotations
 
@@ -6,26 +6,28 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.child import Child, Json, difference
-from benchmarks.group import RelayGroup, StationGroup, seats
+from benchmarks.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.plan import Plan
 
 BODY_BYTES = 128
-ON_THE_WAY = 320
-"""Messages on their way in a saturated round: with what is not acknowledged yet less than a host's window of 512."""
+IN_FLIGHT = 320
+"""Messages in flight in a saturated round. With the unacknowledged ones this stays below a host's window of 512."""
 
 PACED_RATE = 100
 PACED_DELIVERIES = 20_000
-"""At most so many messages, and deliveries, a second in a paced round: so few that each message has its own tick."""
+"""Limit on deliveries per second in a paced round, so that each message gets a tick of its own."""
 
 ALONE = 1.2
-"""Messages per tick up to which a paced round counts as one message per tick."""
+"""Messages per tick up to which a paced round counts as unbatched."""
 
-SATURATED, PACED = "saturated", "paced"
-FLOOR, FLOOR_PLAIN = "floor", "floor, no CURVE"
-FLOOR_ON_THE_WAY = 2
+SATURATED = "saturated"
+PACED = "paced"
+FLOOR = "floor"
+FLOOR_PLAIN = "floor, no CURVE"
+FLOOR_IN_FLIGHT = 2
 
 
-class Side:
+class Target:
     """A station or a relay with its hosts attached."""
 
     def __init__(self, stack: ExitStack, group: StationGroup | RelayGroup) -> None:
@@ -39,80 +41,85 @@ class Side:
         self.attach_cpu_us = 1e6 * difference(self.server.ask("usage"), before)["cpu_s"] / hosts
         self.attached_kib = self.server.resident_kib()
 
-    def round(self, seconds: float, rate: float, on_the_way: float, body_bytes: int = BODY_BYTES) -> Json:
-        """One round of load: what was delivered, and what the server used for it."""
+    def round(self, seconds: float, rate: float, in_flight: float, body_bytes: int = BODY_BYTES) -> Json:
+        """Run one round of load, and return the delivery counts and the server's resource usage."""
         before = self.server.ask("usage")
-        told = self.fleet.ask("round", seconds=seconds, body_bytes=body_bytes, rate=rate, on_the_way=on_the_way)
+        result = self.fleet.ask("round", seconds=seconds, body_bytes=body_bytes, rate=rate, in_flight=in_flight)
         used = difference(self.server.ask("usage"), before)
-        del told["latencies_us"]
+        del result["latencies_us"]
         ticks = used.get("counters", {}).get("commits", 0)
         return {
-            **told,
+            **result,
             "used": used,
-            "us_per_delivery": 1e6 * used["cpu_s"] / told["deliveries"],
-            "messages_per_tick": told["messages"] / ticks if ticks else None,
-            "deliveries_per_second": told["deliveries"] / told["seconds"],
+            "us_per_delivery": 1e6 * used["cpu_s"] / result["deliveries"],
+            "messages_per_tick": result["messages"] / ticks if ticks else None,
+            "deliveries_per_second": result["deliveries"] / result["seconds"],
         }
 
 
-def measure(home: Path, hosts: int, plan: Plan) -> Json:
-    """All rounds with `hosts` hosts: station and relay in turn; then the split, the floor, and memory."""
+def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
+    """Measure with `hosts` hosts: CPU per delivery, memory, CPU by component, and bare frames of equal size."""
     with ExitStack() as stack:
         plan.say(f"{hosts} hosts: starting a station and two bare relays, attaching the hosts of each")
-        ours = Side(stack, StationGroup(home / f"station-{hosts}", 1, seats(hosts, 1)))
-        bare = Side(stack, RelayGroup(home / f"bare-{hosts}", 1, seats(hosts, 1)))
-        plain = Side(stack, RelayGroup(home / f"plain-{hosts}", 1, seats(hosts, 1), plain=True))
+        station_result = Target(stack, StationGroup(workdir / f"station-{hosts}", 1, place_hosts(hosts, 1)))
+        bare = Target(stack, RelayGroup(workdir / f"bare-{hosts}", 1, place_hosts(hosts, 1)))
+        plain = Target(stack, RelayGroup(workdir / f"plain-{hosts}", 1, place_hosts(hosts, 1), plain=True))
         rate = min(PACED_RATE, PACED_DELIVERIES / hosts)
         rounds: dict[str, list[Json]] = {}
         for i in range(plan.repeats):
             plan.say(f"{hosts} hosts: saturated and paced rounds, {i + 1} of {plan.repeats}")
             for mode, pace in ((SATURATED, 0.0), (PACED, rate)):
-                for name, side in (("station", ours), ("bare", bare)):
-                    rounds.setdefault(f"{name} {mode}", []).append(side.round(plan.round_s, pace, ON_THE_WAY))
-        memory = {name: _memory(side, hosts) for name, side in (("station", ours), ("bare", bare))}
+                for name, target in (("station", station_result), ("bare", bare)):
+                    rounds.setdefault(f"{name} {mode}", []).append(target.round(plan.round_s, pace, IN_FLIGHT))
+        memory = {name: _memory(target, hosts) for name, target in (("station", station_result), ("bare", bare))}
         plan.say(f"{hosts} hosts: where the CPU goes")
-        split = {mode: _split(ours, plan, pace) for mode, pace in ((SATURATED, 0.0), (PACED, rate))}
-        best = {name: _best(told, PACED in name) for name, told in rounds.items()}
+        split = {mode: _split(station_result, plan, pace) for mode, pace in ((SATURATED, 0.0), (PACED, rate))}
+        best = {name: _best(result, PACED in name) for name, result in rounds.items()}
         frame = round(best[f"station {SATURATED}"]["bytes"] / best[f"station {SATURATED}"]["frames"])
-        for name, side in ((FLOOR, bare), (FLOOR_PLAIN, plain)):
-            told = [side.round(plan.round_s / 2, 0.0, FLOOR_ON_THE_WAY, frame) for _ in range(2)]
-            best[name] = min(told, key=lambda one: one["us_per_delivery"])
+        for name, target in ((FLOOR, bare), (FLOOR_PLAIN, plain)):
+            result = [target.round(plan.round_s / 2, 0.0, FLOOR_IN_FLIGHT, frame) for _ in range(2)]
+            best[name] = min(result, key=lambda entry: entry["us_per_delivery"])
             best[name]["frame_bytes"] = frame
         return {
             "hosts": hosts,
             "best": best,
-            "all_us_per_delivery": {name: [one["us_per_delivery"] for one in told] for name, told in rounds.items()},
+            "all_us_per_delivery": {
+                name: [entry["us_per_delivery"] for entry in result] for name, result in rounds.items()
+            },
             "memory_kib_per_host": memory,
             "split": split,
-            "messages": sum(one["messages"] for name, told in rounds.items() if "station" in name for one in told),
-            "attach_cpu_us": {"station": ours.attach_cpu_us, "bare": bare.attach_cpu_us},
+            "messages": sum(
+                entry["messages"] for name, result in rounds.items() if "station" in name for entry in result
+            ),
+            "attach_cpu_us": {"station": station_result.attach_cpu_us, "bare": bare.attach_cpu_us},
         }
 
 
 def _best(rounds: list[Json], paced: bool) -> Json:
-    """The cheapest round; of paced ones only those where messages did not share ticks, or shared them least."""
-    shared = [one["messages_per_tick"] or 1.0 for one in rounds]
+    """Return the cheapest round. Among paced rounds, consider only the unbatched or the least batched."""
+    shared = [entry["messages_per_tick"] or 1.0 for entry in rounds]
     bound = max(ALONE, min(shared)) if paced else max(shared)
-    fair = [one for one, messages in zip(rounds, shared, strict=True) if messages <= bound]
-    return min(fair, key=lambda one: one["us_per_delivery"])
+    fair = [entry for entry, messages in zip(rounds, shared, strict=True) if messages <= bound]
+    return min(fair, key=lambda entry: entry["us_per_delivery"])
 
 
-def _memory(side: Side, hosts: int) -> Json:
-    attached = (side.attached_kib - side.idle_kib) / hosts
-    return {"attached": attached, "after_rounds": (side.server.resident_kib() - side.idle_kib) / hosts}
+def _memory(target: Target, hosts: int) -> Json:
+    attached = (target.attached_kib - target.idle_kib) / hosts
+    return {"attached": attached, "after_rounds": (target.server.resident_kib() - target.idle_kib) / hosts}
 
 
-def _split(side: Side, plan: Plan, rate: float) -> Json:
-    """A round with timers in the station's main thread; us per delivery of each part, and of the other threads."""
-    side.server.ask("split", on=True)
-    told = side.round(plan.round_s, rate, ON_THE_WAY)
-    parts = side.server.ask("split", on=False)["parts"]
-    used, per = told["used"], 1e6 / told["deliveries"]
+def _split(target: Target, plan: Plan, rate: float) -> Json:
+    """Run a round with component timers, and return the microseconds per delivery by component and thread."""
+    target.server.ask("split", on=True)
+    result = target.round(plan.round_s, rate, IN_FLIGHT)
+    parts = target.server.ask("split", on=False)["parts"]
+    used = result["used"]
+    per = 1e6 / result["deliveries"]
     return {
-        "us_per_delivery": told["us_per_delivery"],
-        "messages": told["messages"],
+        "us_per_delivery": result["us_per_delivery"],
+        "messages": result["messages"],
         "ticks": used["counters"]["commits"],
-        "acks": told["acks"],
+        "acks": result["acks"],
         "main": {part: seconds * per for part, (seconds, _) in parts.items()},
         "other user": used["other_user_s"] * per,
         "other system": used["other_system_s"] * per,

@@ -1,4 +1,4 @@
-"""A load generator: many light hosts in one process. ``python -m bench.fleet FILE.json`` (kind, hosts)."""
+"""A load generator that runs many lightweight hosts in one process: `python -m benchmarks.fleet FILE.json`."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ COUNT_MAX = 1_000_000
 
 
 class FleetFailed(Exception):
-    """The hosts could not attach, or did not get all messages."""
+    """The hosts could not attach, or did not receive all messages."""
 
 
 class Fleet:
-    """All hosts of one kind, and the loop that reads their sockets."""
+    """Hosts of one kind ("station" or "bare"), and the loop that reads their sockets."""
 
     def __init__(self, kind: str, places: Sequence[dict[str, Any]]) -> None:
         self._kind = kind
@@ -47,7 +47,7 @@ class Fleet:
         self._ping_at = 0.0
 
     def attach(self) -> Json:
-        """Connect all hosts, some at a time, and wait until each is welcomed."""
+        """Connect the hosts in batches, and wait until every session is open."""
         began = time.monotonic()
         for start in range(0, len(self._places), CONNECT_AT_ONCE):
             batch = [self._make(place) for place in self._places[start : start + CONNECT_AT_ONCE]]
@@ -76,40 +76,41 @@ class Fleet:
         return host
 
     def _drain(self, host: LightHost) -> None:
-        """Take all that has come. Always to the end: the descriptor of a socket tells of changes only."""
-        recv, take = host.socket.recv, host.take
+        """Read until the socket is empty, because a ZeroMQ descriptor is edge-triggered."""
+        recv = host.socket.recv
+        receive = host.receive
         while True:
             try:
                 data = recv(zmq.NOBLOCK)
             except zmq.Again:
                 return
-            take(data)
+            receive(data)
 
     def _turn(self, until: float) -> None:
-        """Read what has come, at most until a time; acknowledge and ping as an agent would."""
+        """Wait for input until `until` at most, read it, and send the acknowledgements and pings that are due."""
         now = time.monotonic()
         due = min(until, next(iter(self._ack_at.values()), until))
         for key, _ in self._selector.select(max(0.0, due - now)):
             self._drain(key.data)
-        self._say_due()
+        self._send_due_acks()
 
-    def _say_due(self) -> None:
+    def _send_due_acks(self) -> None:
         if self._kind == "bare":
             return
         now = time.monotonic()
-        spoken: list[LightHost] = []
+        senders: list[LightHost] = []
         while self._ack_at:
             first, due = next(iter(self._ack_at.items()))
             if due > now:
                 break
             first.acknowledge()
-            spoken.append(first)
+            senders.append(first)
         while self._ping_at <= now:
             pinging = next(self._pings)
             pinging.ping()
-            spoken.append(pinging)
+            senders.append(pinging)
             self._ping_at = max(self._ping_at + PING_S / len(self.hosts), now - 0.1)
-        for host in spoken:
+        for host in senders:
             self._drain(host)
 
     def round(
@@ -117,23 +118,25 @@ class Fleet:
         seconds: float,
         body_bytes: int,
         rate: float,
-        on_the_way: float,
+        in_flight: float,
         publishers: Sequence[int] = (0,),
         sample: int = 0,
         count: int = COUNT_MAX,
         audiences: Sequence[tuple[str, int]] = (),
         mail: bool = False,
     ) -> Json:
-        """Publish for a while, then wait until every host has everything.
+        """Publish for `seconds`, then wait until all deliveries have arrived.
 
         Args:
-            rate: messages a second in all; 0: as fast as `on_the_way` allows.
-            on_the_way: messages that may be on their way at once, a delivery to one host being 1 / hosts of one.
-            publishers: which hosts publish, in turn.
-            sample: every so manieth host notes latencies (0: none).
-            count: messages at most.
-            audiences: (topic, how many hosts are subscribed to it), to be sent on in turn; none: broadcasts.
-            mail: each message to one host instead, in turn.
+            seconds: Duration of the sending phase.
+            body_bytes: Size of each message body.
+            rate: Total messages per second; 0 sends as fast as `in_flight` allows.
+            in_flight: Limit on undelivered messages. A partly delivered message counts as a fraction.
+            publishers: Indices of the hosts that take turns to publish.
+            sample: Record latencies at every n-th host; 0 records none.
+            count: Maximum number of messages.
+            audiences: (topic, subscriber count) pairs to publish on in turn. If empty, messages are broadcasts.
+            mail: Send direct messages to each host in turn instead.
         """
         self.counts = counts = Counts()
         for i, host in enumerate(self.hosts):
@@ -143,9 +146,12 @@ class Fleet:
         padding = b"." * (body_bytes - STAMP.size)
         everyone = len(self.hosts)
         to = itertools.cycle(self._audiences(audiences, mail))
-        room = round(on_the_way * (fmean(size for _, size in audiences) if audiences else 1 if mail else everyone))
+        room = round(in_flight * (fmean(size for _, size in audiences) if audiences else 1 if mail else everyone))
         began = time.monotonic()
-        end, next_at, published, expected = began + seconds, began, 0, 0
+        end = began + seconds
+        next_at = began
+        published = 0
+        expected = 0
         while (now := time.monotonic()) < end and published < count:
             while published < count and expected - counts.deliveries < room and next_at <= now:
                 host = next(turn)
@@ -170,7 +176,7 @@ class Fleet:
         }
 
     def _audiences(self, topics: Sequence[tuple[str, int]], mail: bool) -> list[tuple[dict[str, str], int]]:
-        """What `publish` is to be told of each message, in turn, and how many hosts are given it."""
+        """Return the cycle of destinations as (keyword arguments of `publish`, number of recipients)."""
         for host in self.hosts:
             if isinstance(host, StationHost):
                 host.head_bytes = None if topics or mail else HEAD_BYTES
@@ -179,7 +185,7 @@ class Fleet:
         return [({"topic": topic}, size) for topic, size in topics] or [({}, len(self.hosts))]
 
     def idle(self, seconds: float) -> Json:
-        """Nobody sends; all do what they do anyway."""
+        """Run for `seconds` with pings and acknowledgements only."""
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             self._turn(end)
@@ -192,7 +198,8 @@ class Fleet:
             self._turn(min(end, time.monotonic() + 0.05))
         if counts.deliveries != expected or counts.lost or counts.other:
             raise FleetFailed(
-                f"{counts.deliveries} deliveries of {expected}, {counts.lost} frames lost, answers {counts.other[:3]}"
+                f"{counts.deliveries} of {expected} deliveries, {counts.lost} frames lost, "
+                f"unexpected replies: {counts.other[:3]}"
             )
 
     def close(self) -> None:
@@ -203,8 +210,8 @@ class Fleet:
 
 def main(arguments: list[str]) -> None:
     """Serve until stdin ends."""
-    given = json.loads(Path(arguments[0]).read_text())
-    fleet = Fleet(given["kind"], given["hosts"])
+    config = json.loads(Path(arguments[0]).read_text())
+    fleet = Fleet(config["kind"], config["hosts"])
     serve({"hello": dict, "attach": fleet.attach, "round": fleet.round, "idle": fleet.idle})
     fleet.close()
 

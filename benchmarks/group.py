@@ -1,4 +1,4 @@
-"""Stations, relays and fleets: directories with many hosts enrolled at once, and the processes on them."""
+"""Groups of station or relay processes with many enrolled hosts, and their load generators."""
 
 from __future__ import annotations
 
@@ -34,33 +34,41 @@ from roamcast.transport.limits import UINT32_MAX
 
 
 @dataclass(frozen=True, slots=True)
-class Seat:
-    """Where a host is to attach: the i-th place of the group, at station number `station` (from 0)."""
+class Placement:
+    """A host's name and the index (from 0) of the station at which it attaches."""
 
     name: str
     station: int
 
 
-def seats(hosts: int, stations: int, prefix: str = "h") -> list[Seat]:
-    """`hosts` hosts, dealt out to the stations in turn."""
-    return [Seat(f"{prefix}{i:04d}", i % stations) for i in range(hosts)]
+def place_hosts(hosts: int, stations: int, prefix: str = "h") -> list[Placement]:
+    """Assign `hosts` hosts to the stations round-robin."""
+    return [Placement(f"{prefix}{i:04d}", i % stations) for i in range(hosts)]
 
 
 class StationGroup:
-    """Stations as processes under measure. Hosts are enrolled at the first one before they start.
+    """Instrumented station processes. Hosts and topics are set up at the first station before the group starts.
 
-    So are topics, and who is subscribed: subscriptions are written into the records of the hosts, as if each had been
-    made long ago. A million of them would else cost the benchmark an hour.
+    Subscriptions are written directly into the custody records, because making a million of them through the protocol
+    would take an hour.
     """
 
-    def __init__(self, home: Path, stations: int, light: Sequence[Seat], agents: Sequence[str] = (), *,
-                 durability: str = "power", subscribed: Mapping[str, Sequence[str]] | None = None) -> None:  # fmt: skip
-        """Make the directories, start the stations. subscribed: by topic, the hosts that are subscribed to it."""
-        home.mkdir()
-        self.home = home
-        self._cluster = Cluster(home, stations)
+    def __init__(
+        self,
+        workdir: Path,
+        stations: int,
+        light: Sequence[Placement],
+        agents: Sequence[str] = (),
+        *,
+        durability: str = "power",
+        subscribed: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:
+        """Create the station directories and start the stations. `subscribed` maps each topic to its subscribers."""
+        workdir.mkdir()
+        self.workdir = workdir
+        self._cluster = Cluster(workdir, stations)
         self._light = light
-        self._keys = {name: generate() for name in [*(seat.name for seat in light), *agents]}
+        self._keys = {name: generate() for name in [*(placement.name for placement in light), *agents]}
         for station in self._cluster.stations:
             with (station.directory / "station.toml").open("a") as file:
                 file.write(f'durability = "{durability}"\n')
@@ -68,17 +76,18 @@ class StationGroup:
         self.credentials = [self._write_credential(name) for name in agents]
         alone = ["--alone"] if stations == 1 else []
         self.stations = [
-            Child(station.id, home, "station", station.directory, *alone) for station in self._cluster.stations
+            Child(station.id, workdir, "station", station.directory, *alone) for station in self._cluster.stations
         ]
 
     def _enrol(self, subscribed: Mapping[str, Sequence[str]]) -> None:
-        """What `hosts enrol` does at a stopped station, for all hosts in one write; the others know them at once."""
+        """Enrol all hosts in one commit, like `hosts enrol` at a stopped station, and copy the result to the others."""
         first, *others = self._cluster.stations
         cards = [
             HostRecord(name, first.slot << 32 | i, keys.public, first.slot)
             for i, (name, keys) in enumerate(self._keys.items(), 1)
         ]
-        config, clock = read_station(first.directory), Clock()
+        config = read_station(first.directory)
+        clock = Clock()
         signer = Signer(read_signing_key(first.directory), config.info.group)
         with DirectoryLock(first.directory), open_store(first.directory, config) as opened:
             core = make_core(opened.directory, first.slot, opened.image)
@@ -93,17 +102,17 @@ class StationGroup:
                 (record,) = core.ledger.of_host(core.ledger.numbers[host])
                 record.set_subs(subs)
                 core.ledger.persist(PutRecord(record.image()))
-            told = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
+            result = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
-            opened.store.commit([*rows, *told])
+            opened.store.commit([*rows, *result])
         for station in others:
             config = read_station(station.directory)
             with DirectoryLock(station.directory), open_store(station.directory, config) as opened:
-                opened.store.commit(told)
+                opened.store.commit(result)
 
     @staticmethod
     def _add_topics(node: LanNode, subscribed: Mapping[str, Sequence[str]], slot: int) -> dict[str, Subs]:
-        """Put topics into the configuration; returns by host what it is subscribed to."""
+        """Add the topics to the configuration, and return each host's subscriptions."""
         drawn = random.Random("topics").sample(range(1, UINT32_MAX), len(subscribed))
         subs: dict[str, Subs] = {}
         for number, (topic, hosts) in zip(drawn, subscribed.items(), strict=True):
@@ -117,45 +126,47 @@ class StationGroup:
             StationAddress(station.id, station.slot, station.hosts, read_station(station.directory).keys.public)
             for station in self._cluster.stations
         )
-        path = self.home / f"{name}.toml"
+        path = self.workdir / f"{name}.toml"
         write_credential(path, Credential(GROUP, name, self._keys[name], self._cluster.stations[0].slot, addresses))
         return str(path)
 
     @property
     def station_ids(self) -> list[str]:
-        """Ids of the stations."""
+        """The ids of the stations."""
         return [station.id for station in self._cluster.stations]
 
     @property
     def directory(self) -> Path:
-        """That of the first station."""
+        """The directory of the first station."""
         return self._cluster.stations[0].directory
 
     def fleet(self, module: str = "fleet", only: str = "") -> Child:
-        """The light hosts, not attached yet. only: those whose names begin so. module: what they are run by."""
+        """Start the load generator `module` with the hosts whose names start with `only`. They are not attached yet."""
         cards = [read_station(station.directory).info for station in self._cluster.stations]
-        rng = random.Random(self.home.name)
+        rng = random.Random(self.workdir.name)
         places = [
             {
-                **_place(seat, cards[seat.station].hosts, cards[seat.station].key, self._keys[seat.name]),
+                **_place(
+                    placement, cards[placement.station].hosts, cards[placement.station].key, self._keys[placement.name]
+                ),
                 "slot": cards[0].slot,
                 "incarnation": rng.getrandbits(64) | 1 << 63,
             }
-            for seat in self._light
-            if seat.name.startswith(only)
+            for placement in self._light
+            if placement.name.startswith(only)
         ]
-        return _fleet(self.home, "station", places, module, only)
+        return _fleet(self.workdir, "station", places, module, only)
 
     def wait_linked(self) -> None:
-        """Wait until every station has a link to every other one. Raises CommandFailed when they do not in time."""
+        """Wait until all stations are linked to each other. Raise CommandFailed on timeout."""
         self._wait_all(_is_linked)
 
     def config_set(self, key: str, text: str) -> None:
-        """What `config set` does at the first station, without a process for it; it is durable there."""
+        """Run `config set` through the first station's control socket, which replies once the change is durable."""
         ask(self._cluster.stations[0].directory, {"command": "config set", "key": key, "text": text})
 
     def wait_setting(self, name: str, value: Plain) -> None:
-        """Wait until this setting holds at every station. Raises CommandFailed when it does not in time."""
+        """Wait until the setting has `value` at every station. Raise CommandFailed on timeout."""
         self._wait_all(lambda station: read_configuration(station.directory)[2].value(name) == value)
 
     def _wait_all(self, is_done: Callable[[Station], bool]) -> None:
@@ -163,49 +174,51 @@ class StationGroup:
         for station in self._cluster.stations:
             while not is_done(station):
                 if time.monotonic() > end:
-                    raise CommandFailed(f"{station.id} does not come together with the others: {station.status()}")
+                    raise CommandFailed(f"timed out waiting for {station.id} to synchronise: {station.status()}")
                 time.sleep(0.05)
 
     def usage(self) -> list[Json]:
-        """What each station used so far."""
+        """Return each station's resource usage so far."""
         return [station.ask("usage") for station in self.stations]
 
     def close(self) -> None:
-        """End the stations."""
+        """Stop the stations."""
         for station in self.stations:
             station.close()
 
 
 class RelayGroup:
-    """Bare relays, each connected to each other, with the same interface as `StationGroup`."""
+    """Fully connected bare relays, with the same interface as `StationGroup`."""
 
-    def __init__(self, home: Path, relays: int, light: Sequence[Seat], *, plain: bool = False,
-                 module: str = "bare") -> None:  # fmt: skip
-        """Start the relays. module: which of the benchmark they are."""
-        home.mkdir()
-        self.home = home
+    def __init__(
+        self, workdir: Path, relays: int, light: Sequence[Placement], *, plain: bool = False, module: str = "bare"
+    ) -> None:
+        """Start `relays` processes of `module`. `plain` turns CURVE off."""
+        workdir.mkdir()
+        self.workdir = workdir
         self._light = light
         options = ["--plain"] if plain else []
-        self.stations = [Child(f"relay{i}", home, module, *options) for i in range(1, relays + 1)]
+        self.stations = [Child(f"relay{i}", workdir, module, *options) for i in range(1, relays + 1)]
         for relay in self.stations:
             for peer in self.stations:
                 if peer is not relay:
                     relay.ask("connect", endpoint=peer.hello["stations"], key=peer.hello["key"])
 
     def fleet(self, module: str = "fleet") -> Child:
-        """The hosts, not attached yet. module: what they are run by."""
+        """Start the load generator `module`. Its hosts are not attached yet."""
         hellos = [relay.hello for relay in self.stations]
         places = [
-            _place(seat, hellos[seat.station]["hosts"], hellos[seat.station]["key"], generate()) for seat in self._light
+            _place(placement, hellos[placement.station]["hosts"], hellos[placement.station]["key"], generate())
+            for placement in self._light
         ]
-        return _fleet(self.home, "bare", places, module)
+        return _fleet(self.workdir, "bare", places, module)
 
     def usage(self) -> list[Json]:
-        """What each relay used so far."""
+        """Return each relay's resource usage so far."""
         return [relay.ask("usage") for relay in self.stations]
 
     def close(self) -> None:
-        """End the relays."""
+        """Stop the relays."""
         for relay in self.stations:
             relay.close()
 
@@ -215,12 +228,12 @@ def _is_linked(station: Station) -> bool:
     return status is not None and all(link["linked"] for link in status["links"])
 
 
-def _place(seat: Seat, endpoint: str, key: str | None, keys: CurveKeys) -> dict[str, Any]:
+def _place(placement: Placement, endpoint: str, key: str | None, keys: CurveKeys) -> dict[str, Any]:
     pair = {"public": keys.public, "secret": keys.secret}
-    return {"name": seat.name, "endpoint": endpoint, "key": key, "label": str(seat.station + 1), **pair}
+    return {"name": placement.name, "endpoint": endpoint, "key": key, "label": str(placement.station + 1), **pair}
 
 
-def _fleet(home: Path, kind: str, places: list[dict[str, Any]], module: str, only: str = "") -> Child:
-    file = home / f"fleet{only}.json"
+def _fleet(workdir: Path, kind: str, places: list[dict[str, Any]], module: str, only: str = "") -> Child:
+    file = workdir / f"fleet{only}.json"
     file.write_text(json.dumps({"kind": kind, "hosts": places}))
-    return Child(file.stem, home, module, file)
+    return Child(file.stem, workdir, module, file)

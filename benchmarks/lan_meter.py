@@ -1,4 +1,4 @@
-"""What the LAN update layer does at one station process: when a setting came to hold, and what it said to its peers."""
+"""Instrumentation of a station process: commit times of changed settings, and LAN update traffic."""
 
 from __future__ import annotations
 
@@ -13,24 +13,25 @@ from roamcast.mss_station.system.metrics import Metrics
 
 
 class LanMeter:
-    """Puts itself between the station and its parts at the first `take`; before that nothing is added."""
+    """Hooks into the station on the first call of `take`, so other benchmarks run without the overhead."""
 
     def __init__(self, metrics: Metrics) -> None:
         self._metrics = metrics
         self._frames = PeerFrames(ENCODE_PEER, replicator)
         self._held_at: dict[str, int] | None = None
         self._news: list[str] = []
-        """Settings of the tick that is not committed yet."""
+        """Settings changed in the current, uncommitted tick."""
 
     def take(self) -> Json:
-        """Settings that came to hold here, "name value" -> monotonic ns of the commit; frames since the last call."""
+        """Return the commit time (monotonic ns) of each "name value", and the frames sent since the last call."""
         if self._held_at is None:
             self._held_at = {}
             self._watch(self._held_at)
         return {"held_at": dict(self._held_at), "frames": self._frames.take()}
 
     def _watch(self, held_at: dict[str, int]) -> None:
-        notice, committed = self._metrics.notice, ConfigReplicator.committed
+        notice = self._metrics.notice
+        committed = ConfigReplicator.committed
 
         def noticed(effect: Notice) -> None:
             if effect.event == "setting_changed":

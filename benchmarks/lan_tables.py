@@ -1,4 +1,4 @@
-"""The tables of the LAN update layer and of the setting `copies`, as text."""
+"""Result tables of `--lan`."""
 
 from __future__ import annotations
 
@@ -7,79 +7,80 @@ from benchmarks.tables import table
 from roamcast.middleware.model.settings import MS, Settings
 
 
-def report(found: Json) -> str:
-    """All tables."""
-    return "\n".join([recovery(found["lan"]), spread(found["lan"]), copies(found["copies"])])
+def report(results: Json) -> str:
+    """Format the results."""
+    return "\n".join([recovery(results["lan"]), spread(results["lan"]), copies(results["copies"])])
 
 
-def recovery(found: Json) -> str:
-    """Bytes and time of one recovery, beside pushing everything."""
+def recovery(results: Json) -> str:
+    """Format the traffic and duration of a recovery, compared with sending all entries."""
     rows = []
-    for one in found["recovery"]:
-        push, peers = one["push"]["bytes"], one["stations"] - 1
+    for entry in results["recovery"]:
+        push = entry["push"]["bytes"]
+        peers = entry["stations"] - 1
         rows.append(
             [
-                f"{one['stations']} stations, {one['keys']:,} keys, {one['changes']} changed",
-                f"{one['bytes']:,}",
-                f"{one['frames']}",
-                f"{one['equal_ms']:.0f}",
-                f"{one['quiet_ms']:.0f}",
+                f"{entry['stations']} stations, {entry['keys']:,} keys, {entry['changes']} changed",
+                f"{entry['bytes']:,}",
+                f"{entry['frames']}",
+                f"{entry['equal_ms']:.0f}",
+                f"{entry['quiet_ms']:.0f}",
                 f"{push:,}",
-                f"{one['bytes'] / push:.3f} x",
+                f"{entry['bytes'] / push:.3f} x",
                 f"{peers * push:,}",
-                f"{one['bytes'] / (peers * push):.4f} x",
+                f"{entry['bytes'] / (peers * push):.4f} x",
             ]
         )
     head = ["SIMULATED", "bytes", "frames", "equal, ms", "quiet, ms", "push by one", "ratio", "by all", "ratio"]
     notes = [
-        "SIMULATED: real cores, all frames of all stations encoded as on the wire, acknowledgements too;",
-        f"{found['delay_ms']:g} ms for each frame, none for computing.",
-        "One station was away while the others, in turn, changed keys. equal, quiet: from its start, until all hold",
-        "the same, and until the last frame came.",
-        "push: all entries from one peer, or from every peer, to the one that recovers, 100 a frame, same codec.",
+        "SIMULATED: real cores; all frames of all stations, with acknowledgements, encoded as on the wire. "
+        f"Each frame takes {results['delay_ms']:g} ms and computation takes no time.",
+        "One station was down while the others changed keys. equal: time from its restart until all stations agree. "
+        "quiet: until the last frame arrives.",
+        "push: bytes to send all entries to the recovering station from one peer, or from all peers, 100 per frame.",
     ]
     return table("One recovery of the LAN update layer", head, rows, notes)
 
 
-def spread(found: Json) -> str:
-    """How long one change takes to reach all stations."""
+def spread(results: Json) -> str:
+    """Format the time for one change to reach all stations."""
     rows = [
         [
-            f"{one['stations']} stations",
-            *(f"{one[key]:.1f}" for key in ("first_p50_ms", "last_p50_ms", "last_max_ms")),
-            f"{one['frames']:,.0f}",
-            f"{one['bytes']:,.0f}",
-            f"{one['simulated']['equal_ms']:.0f}",
-            f"{one['simulated']['frames']:,}",
-            f"{one['simulated']['bytes']:,}",
+            f"{entry['stations']} stations",
+            *(f"{entry[key]:.1f}" for key in ("first_p50_ms", "last_p50_ms", "last_max_ms")),
+            f"{entry['frames']:,.0f}",
+            f"{entry['bytes']:,.0f}",
+            f"{entry['simulated']['equal_ms']:.0f}",
+            f"{entry['simulated']['frames']:,}",
+            f"{entry['simulated']['bytes']:,}",
         ]
-        for one in found["spread"]
+        for entry in results["spread"]
     ]
     head = ["", "REAL: first, p50", "last, p50", "last, max", "frames", "bytes", "SIMULATED: last", "frames", "bytes"]
     notes = [
-        f"REAL: processes that share this machine, durability FULL; {found['spread'][0]['changes']} changes.",
-        "ms from `config set` (without the process of the command) until it is durable and in effect at the first",
-        "station, where it was made, and at the last one; frames, bytes: of all stations, for one change.",
-        f"SIMULATED: {found['delay_ms']:g} ms for each frame, none for computing.",
+        f"REAL: processes on this machine, durability FULL, {results['spread'][0]['changes']} changes.",
+        "first, last: milliseconds from the `config set` request until the change is durable and in effect at the "
+        "station that received it, and at the last station. frames, bytes: total for one change.",
+        f"SIMULATED: each frame takes {results['delay_ms']:g} ms and computation takes no time.",
     ]
-    return table("One change of the configuration until every station has it", head, rows, notes)
+    return table("Propagation of one configuration change", head, rows, notes)
 
 
-def copies(found: Json) -> str:
-    """What the setting `copies` costs in latency."""
+def copies(results: Json) -> str:
+    """Format the latency at each value of the setting `copies`."""
     rows = []
-    for rate, told in found.items():
-        single = next(iter(told.values()))
-        for name, one in told.items():
-            cells = [f"{one[way][share]:.2f}" for way in ("one", "two") for share in ("p50", "p99")]
-            ratios = [f"{one[way]['p50'] / single[way]['p50']:.2f} x" for way in ("one", "two")]
-            commits = " + ".join(f"{commit['p50_ms']:.2f}" for commit in one["commits"])
+    for rate, result in results.items():
+        single = next(iter(result.values()))
+        for name, entry in result.items():
+            cells = [f"{entry[path][share]:.2f}" for path in ("one", "two") for share in ("p50", "p99")]
+            ratios = [f"{entry[path]['p50'] / single[path]['p50']:.2f} x" for path in ("one", "two")]
+            commits = " + ".join(f"{commit['p50_ms']:.2f}" for commit in entry["commits"])
             rows.append([f"{name}, {rate} messages/s", *cells, *ratios, commits])
     notes = [
-        "ms, 10 light hosts at each of two stations, durability FULL; least p50 and p99 of the rounds, in turn.",
-        "one: hosts of the sender's own station, two: those of the other one, which is the second copy itself.",
-        "x: p50 against copies = 1. With copies = 2 the sender's station waits for the other's word that it has the",
-        f"message, and that is said at most once in {Settings().claims_tick // MS} ms.",
+        "Milliseconds with 10 hosts at each of two stations, durability FULL; lowest p50 and p99 of all rounds.",
+        "one: hosts at the sender's station. two: hosts at the other station, which holds the second copy.",
+        "x: p50 relative to copies = 1. With copies = 2 the sender's station waits for its peer's acknowledgement, "
+        f"which is sent at most once per {Settings().claims_tick // MS} ms.",
     ]
     head = ["REAL", "one p50", "p99", "two p50", "p99", "one x", "two x", "commits p50"]
     return table("Latency with the setting copies", head, rows, notes)

@@ -1,8 +1,7 @@
-"""A LAN of many-key nodes in virtual time: what an exchange costs on the wire, and how long it takes.
+"""A simulated LAN that measures the traffic and duration of LAN update exchanges in virtual time.
 
-The nodes are the simulator's (the real core, disks, signatures as long as real ones). Each frame is encoded and
-decoded by the codec of the station link, and is under way for DELAY; computing takes no time. Nothing is lost but
-what goes to a node that is down.
+The nodes come from the simulator: real cores, simulated disks, and signatures of realistic length. Each frame passes
+through the station link's codec and takes `DELAY`; computation takes no time. Only frames to a stopped node are lost.
 """
 
 from __future__ import annotations
@@ -41,51 +40,56 @@ from roamcast.transport.wire.peer import decode_peer, encode_peer
 DELAY = MS
 SETTINGS = LanSettings()
 VALUE_BYTES = 69
-"""As large as the card of a host."""
+"""The size of a host record."""
 
 AWAY = 10 * SECOND
 """Long enough for every packet to a node that is down to fail."""
 
 SETTLE = 15 * SECOND
-"""All that a change or a recovery causes is over then; `is_equal` shows it."""
+"""Time for a change or a recovery to finish; `is_equal` confirms that it did."""
 
 EVENTS_MAX = 10_000_000
 SEED = 1
 
 
 def key_of(number: int) -> str:
-    """One of the keys that all hold."""
+    """Return the name of a shared key."""
     return f"hosts/h{number:05d}"
 
 
 class LanWorld:
-    """Members that hold the same `keys` keys, all running."""
+    """Running nodes that start with the same `keys` entries."""
 
     def __init__(self, nodes: int, keys: int, value_bytes: int = VALUE_BYTES) -> None:
         self._world = World()
         self._value_bytes = value_bytes
         self._newest: dict[str, Version] = {}
         self._lacking: set[tuple[int, str]] = set()
-        """(node, key): it does not have the newest change."""
+        """(node, key) pairs for which the node lacks the newest version."""
         self.nodes = [
             KeysNode(
-                self._world, self, i, SETTINGS, Disk(LanImage(), apply_writes, copy_image, stream(SEED, f"disk {i}")),
+                self._world,
+                self,
+                i,
+                SETTINGS,
+                Disk(LanImage(), apply_writes, copy_image, stream(SEED, f"disk {i}")),
                 stream(SEED, f"node {i}"),
             )
             for i in range(nodes)
-        ]  # fmt: skip
+        ]
         self.entries = self._make_entries(keys)
         for node in self.nodes:
             node.disk.reset(LanImage(dict(self.entries), WALL))
             node.born = True
-        self._forget()
+        self._reset_counters()
         for node in self.nodes:
             node.start()
         self._run(SETTLE)
 
     def _make_entries(self, keys: int) -> dict[str, Entry]:
-        """The membership entries, and keys written by all nodes in turn."""
-        rng, names = stream(SEED, "entries"), [node.name for node in self.nodes]
+        """Build the membership entries and `keys` data entries, whose authors rotate through the nodes."""
+        rng = stream(SEED, "entries")
+        names = [node.name for node in self.nodes]
         contents = [(name, membership_key(name), membership(name)) for name in names]
         contents += [(names[i % len(names)], key_of(i), self._value(0)) for i in range(keys)]
         plain = (Entry(key, Version(WALL, 0, name, rng.getrandbits(64)), value) for name, key, value in contents)
@@ -94,17 +98,17 @@ class LanWorld:
     def _value(self, version: int) -> bytes:
         return version.to_bytes(4, "big").ljust(self._value_bytes, b".")
 
-    # ---- what is measured ----
+    # ---- scenarios ----
 
     def change(self) -> Json:
-        """One node changes a key while all run."""
-        self._forget()
+        """Change one key while all nodes run, and return the costs."""
+        self._reset_counters()
         self._put(0, key_of(0))
         self._run(SETTLE)
-        return self._told()
+        return self._costs()
 
     def recovery(self, changes: int) -> Json:
-        """A node was away while the others, in turn, changed so many keys; it comes back."""
+        """Stop a node, change `changes` keys at the others, restart it, and return the costs of its recovery."""
         *others, away = self.nodes
         keys = len(self.entries) - len(self.nodes)
         away.stop()
@@ -112,12 +116,12 @@ class LanWorld:
             self._put(i % len(others), key_of(i * keys // changes))
             self._run(10 * DELAY)
         self._run(AWAY)
-        self._forget()
-        for other in others:  # its driver says so when the link is there
+        self._reset_counters()
+        for other in others:  # as a station does when the link comes up
             self._world.after(DELAY, other.act, LanNode.heard, away.name)
         away.start()
         self._run(SETTLE)
-        return self._told()
+        return self._costs()
 
     def _put(self, number: int, key: str) -> None:
         self.nodes[number].act(LanNode.put, key, self._value(self._world.now))
@@ -126,12 +130,12 @@ class LanWorld:
         if not self._world.run_until(self._world.now + duration, EVENTS_MAX):
             raise RuntimeError(f"more than {EVENTS_MAX} events")
 
-    def _forget(self) -> None:
+    def _reset_counters(self) -> None:
         self._began = self._quiet_at = self._equal_at = self._world.now
         self._frames = self._bytes = 0
 
-    def _told(self) -> Json:
-        """Frames and bytes, acknowledgements too, and ms until all were equal, and until the last frame had come."""
+    def _costs(self) -> Json:
+        """Return the traffic, including acknowledgements, and the milliseconds until convergence and the last frame."""
         return {
             "frames": self._frames,
             "bytes": self._bytes,
@@ -141,17 +145,17 @@ class LanWorld:
         }
 
     def is_equal(self) -> bool:
-        """Whether all run and hold the same, and nothing is left to be said."""
+        """Return whether all nodes run, hold the same entries, and have nothing left to send."""
         cores = [node.core for node in self.nodes]
         return all(
             core is not None and core.entries == self.nodes[0].disk.state.entries and not core.status()["unsent"]
             for core in cores
         )
 
-    # ---- what surrounds a node ----
+    # ---- callbacks of the nodes ----
 
     def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
-        """A packet leaves."""
+        """Send a packet from `node` to `peer`."""
         self._carry(node.number, int(peer[1:]), packet)
 
     def _carry(self, source: int, target: int, frame: LanFrame) -> None:
@@ -161,7 +165,8 @@ class LanWorld:
         self._world.after(DELAY, self._arrive, source, target, data)
 
     def _arrive(self, source: int, target: int, data: bytes) -> None:
-        node, name = self.nodes[target], self.nodes[source].name
+        node = self.nodes[target]
+        name = self.nodes[source].name
         if node.core is None:
             return
         self._quiet_at = self._world.now
@@ -172,11 +177,12 @@ class LanWorld:
             self._carry(target, source, LanAck(frame.number))
 
     def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
-        """Writes have become durable: who lacks what?"""
+        """Track which nodes have committed the newest version of each key."""
         for write in writes:
             if not isinstance(write, PutEntry):
                 continue
-            key, version = write.entry.key, write.entry.version
+            key = write.entry.key
+            version = write.entry.version
             if key not in self._newest or version > self._newest[key]:
                 self._newest[key] = version
                 self._lacking |= {(other.number, key) for other in self.nodes}
@@ -185,12 +191,13 @@ class LanWorld:
                 self._equal_at = self._world.now
 
     def crash(self, node: KeysNode) -> None:
-        """Nobody crashes here."""
+        """Do nothing: these scenarios inject no crashes."""
 
 
 def full_push(entries: Iterable[Entry]) -> Json:
-    """One node tells another all entries, in packets as full as the layer makes them, each acknowledged."""
-    left, number = list(entries), 1 << 62
+    """Return the traffic for sending all entries to one node in full packets, with acknowledgements."""
+    left = list(entries)
+    number = 1 << 62
     frames: list[LanFrame] = []
     while left:
         frames += [LanPacket(number, False, WALL, entries=tuple(left[: SETTINGS.entries_max])), LanAck(number)]

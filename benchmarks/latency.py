@@ -1,4 +1,4 @@
-"""Latency host to host over one station and over two, and handoff times, beside a bare relay and the commits."""
+"""Host-to-host latency over one and two stations, compared with bare relays; and handoff times."""
 
 from __future__ import annotations
 
@@ -7,57 +7,58 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.child import Child, Json, percentile
-from benchmarks.group import RelayGroup, StationGroup, seats
+from benchmarks.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.plan import Plan
 
 RATE = 100.0
-"""Messages a second: moderate."""
+"""Messages per second."""
 
 COPIES = {"copies = 1": 1, "copies = 2": 2}
 COPIES_RATES = (100.0, 20.0)
-"""Messages a second above and below one in `claims_tick`, for `copies`."""
+"""Messages per second when comparing `copies`: one rate above and one below one message per `claims_tick`."""
 
 BODY_BYTES = 128
 HOSTS = 20
-"""Light hosts, half of them at each of two stations."""
+"""Lightweight hosts, split evenly between two stations."""
 
 MOVERS = 8
 PAUSE_S = 0.05
-FULL, NORMAL, BARE = "FULL", "NORMAL", "bare"
+FULL = "FULL"
+NORMAL = "NORMAL"
+BARE = "bare"
 DURABILITY = {FULL: "power", NORMAL: "process"}
 
 
-def paths(home: Path, plan: Plan) -> Json:
-    """Light hosts at two stations, durability FULL and NORMAL, and at two bare relays, round by round in turn.
+def paths(workdir: Path, plan: Plan) -> Json:
+    """Measure two stations at durability FULL and NORMAL, and two bare relays, in alternating rounds.
 
     Returns:
-        For each of the three: p50 and p99, ms, over one station (hosts at the sender's) and two, the best round of
-        each; and the commits of both stations, ms.
+        For each configuration, the lowest p50 and p99 over one and two stations and the commit times, in milliseconds.
     """
     with ExitStack() as stack:
         pairs: dict[str, Pair] = {}
         for name in (FULL, NORMAL, BARE):
             plan.say(f"latency: starting two stations, {name}")
-            where = home / f"latency-{name}"
+            where = workdir / f"latency-{name}"
             if name == BARE:
-                pairs[name] = Pair(stack, RelayGroup(where, 2, seats(HOSTS, 2)))
+                pairs[name] = Pair(stack, RelayGroup(where, 2, place_hosts(HOSTS, 2)))
             else:
-                pairs[name] = Pair(stack, StationGroup(where, 2, seats(HOSTS, 2), durability=DURABILITY[name]))
-        return _in_turn(pairs, plan, RATE)
+                pairs[name] = Pair(stack, StationGroup(where, 2, place_hosts(HOSTS, 2), durability=DURABILITY[name]))
+        return _alternate(pairs, plan, RATE)
 
 
-def copies(home: Path, plan: Plan) -> Json:
-    """The same with the setting `copies` 1 and 2, durability FULL, at each of COPIES_RATES."""
+def copies(workdir: Path, plan: Plan) -> Json:
+    """Measure like `paths` with the setting `copies` at 1 and 2, at durability FULL and each of `COPIES_RATES`."""
     with ExitStack() as stack:
         pairs: dict[str, Pair] = {}
         for name, count in COPIES.items():
             plan.say(f"latency: starting two stations, {name}")
-            group = StationGroup(home / f"copies-{count}", 2, seats(HOSTS, 2))
+            group = StationGroup(workdir / f"copies-{count}", 2, place_hosts(HOSTS, 2))
             pairs[name] = Pair(stack, group)
             group.wait_linked()
             group.config_set("settings/copies", str(count))
             group.wait_setting("copies", count)
-        return {f"{rate:g}": _in_turn(pairs, plan, rate) for rate in COPIES_RATES}
+        return {f"{rate:g}": _alternate(pairs, plan, rate) for rate in COPIES_RATES}
 
 
 class Pair:
@@ -71,25 +72,25 @@ class Pair:
         self.fleet.ask("attach")
 
 
-def _in_turn(pairs: Mapping[str, Pair], plan: Plan, rate: float) -> Json:
-    """Rounds of `rate` messages a second, of each pair in turn: the best of each."""
-    told: dict[str, list[Json]] = {name: [] for name in pairs}
+def _alternate(pairs: Mapping[str, Pair], plan: Plan, rate: float) -> Json:
+    """Run alternating rounds at `rate` messages per second, and return each pair's best figures."""
+    result: dict[str, list[Json]] = {name: [] for name in pairs}
     for i in range(plan.repeats + 1):
         plan.say(f"latency: rounds of {', '.join(pairs)}, " + (f"{i} of {plan.repeats}" if i else "to warm up"))
         for name, pair in pairs.items():
-            found = _round(pair, plan.latency_s if i else 0.5, rate)
+            results = _round(pair, plan.latency_s if i else 0.5, rate)
             if i:
-                told[name].append(found)
-    return {name: _best(rounds) for name, rounds in told.items()}
+                result[name].append(results)
+    return {name: _best(rounds) for name, rounds in result.items()}
 
 
 def _round(pair: Pair, seconds: float, rate: float) -> Json:
     for station in pair.stations:
         station.ask("commits")
-    told = pair.fleet.ask("round", seconds=seconds, body_bytes=BODY_BYTES, rate=rate, on_the_way=50, sample=1)
+    result = pair.fleet.ask("round", seconds=seconds, body_bytes=BODY_BYTES, rate=rate, in_flight=50, sample=1)
     return {
-        "one": _percentiles(told["latencies_us"]["1"]),
-        "two": _percentiles(told["latencies_us"]["2"]),
+        "one": _percentiles(result["latencies_us"]["1"]),
+        "two": _percentiles(result["latencies_us"]["2"]),
         "commits": [station.ask("commits") for station in pair.stations],
     }
 
@@ -99,20 +100,23 @@ def _percentiles(latencies_us: list[float]) -> Json:
 
 
 def _best(rounds: list[Json]) -> Json:
-    """The least of each figure, and the commits of the round with the least p50 over two stations."""
-    least = {way: {share: min(one[way][share] for one in rounds) for share in ("p50", "p99")} for way in ("one", "two")}
-    return {**least, "commits": min(rounds, key=lambda one: one["two"]["p50"])["commits"], "rounds": rounds}
+    """Return the minimum of each percentile, and the commit times of the round with the lowest two-station p50."""
+    least = {
+        path: {share: min(entry[path][share] for entry in rounds) for share in ("p50", "p99")}
+        for path in ("one", "two")
+    }
+    return {**least, "commits": min(rounds, key=lambda entry: entry["two"]["p50"])["commits"], "rounds": rounds}
 
 
-def agents(home: Path, plan: Plan) -> Json:
-    """Real agents, state on disk: latency from call to receipt, one at each durability; and with FULL the handoffs."""
-    told: Json = {}
+def agents(workdir: Path, plan: Plan) -> Json:
+    """Measure real agents with state on disk: latency at both durabilities, and handoffs at FULL."""
+    result: Json = {}
     for name in (FULL, NORMAL):
         with ExitStack() as stack:
             plan.say(f"agents: starting two stations, {name}, and {MOVERS} agents")
             names = [f"agent{i}" for i in range(MOVERS)]
-            where = home / f"agents-{name}"
-            group = StationGroup(where, 2, seats(HOSTS, 2), names, durability=DURABILITY[name])
+            where = workdir / f"agents-{name}"
+            group = StationGroup(where, 2, place_hosts(HOSTS, 2), names, durability=DURABILITY[name])
             stack.callback(group.close)
             child = Child("agents", where, "agents")
             stack.callback(child.close)
@@ -122,29 +126,29 @@ def agents(home: Path, plan: Plan) -> Json:
                 stack.callback(fleet.close)
                 fleet.ask("attach")
                 child.ask("open", files=group.credentials, at=at)
-                told["handoff"] = _handoffs(fleet, child, group, plan)
+                result["handoff"] = _handoffs(fleet, child, group, plan)
                 fleet.close()
             else:
                 child.ask("open", files=group.credentials[:4], at=at[:4])
             plan.say(f"agents: latency, {name}")
-            found = child.ask("latency", seconds=plan.latency_s, rate=RATE, body_bytes=BODY_BYTES)
-            one, two = (found["latencies_us"].get(station, []) for station in group.station_ids)
-            call = _percentiles(found["call_us"])
-            told[name] = {"one": _percentiles(one), "two": _percentiles(two), "call": call}
-    return told
+            results = child.ask("latency", seconds=plan.latency_s, rate=RATE, body_bytes=BODY_BYTES)
+            local, remote = (results["latencies_us"].get(station, []) for station in group.station_ids)
+            call = _percentiles(results["call_us"])
+            result[name] = {"one": _percentiles(local), "two": _percentiles(remote), "call": call}
+    return result
 
 
 def _handoffs(fleet: Child, agents: Child, group: StationGroup, plan: Plan) -> Json:
-    """Move agents to and fro while the light hosts are sent RATE messages a second."""
-    plan.say(f"handoff: {plan.moves} moves under {RATE:.0f} messages a second")
+    """Move agents back and forth under a load of `RATE` broadcasts per second."""
+    plan.say(f"handoff: {plan.moves} moves under {RATE:.0f} messages per second")
     seconds = plan.moves * (PAUSE_S + 0.05) + 2
-    fleet.tell("round", seconds=seconds, body_bytes=BODY_BYTES, rate=RATE, on_the_way=100)
-    taken = agents.ask("moves", count=plan.moves, stations=group.station_ids, pause_s=PAUSE_S)["ms"]
+    fleet.send("round", seconds=seconds, body_bytes=BODY_BYTES, rate=RATE, in_flight=100)
+    durations_ms = agents.ask("moves", count=plan.moves, stations=group.station_ids, pause_s=PAUSE_S)["ms"]
     messages = fleet.answer()["messages"]
     return {
-        "moves": len(taken),
-        "p50_ms": percentile(taken, 0.5),
-        "p99_ms": percentile(taken, 0.99),
+        "moves": len(durations_ms),
+        "p50_ms": percentile(durations_ms, 0.5),
+        "p99_ms": percentile(durations_ms, 0.99),
         "messages": messages,
         **agents.ask("verdict", count=messages),
     }

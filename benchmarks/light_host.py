@@ -1,9 +1,8 @@
-"""Hosts for the load: a DEALER each and the least that a host must do, so that the station is measured and not agents.
+"""Minimal hosts for load generation, so that a benchmark measures the station and not the agents.
 
-`StationHost` speaks the host link (HELLO, DATA, ACK as an agent says it: every 128 messages or after 1 s, PING every
-5 s); it checks that no frame is lost. While broadcasts are sent it reads a frame's head only: the frames of a tick are
-the same bytes for all hosts. `BareHost` speaks to the bare relay. A body begins with the time when it was sent, ns,
-monotonic.
+`StationHost` speaks the host link. Like an agent, it acknowledges every 128 messages or after 1 s; it pings every 5 s
+and counts lost frames. All hosts receive the same broadcast frames, so a frame is decoded once and then recognised by
+its first bytes. `BareHost` talks to the bare relay. Each body starts with its send time in monotonic nanoseconds.
 """
 
 from __future__ import annotations
@@ -40,25 +39,25 @@ PING_S = 5.0
 ACK_S = 1.0
 STAMP = struct.Struct(">Q")
 HEAD_BYTES = 24
-"""At least the head of a MSG frame: prev and last are in it, so equal heads are equal frames."""
+"""Length of a MSG frame's prefix that includes `prev` and `last`, and so identifies a broadcast frame."""
 
 FRAMES_KNOWN_MAX = 256
 
 
 @dataclass(slots=True)
 class Parsed:
-    """What all hosts need to know of a shared frame."""
+    """The decoded fields of a MSG frame, cached for all hosts that receive it."""
 
     prev: int
     last: int
     sent_ns: list[int]
     header_bytes: int
-    """Bytes of the frame over bodies and names, of senders and topics."""
+    """Frame size minus bodies, sender names and topic names."""
 
 
 @dataclass(slots=True)
 class Counts:
-    """What the hosts of one fleet have received."""
+    """Totals over all hosts of one fleet."""
 
     deliveries: int = 0
     frames: int = 0
@@ -66,19 +65,19 @@ class Counts:
     header_bytes: int = 0
     acks: int = 0
     lost: int = 0
-    """Frames that did not fit behind the one before."""
+    """Frames whose `prev` did not match the host's cursor."""
     other: list[str] = field(default_factory=list)
     latencies_us: dict[str, list[float]] = field(default_factory=dict)
 
 
 class LightHost(ABC):
-    """What both kinds share: the socket, and what is counted."""
+    """A DEALER socket with counters; the base of both kinds of host."""
 
     queue_frames = 1_000
-    """So many wait in the socket at most."""
+    """Send high-water mark of the socket."""
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]], place: dict[str, Any], counts: Counts) -> None:
-        """`place`: endpoint, key (None: no CURVE), public, secret, label."""
+        """Connect as `place` specifies: endpoint, key (None disables CURVE), public, secret and label."""
         self.counts = counts
         self.socket = context.socket(zmq.DEALER)
         self.socket.setsockopt(zmq.LINGER, 0)
@@ -93,7 +92,7 @@ class LightHost(ABC):
         self.open = False
 
     def greet(self) -> None:
-        """Say hello, once the connection takes it."""
+        """Try to send the first frame. `greeted` stays false until the connection accepts it."""
         try:
             self.socket.send(self.hello(), zmq.NOBLOCK)
             self.greeted = True
@@ -102,18 +101,18 @@ class LightHost(ABC):
 
     @abstractmethod
     def hello(self) -> bytes:
-        """First frame."""
+        """Return the first frame to send."""
 
     @abstractmethod
-    def take(self, data: bytes) -> None:
-        """A frame has come."""
+    def receive(self, data: bytes) -> None:
+        """Handle an incoming frame."""
 
     @abstractmethod
     def publish(self, body: bytes, topic: str | None = None, to: str | None = None) -> None:
-        """Send to everybody, on a topic, or to one host."""
+        """Send a broadcast, a message on `topic`, or a direct message to `to`."""
 
     def note(self, sent_ns: list[int]) -> None:
-        """Keep how long these messages took."""
+        """Record the latencies of messages with these send times, if this host is sampled."""
         if self.latencies is not None:
             now = time.monotonic_ns()
             self.latencies += [(now - sent) / 1_000 for sent in sent_ns]
@@ -123,11 +122,11 @@ class BareHost(LightHost):
     """A host of the bare relay."""
 
     def hello(self) -> bytes:
-        """The relay learns the channel by it."""
+        """Return the frame that registers this host with the relay."""
         return HELLO
 
-    def take(self, data: bytes) -> None:
-        """A message, or the answer to `hello`."""
+    def receive(self, data: bytes) -> None:
+        """Handle a message, or the reply to `hello`."""
         if not self.open:
             self.open = data == HELLO
             return
@@ -139,7 +138,7 @@ class BareHost(LightHost):
             self.note([STAMP.unpack_from(data)[0]])
 
     def publish(self, body: bytes, topic: str | None = None, to: str | None = None) -> None:
-        """One message; the relay knows nobody but all."""
+        """Send a broadcast; the relay has no topics or direct messages."""
         self.socket.send(body)
 
 
@@ -154,25 +153,26 @@ class StationHost(LightHost):
         frames: OrderedDict[bytes, Parsed],
         ack_at: OrderedDict[StationHost, float],
     ) -> None:
-        """`frames`: what is known of shared frames, by head. `ack_at`: when the hosts' acknowledgements are due."""
+        """Share with the fleet a cache of `frames` by prefix, and the acknowledgement deadlines `ack_at`."""
         super().__init__(context, place, counts)
         self.name: str = place["name"]
         self._last: int = place["slot"]
         self._incarnation: int = place["incarnation"]
-        self._frames, self._ack_at = frames, ack_at
+        self._frames = frames
+        self._ack_at = ack_at
         self._c = self._acked = 0
         self._number = 0
         self._ack_every = 128
         self.head_bytes: int | None = HEAD_BYTES
-        """By so many first bytes a frame is known; None: by all."""
+        """Length of the prefix that identifies a frame; None uses the whole frame."""
 
     def hello(self) -> bytes:
-        """The first attempt of a first incarnation."""
+        """Return the HELLO of a host that attaches for the first time."""
         hello = Hello(PROTOCOL_VERSION, self.name, self._incarnation, False, 1, self._last, 0, 0, 1, 240)
         return encode_up(hello)
 
-    def take(self, data: bytes) -> None:
-        """Take a MSG by its head; everything else is decoded."""
+    def receive(self, data: bytes) -> None:
+        """Handle a frame, decoding it only if it is not in the cache."""
         head = data[: self.head_bytes]
         parsed = self._frames.get(head) or self._parse(head, data)
         if parsed is None:
@@ -214,27 +214,27 @@ class StationHost(LightHost):
         return None
 
     def acknowledge(self) -> None:
-        """Everything received."""
+        """Acknowledge everything received."""
         self._ack_at.pop(self, None)
         self._acked = self._c
         self.counts.acks += 1
-        self.say(encode_up(Ack(1, self._c)))
+        self.send_frame(encode_up(Ack(1, self._c)))
 
     def ping(self) -> None:
-        """It acknowledges too."""
+        """Send a PING, which also acknowledges."""
         self._ack_at.pop(self, None)
         self._acked = self._c
         self.counts.acks += 1
-        self.say(encode_up(Ping(1, self._c)))
+        self.send_frame(encode_up(Ping(1, self._c)))
 
     def publish(self, body: bytes, topic: str | None = None, to: str | None = None) -> None:
-        """One DATA."""
+        """Send one DATA frame."""
         self._number += 1
         frame: UpFrame = Data(1, self._number, self._c, to, body)
         if topic is not None:
             frame = TopicData(1, self._number, self._c, Kind.TOPIC, topic, body)
-        self.say(encode_up(frame))
+        self.send_frame(encode_up(frame))
 
-    def say(self, data: bytes) -> None:
-        """Send it, once the socket takes it."""
+    def send_frame(self, data: bytes) -> None:
+        """Send a frame, blocking while the socket's queue is full."""
         self.socket.send(data)

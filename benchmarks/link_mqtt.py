@@ -22,14 +22,14 @@ CONNECT_TIMEOUT_S = 30
 class MqttClient:
     """Receives on the topic with its own name."""
 
-    def __init__(self, home: Path, name: str, port: int) -> None:
+    def __init__(self, workdir: Path, name: str, port: int) -> None:
         self._name = name
         self._port = port
         self._inbox: queue.SimpleQueue[bytes] = queue.SimpleQueue()
         self._requests = 1  # the subscription
         self._confirmed = 0
         self._client = paho.Client(CallbackAPIVersion.VERSION2, client_id=name, clean_session=False)
-        self._client.tls_set(str(home / "broker.crt"), str(home / "client.crt"), str(home / "client.key"))
+        self._client.tls_set(str(workdir / "broker.crt"), str(workdir / "client.crt"), str(workdir / "client.key"))
         self._client.max_inflight_messages_set(mosquitto.WINDOW)
         self._client.connect_timeout = CONNECT_TIMEOUT_S
         self._client.on_socket_open = self._on_socket_open
@@ -79,8 +79,8 @@ class MqttClient:
 
 
 @contextmanager
-def serve(home: Path, relay: Relay) -> Iterator[Engine]:
-    with mosquitto.running(home) as port:
+def serve(workdir: Path, relay: Relay) -> Iterator[Engine]:
+    with mosquitto.running(workdir) as port:
         proxy = relay.proxy(f"tcp://{mosquitto.HOST}:{port}")
         ports = {MOBILE: int(proxy.endpoint.rpartition(":")[2]), FIXED: port}
-        yield Engine(proxy, lambda name: MqttClient(home, name, ports[name]))
+        yield Engine(proxy, lambda name: MqttClient(workdir, name, ports[name]))

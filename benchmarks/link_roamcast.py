@@ -43,9 +43,9 @@ class RoamcastClient:
 
 
 @contextmanager
-def serve(home: Path, relay: Relay) -> Iterator[Engine]:
+def serve(workdir: Path, relay: Relay) -> Iterator[Engine]:
     """Run a station that advertises the gate as its address, so that a reconnect cannot bypass the shaped link."""
-    with closing(Station(home, 1)) as station:
+    with closing(Station(workdir, 1)) as station:
         proxy = relay.proxy(station.hosts)
         addresses = ("--hosts", proxy.endpoint, "--stations", station.stations)
         check_command("mss-station", "init", station.directory, "--id", station.id, "--group", "bench", *addresses)
@@ -54,7 +54,7 @@ def serve(home: Path, relay: Relay) -> Iterator[Engine]:
         station.start()
         station.wait_ready()
         for name in (MOBILE, FIXED):
-            check_command("mss-station", "hosts", "enrol", station.directory, name, "--out", home / f"{name}.toml")
-        direct = home / f"{FIXED}.toml"
+            check_command("mss-station", "hosts", "enrol", station.directory, name, "--out", workdir / f"{name}.toml")
+        direct = workdir / f"{FIXED}.toml"
         direct.write_text(replace_endpoint(direct.read_text(), proxy.endpoint, station.hosts))
-        yield Engine(proxy, lambda name: RoamcastClient(home / f"{name}.toml"))
+        yield Engine(proxy, lambda name: RoamcastClient(workdir / f"{name}.toml"))

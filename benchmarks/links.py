@@ -27,7 +27,7 @@ ROUNDS_ALONE = {"lan": 3, "lte": 1, "3g": 1}
 """CPU time matters on these links, so their trials run one at a time. The others run once, all at the same time."""
 
 
-def measure(home: Path, plan: Plan, names: Sequence[str], quick: bool) -> Json:
+def measure(workdir: Path, plan: Plan, names: Sequence[str], quick: bool) -> Json:
     """Run the trials of the named links. `quick` means one round with a tenth of the payload."""
     baseline = f"paho-mqtt {version('paho-mqtt')} with {mosquitto.version()}"
     cancelled = threading.Event()
@@ -35,7 +35,7 @@ def measure(home: Path, plan: Plan, names: Sequence[str], quick: bool) -> Json:
     trials: dict[tuple[str, str], list[Future[Json]]] = {}
 
     def run(name: str, system: str) -> Json:
-        directory = Path(tempfile.mkdtemp(prefix=f"{name}-{system}-", dir=home))
+        directory = Path(tempfile.mkdtemp(prefix=f"{name}-{system}-", dir=workdir))
         with Relay() as relay, SYSTEMS[system](directory, relay) as server:
             result = Trial(server, LINKS[name], payloads[name], cancelled).run()
         plan.say(f"{name}, {system}: {result['failure'] or 'done'}")
@@ -63,7 +63,7 @@ def measure(home: Path, plan: Plan, names: Sequence[str], quick: bool) -> Json:
     return {"baseline": baseline, "links": links}
 
 
-def is_good(found: Json) -> bool:
+def passed(found: Json) -> bool:
     """Return whether Roamcast delivered every message once and in order on every link."""
     return not any(trial["failure"] for link in found["links"].values() for trial in link["trials"]["Roamcast"])
 

@@ -1,8 +1,8 @@
-"""The baseline of live messages: bare pyzmq PUB and SUB between relays. ``python -m bench.live_bare``.
+"""The baseline for live messages: pyzmq relays connected by PUB/SUB. Run as `python -m benchmarks.live_bare`.
 
-What comes from a host goes to every other host here and, on a PUB, to the SUBs of all other relays, which hand it to
-their hosts. CURVE, and the same sockets for hosts as a station has. No order, no deadline, no check of keys; a full
-queue drops silently. The PUB's own queue is as short as a station's for live messages.
+A relay forwards each message to its other hosts and publishes it to all other relays, which forward it to theirs. It
+uses CURVE and a station's queue limits. It has no ordering, deadlines or key checks, and drops messages when a queue is
+full.
 """
 
 from __future__ import annotations
@@ -46,18 +46,21 @@ class PubSubRelay:
         socket.curve_server = True
         socket.curve_secretkey = self.keys.secret.encode()
         for option, value in (
-            (zmq.LINGER, 0), (zmq.BACKLOG, BACKLOG), (zmq.SNDHWM, sent), (zmq.RCVHWM, received),
-        ):  # fmt: skip
+            (zmq.LINGER, 0),
+            (zmq.BACKLOG, BACKLOG),
+            (zmq.SNDHWM, sent),
+            (zmq.RCVHWM, received),
+        ):
             socket.setsockopt(option, value)
         port = socket.bind_to_random_port("tcp://127.0.0.1")
         return socket, f"tcp://127.0.0.1:{port}"
 
     def hello(self) -> Json:
-        """Where to connect, and the key."""
+        """Return the relay's endpoints and public key."""
         return {"hosts": self.hosts_endpoint, "stations": self.stations_endpoint, "key": self.keys.public}
 
     def connect(self, endpoint: str, key: str) -> Json:
-        """Take what the relay there publishes."""
+        """Subscribe to a peer."""
         self._sub.curve_serverkey = key.encode()
         self._sub.connect(endpoint)
         return {}
@@ -89,7 +92,7 @@ class PubSubRelay:
                 continue
             shared = zmq.Frame(body)
             self._pub.send(shared, zmq.NOBLOCK, False)
-            self._hand(shared, source)
+            self._forward(shared, source)
 
     def _drain_peers(self) -> None:
         for _ in range(DRAIN_MAX):
@@ -97,9 +100,9 @@ class PubSubRelay:
                 shared = self._sub.recv(zmq.NOBLOCK, False)
             except zmq.Again:
                 return
-            self._hand(shared, b"")
+            self._forward(shared, b"")
 
-    def _hand(self, shared: zmq.Frame, source: bytes) -> None:
+    def _forward(self, shared: zmq.Frame, source: bytes) -> None:
         send = self._hosts.send
         for channel in self._channels:
             if channel != source:
@@ -107,7 +110,7 @@ class PubSubRelay:
                 send(shared, 0, False)
 
     def stop(self) -> None:
-        """Let `run` return."""
+        """Make `run` return."""
         self._running = False
 
     def close(self) -> None:

@@ -1,6 +1,6 @@
-"""A load generator of live messages: many light hosts in one process. ``python -m bench.live_fleet FILE.json``.
+"""A load generator for live and durable messages: `python -m benchmarks.live_fleet FILE.json`.
 
-All that a fleet does, and live messages beside. Nothing that is missing ends a round: it is counted.
+Unlike `Fleet`, it counts missing messages and does not fail on them.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ from typing import Any
 from benchmarks.child import Json, serve
 from benchmarks.fleet import SETTLE_S_MAX, Fleet
 from benchmarks.light_host import STAMP, Counts, LightHost
-from benchmarks.live_host import Given, LiveBareHost, LiveStationHost, Reading
+from benchmarks.live_host import LiveBareHost, LiveStationHost, LiveStats, ReaderLag
 from roamcast.middleware.model.host_frames import LiveMsg
 
 QUIET_S = 0.6
-"""Longer than any live message waits: when nothing has come for so long, nothing comes any more."""
+"""Silence after which no more live messages can arrive; longer than any deadline."""
 
 BURST_MAX = 32
 BEHIND_S_MAX = 0.1
-"""What the process is behind with its sending by more than this it does not send."""
+"""Maximum sending backlog. Messages that are overdue by more are skipped."""
 
 
 class LiveFleet(Fleet):
-    """Hosts that send what is live or durable, and note both."""
+    """Hosts that send and record both live and durable messages."""
 
     def __init__(self, kind: str, places: Sequence[dict[str, Any]]) -> None:
         super().__init__(kind, places)
-        self._reading = Reading()
-        self._live = Given(self._reading)
+        self._lag = ReaderLag()
+        self._live = LiveStats(self._lag)
         self._known: OrderedDict[bytes, LiveMsg] = OrderedDict()
         self._missing = 0
 
@@ -53,20 +53,21 @@ class LiveFleet(Fleet):
     def _turn(self, until: float) -> None:
         now = time.monotonic()
         due = min(until, next(iter(self._ack_at.values()), until))
-        self._reading.waits()
+        self._lag.begin_wait()
         events = self._selector.select(max(0.0, due - now))
-        self._reading.woken()
+        self._lag.end_wait()
         for key, _ in events:
             self._drain(key.data)
-        self._say_due()
+        self._send_due_acks()
 
     def _begin(self, deadline_us: int, notes: bool) -> None:
-        for field in ("given", "unfit", "aged"):
-            setattr(self._live, field, 0)
+        self._live.delivered = self._live.unfit = self._live.aged = 0
         self._live.refused.clear()
         self._live.ages_us = {True: [], False: []}
-        self._live.past_us, self._live.late_us = [], []
-        self._live.deadline_us, self._live.notes = deadline_us, notes
+        self._live.past_us = []
+        self._live.late_us = []
+        self._live.deadline_us = deadline_us
+        self._live.notes = notes
 
     def live(
         self,
@@ -78,20 +79,27 @@ class LiveFleet(Fleet):
         notes: bool = True,
         durable_rate: float = 0.0,
     ) -> Json:
-        """Send `rate` live messages a second for a while, whatever becomes of them, and read on until nothing comes.
+        """Send `rate` live messages per second for `seconds`, then read until the group is quiet.
 
         Args:
-            publishers: which hosts send, in turn; None: all.
-            notes: whether times are noted; else what comes is only counted, which costs less.
-            durable_rate: durable messages a second that the first of them sends on the same connection.
+            seconds: Duration of the sending phase.
+            rate: Offered load, which does not slow down under backpressure.
+            body_bytes: Size of each message body.
+            deadline_us: Deadline of each live message.
+            publishers: Indices of the hosts that take turns to send; None means all.
+            notes: Whether to record latencies. Counting alone is cheaper.
+            durable_rate: Durable messages per second that the first publisher sends on the same connection.
         """
         self._begin(deadline_us, notes)
         hosts = self.hosts if publishers is None else [self.hosts[i] for i in publishers]
-        turn, first = itertools.cycle(hosts), hosts[0]
+        turn = itertools.cycle(hosts)
+        first = hosts[0]
         padding = b"." * (body_bytes - STAMP.size)
         sent = untaken = durable = 0
         began = now = time.monotonic()
-        end, next_at, durable_at = began + seconds, began if rate else began + seconds, began
+        end = began + seconds
+        next_at = began if rate else began + seconds
+        durable_at = began
         while now < end:
             for _ in range(BURST_MAX):
                 if next_at > now:
@@ -112,36 +120,38 @@ class LiveFleet(Fleet):
             self._turn(min(end, next_at, durable_at if durable_rate else end))
             now = time.monotonic()
         took = time.monotonic() - began
-        self._read_on()
-        return {"seconds": took, "sent": sent, "untaken": untaken, "durable": durable, **self._live.told()}
+        self._read_until_quiet()
+        return {"seconds": took, "sent": sent, "untaken": untaken, "durable": durable, **self._live.summary()}
 
-    def _read_on(self) -> None:
+    def _read_until_quiet(self) -> None:
         began = time.monotonic()
-        quiet_since, seen = began, -1
+        quiet_since = began
+        seen = -1
         while (now := time.monotonic()) < min(quiet_since + QUIET_S, began + SETTLE_S_MAX):
             for host in self.hosts:
                 host.push()  # type: ignore[attr-defined]
             self._turn(now + 0.02)
-            came = self._live.given + self._live.unfit + self._live.aged + self.counts.deliveries
-            if came != seen:
-                quiet_since, seen = time.monotonic(), came
+            incoming = self._live.delivered + self._live.unfit + self._live.aged + self.counts.deliveries
+            if incoming != seen:
+                quiet_since = time.monotonic()
+                seen = incoming
 
     def listen(self, seconds: float, body_bytes: int) -> Json:
-        """Note durable messages that others send."""
+        """Record the durable messages that another fleet sends."""
         self._begin(0, False)
         self.counts = counts = Counts()
         for host in self.hosts:
             host.counts = counts
             host.latencies = counts.latencies_us.setdefault(host.label, [])
         self.idle(seconds)
-        self._read_on()
+        self._read_until_quiet()
         return {"deliveries": counts.deliveries, "latencies_us": counts.latencies_us, "frames_lost": counts.lost}
 
     def beside(self, **load: Any) -> Json:
-        """A round of durable messages, as ever, while others send what is live; what is missing is told."""
+        """Run a round of durable messages, and add the counts of missing ones and of live messages received."""
         self._begin(0, False)
-        told = self.round(**load)
-        return {**told, "missing": self._missing, "frames_lost": self.counts.lost, "live_given": self._live.given}
+        result = self.round(**load)
+        return {**result, "missing": self._missing, "frames_lost": self.counts.lost, "live_given": self._live.delivered}
 
     def _settle(self, expected: int) -> None:
         end = time.monotonic() + SETTLE_S_MAX
@@ -150,17 +160,17 @@ class LiveFleet(Fleet):
         self._missing = expected - self.counts.deliveries
 
 
-def yield_to_others() -> Json:
-    """Hosts that flood are on machines of their own elsewhere: stations and who measures go first here."""
+def lower_priority() -> Json:
+    """Lower this process's priority, because real flooding hosts would not compete with the stations for CPU."""
     return {"nice": os.nice(19)}
 
 
 def main(arguments: list[str]) -> None:
     """Serve until stdin ends."""
-    given = json.loads(Path(arguments[0]).read_text())
-    fleet = LiveFleet(given["kind"], given["hosts"])
+    config = json.loads(Path(arguments[0]).read_text())
+    fleet = LiveFleet(config["kind"], config["hosts"])
     handlers = {"attach": fleet.attach, "live": fleet.live, "listen": fleet.listen, "beside": fleet.beside}
-    serve({"hello": dict, "yield": yield_to_others, **handlers})
+    serve({"hello": dict, "yield": lower_priority, **handlers})
     fleet.close()
 
 

@@ -1,16 +1,16 @@
-"""Whether live messages disturb durable ones, and the reverse, at two stations.
+"""Interference between live and durable messages at two stations.
 
-*Flood*: latency of durable messages, as in latency.py, unloaded, while other hosts in a process of their own flood the
-stations with live broadcasts at ten times the capacity, and while they flood two other stations on the same machine
-instead: what that costs, the processors and the disk cost. Then a host that sends both on one connection. No durable
-message is lost.
+The flood rounds measure the latency of durable messages as latency.py does: without load, during a flood of live
+broadcasts at ten times the capacity, and during the same flood at two other stations on this machine. The last shows
+how much of the slowdown is due to shared CPU and disk. Further rounds send both kinds on one connection. No durable
+message may be lost.
 
-*Reverse*: broadcasts as fast as they are taken, beside live messages at a moderate rate. None of these may be given
-beyond its deadline. A light host gives what an agent would: what was not longer on its way than it had left
-(`live_age`). Judged is by the one clock of this machine, from when its station took the message, as LIVE_MSG says, to
-when the host had it from its socket; less the least way to that host so far, which no host can know, and less what the
-measuring process had been busy with since it last waited for something to come. What is late then is late for certain.
-The time from the call is told too: on its way to the station a message does not age (docs/internals/delta-causal.md).
+The reverse rounds send live messages at a moderate rate during saturating broadcasts. No live message may be delivered
+after its deadline. Like an agent, a host drops messages that expired in transit (`LiveAge`). Lateness is measured on
+this machine's clock, from the station's acceptance time in LIVE_MSG until the host reads the frame. Two allowances are
+subtracted: the minimum transit time so far, which a host cannot know, and the time that the measuring process was busy
+since it last waited. Any remaining lateness is certain. The age since the send call is also reported, because a message
+does not age on its way to the station (docs/internals/delta-causal.md).
 """
 
 from __future__ import annotations
@@ -20,30 +20,34 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.child import Child, Json, difference, percentile
-from benchmarks.fan_out import ON_THE_WAY
-from benchmarks.group import StationGroup, seats
+from benchmarks.fan_out import IN_FLIGHT
+from benchmarks.group import StationGroup, place_hosts
 from benchmarks.latency import BODY_BYTES, RATE
 from benchmarks.live_load import PAUSE_S, causes, live_counts
 from benchmarks.plan import Plan
 
-HOSTS, FLOODERS = 4, 4
-TIMES = 10
-"""The capacity."""
+HOSTS = 4
+FLOODERS = 4
+FLOOD_FACTOR = 10
+"""Flood rate as a multiple of the measured capacity."""
 
 LEAD_S = 0.5
-UNLOADED, ELSEWHERE, FLOODED = "unloaded", "flood elsewhere", "flooded"
-OWN_UNLOADED, OWN_FLOODED = "own connection, unloaded", "own connection, flooded"
+UNLOADED = "unloaded"
+ELSEWHERE = "flood elsewhere"
+FLOODED = "flooded"
+OWN_UNLOADED = "own connection, unloaded"
+OWN_FLOODED = "own connection, flooded"
 LIVE_RATE = 100.0
 DEADLINES_US = (500_000, 50_000)
 
 
-class Scene:
-    """Two stations with hosts that measure and hosts that flood, and two more for the flood elsewhere."""
+class Setup:
+    """Two stations with measuring and flooding hosts, and a second pair of stations for the control flood."""
 
-    def __init__(self, stack: ExitStack, home: Path, rate: float) -> None:
+    def __init__(self, stack: ExitStack, workdir: Path, rate: float) -> None:
         self.rate = rate
-        everybody = [*seats(FLOODERS, 2, "f"), *seats(HOSTS, 2)]
-        self.group, other = (StationGroup(home / name, 2, everybody) for name in ("flood", "elsewhere"))
+        everybody = [*place_hosts(FLOODERS, 2, "f"), *place_hosts(HOSTS, 2)]
+        self.group, other = (StationGroup(workdir / name, 2, everybody) for name in ("flood", "elsewhere"))
         for group in (self.group, other):
             stack.callback(group.close)
             group.wait_linked()
@@ -58,61 +62,61 @@ class Scene:
         time.sleep(PAUSE_S)
 
     def beside(self, fleet: Child | None, seconds: float) -> Json:
-        """Durable messages at a moderate rate, beside this flood."""
+        """Measure durable messages at a moderate rate while `fleet`, if any, floods."""
         before = live_counts(self.group)
         if fleet is not None:
             load = {"rate": self.rate, "notes": False, "publishers": list(range(FLOODERS))}
-            fleet.tell("live", seconds=seconds + 2 * LEAD_S, **load, **_message())
+            fleet.send("live", seconds=seconds + 2 * LEAD_S, **load, **_message())
             time.sleep(LEAD_S)
-        durable: Json = {"body_bytes": BODY_BYTES, "rate": RATE, "on_the_way": 50, "sample": 1}
-        told = self.measuring.ask("beside", seconds=seconds, **durable)
+        durable: Json = {"body_bytes": BODY_BYTES, "rate": RATE, "in_flight": 50, "sample": 1}
+        result = self.measuring.ask("beside", seconds=seconds, **durable)
         flood = {} if fleet is None else fleet.answer()
         return {
-            **_both(told["latencies_us"]),
-            "messages": told["messages"],
-            "lost": told["missing"] + told["frames_lost"],
-            "live_given": told["live_given"],
+            **_both(result["latencies_us"]),
+            "messages": result["messages"],
+            "lost": result["missing"] + result["frames_lost"],
+            "live_given": result["live_given"],
             "flood": flood,
             "counts": difference(live_counts(self.group), before),
         }
 
     def on_one_connection(self, rate: float, seconds: float) -> Json:
-        """The same sent by a host that floods, or does not (rate 0)."""
+        """Measure durable messages from a host that also sends `rate` live messages per second."""
         before = live_counts(self.group)
-        self.measuring.tell("listen", seconds=seconds, body_bytes=BODY_BYTES)
+        self.measuring.send("listen", seconds=seconds, body_bytes=BODY_BYTES)
         load = {"publishers": [0], "durable_rate": RATE, "notes": False, "rate": rate, "seconds": seconds}
         flood = self.flooding.ask("live", **load, **_message())
-        told = self.measuring.answer()
+        result = self.measuring.answer()
         return {
-            **_both(told["latencies_us"]),
+            **_both(result["latencies_us"]),
             "messages": flood["durable"],
-            "lost": flood["durable"] * HOSTS - told["deliveries"] + told["frames_lost"],
+            "lost": flood["durable"] * HOSTS - result["deliveries"] + result["frames_lost"],
             "live_given": 0,
             "flood": flood if rate else {},
             "counts": difference(live_counts(self.group), before),
         }
 
     def reverse(self, deadline_us: int, broadcasts: bool, seconds: float) -> Json:
-        """Live messages at a moderate rate, with or without broadcasts beside them."""
+        """Measure live messages at a moderate rate, with or without saturating broadcasts."""
         before = live_counts(self.group)
         if broadcasts:
-            load: Json = {"body_bytes": BODY_BYTES, "rate": 0.0, "on_the_way": ON_THE_WAY}
-            self.measuring.tell("beside", seconds=seconds + 2 * LEAD_S, **load)
+            load: Json = {"body_bytes": BODY_BYTES, "rate": 0.0, "in_flight": IN_FLIGHT}
+            self.measuring.send("beside", seconds=seconds + 2 * LEAD_S, **load)
             time.sleep(LEAD_S)
-        told = self.flooding.ask("live", rate=LIVE_RATE, seconds=seconds, **_message(deadline_us))
+        result = self.flooding.ask("live", rate=LIVE_RATE, seconds=seconds, **_message(deadline_us))
         durable = (
             self.measuring.answer() if broadcasts else {"messages": 0, "seconds": 1, "missing": 0, "frames_lost": 0}
         )
         counts = difference(live_counts(self.group), before)
-        expected = told["sent"] * (FLOODERS - 1)
+        expected = result["sent"] * (FLOODERS - 1)
         return {
-            **told,
+            **result,
             "expected": expected,
-            "missing": 1 - told["given"] / expected,
+            "missing": 1 - result["given"] / expected,
             "durable_rate": durable["messages"] / durable["seconds"],
             "lost": durable["missing"] + durable["frames_lost"],
             "counts": counts,
-            "causes": causes(counts, told["sent"] * (HOSTS + FLOODERS - 1), HOSTS + FLOODERS, 2, 2 * told["aged"]),
+            "causes": causes(counts, result["sent"] * (HOSTS + FLOODERS - 1), HOSTS + FLOODERS, 2, 2 * result["aged"]),
         }
 
 
@@ -122,33 +126,33 @@ def _message(deadline_us: int = DEADLINES_US[0]) -> Json:
 
 def _both(latencies_us: dict[str, list[float]]) -> Json:
     return {
-        way: {name: percentile(latencies_us[label], share) / 1_000 for name, share in (("p50", 0.5), ("p99", 0.99))}
-        for way, label in (("one", "1"), ("two", "2"))
+        path: {name: percentile(latencies_us[label], share) / 1_000 for name, share in (("p50", 0.5), ("p99", 0.99))}
+        for path, label in (("one", "1"), ("two", "2"))
     }
 
 
-def measure(home: Path, capacity: float, plan: Plan) -> Json:
-    """All rounds, in turn; the best of each."""
+def measure(workdir: Path, capacity: float, plan: Plan) -> Json:
+    """Run all flood and reverse rounds alternately, and summarise each kind."""
     with ExitStack() as stack:
-        plan.say(f"flood: starting two stations, and two more; {TIMES} x {capacity:.0f} live messages a second")
-        scene = Scene(stack, home, TIMES * capacity)
-        scene.beside(None, 0.5)
-        told: dict[str, list[Json]] = {}
+        plan.say(f"flood: starting two pairs of stations; {FLOOD_FACTOR} x {capacity:.0f} live messages per second")
+        setup = Setup(stack, workdir, FLOOD_FACTOR * capacity)
+        setup.beside(None, 0.5)
+        result: dict[str, list[Json]] = {}
         back: dict[tuple[int, bool], list[Json]] = {}
         for i in range(plan.repeats):
             plan.say(f"flood: rounds, {i + 1} of {plan.repeats}")
-            for name, fleet in ((UNLOADED, None), (ELSEWHERE, scene.elsewhere), (FLOODED, scene.flooding)):
-                told.setdefault(name, []).append(scene.beside(fleet, plan.latency_s))
-            for name, rate in ((OWN_UNLOADED, 0.0), (OWN_FLOODED, scene.rate)):
-                told.setdefault(name, []).append(scene.on_one_connection(rate, plan.latency_s))
+            for name, fleet in ((UNLOADED, None), (ELSEWHERE, setup.elsewhere), (FLOODED, setup.flooding)):
+                result.setdefault(name, []).append(setup.beside(fleet, plan.latency_s))
+            for name, rate in ((OWN_UNLOADED, 0.0), (OWN_FLOODED, setup.rate)):
+                result.setdefault(name, []).append(setup.on_one_connection(rate, plan.latency_s))
             for deadline_us in DEADLINES_US:
                 for broadcasts in (False, True):
-                    found = scene.reverse(deadline_us, broadcasts, plan.latency_s)
-                    back.setdefault((deadline_us, broadcasts), []).append(found)
+                    results = setup.reverse(deadline_us, broadcasts, plan.latency_s)
+                    back.setdefault((deadline_us, broadcasts), []).append(results)
         return {
             "capacity": capacity,
-            "asked": scene.rate,
-            "flood": {name: best(rounds) for name, rounds in told.items()},
+            "asked": setup.rate,
+            "flood": {name: best(rounds) for name, rounds in result.items()},
             "reverse": [
                 {"deadline_us": deadline_us, "broadcasts": broadcasts, **worst(rounds)}
                 for (deadline_us, broadcasts), rounds in back.items()
@@ -157,20 +161,23 @@ def measure(home: Path, capacity: float, plan: Plan) -> Json:
 
 
 def best(rounds: list[Json]) -> Json:
-    """The least of each percentile; of what was lost all."""
-    least = {way: {share: min(one[way][share] for one in rounds) for share in ("p50", "p99")} for way in ("one", "two")}
-    chosen = min(rounds, key=lambda one: one["two"]["p50"])
-    return {**chosen, **least, "lost": sum(one["lost"] for one in rounds), "rounds": rounds}
+    """Return the minimum of each percentile, and the losses of all rounds together."""
+    least = {
+        path: {share: min(entry[path][share] for entry in rounds) for share in ("p50", "p99")}
+        for path in ("one", "two")
+    }
+    chosen = min(rounds, key=lambda entry: entry["two"]["p50"])
+    return {**chosen, **least, "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
 
 
 def worst(rounds: list[Json]) -> Json:
-    """The round with the most beyond its deadline; of what was lost all."""
-    chosen = max(rounds, key=lambda one: (one["late"]["most_ms"], one["past"]["most_ms"]))
-    late = sum(one["late"]["count"] for one in rounds)
-    return {**chosen, "late_in_all": late, "lost": sum(one["lost"] for one in rounds), "rounds": rounds}
+    """Return the round with the latest delivery, and the losses and late deliveries of all rounds together."""
+    chosen = max(rounds, key=lambda entry: (entry["late"]["most_ms"], entry["past"]["most_ms"]))
+    late = sum(entry["late"]["count"] for entry in rounds)
+    return {**chosen, "late_in_all": late, "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
 
 
-def is_good(found: Json) -> bool:
-    """Whether nothing durable was lost, and nothing live was late."""
-    lost = sum(one["lost"] for one in [*found["flood"].values(), *found["reverse"]])
-    return not lost and not any(one["late_in_all"] for one in found["reverse"])
+def passed(results: Json) -> bool:
+    """Return whether no durable message was lost and no live message was late."""
+    lost = sum(entry["lost"] for entry in [*results["flood"].values(), *results["reverse"]])
+    return not lost and not any(entry["late_in_all"] for entry in results["reverse"])

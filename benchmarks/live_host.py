@@ -1,7 +1,7 @@
-"""Light hosts that send and are given live messages, at stations and at bare relays.
+"""Lightweight hosts that send and receive live messages, at stations and at bare relays.
 
-The body of a live message begins with the time when it was sent (ns, monotonic) and the number of the sender's station.
-What a socket does not take at once is counted and not sent: a live message does not wait, what is durable does.
+A live body starts with its send time in monotonic nanoseconds and the number of the sender's station. When the socket's
+queue is full, a live message is dropped and counted, while a durable frame waits.
 """
 
 from __future__ import annotations
@@ -22,80 +22,83 @@ from roamcast.transport.codec import decode_down, encode_up
 from roamcast.transport.sockets.agent import HOST_QUEUE_FRAMES
 from roamcast.transport.wire.host import DOWN
 
-LIVE_MSG, LIVE_REFUSED = DOWN.mark(LiveMsg), DOWN.mark(LiveRefused)
+LIVE_MSG = DOWN.mark(LiveMsg)
+LIVE_REFUSED = DOWN.mark(LiveRefused)
 HEAD = struct.Struct(">QB")
 MARK = b"\xf5\x00live\x00\xf5"
-"""In bodies behind the head: where that is in a frame, whatever stands around it."""
+"""A marker after the body's head, by which the head is located in an encoded frame."""
 
 RESOLUTION_US = 1.0
-"""Stamps are whole microseconds."""
+"""Resolution of timestamps."""
 
 KNOWN_MAX = 512
 BEFORE = HEAD.pack(0, 0) + MARK
 
 
-class Reading:
-    """When the process that reads had last nothing to read: what it reads later may have come by then."""
+class ReaderLag:
+    """An upper bound on the time that a frame lay unread because the measuring process was busy."""
 
     def __init__(self) -> None:
         self._woken = time.monotonic_ns()
         self._busy = 0
 
-    def waits(self) -> None:
-        """It begins to wait."""
+    def begin_wait(self) -> None:
+        """Record that the process starts to wait for input."""
         self._busy = time.monotonic_ns() - self._woken
 
-    def woken(self) -> None:
-        """Something came, or a time."""
+    def end_wait(self) -> None:
+        """Record that the wait has ended."""
         self._woken = time.monotonic_ns()
 
-    def slow_by_us(self, now: int) -> float:
-        """What is read `now` (ns, monotonic) may have come so much earlier: this turn, and the last but its waiting."""
+    def lag_us(self, now: int) -> float:
+        """Return the busy time of this and the previous loop iteration in microseconds. `now` is in monotonic ns."""
         return (self._busy + now - self._woken) / 1_000
 
 
 @dataclass(slots=True)
-class Given:
-    """What the hosts of one fleet were given that is live."""
+class LiveStats:
+    """Counts and latencies of the live messages that one fleet received."""
 
-    reading: Reading
+    lag: ReaderLag
     deadline_us: int = 0
-    """Of what is sent now."""
+    """Deadline of the messages in the current round."""
     notes: bool = True
-    """Whether times are noted."""
-    given: int = 0
+    """Whether to record latencies."""
+    delivered: int = 0
     unfit: int = 0
-    """Came behind a frame that was lost: an agent does not give it."""
+    """Messages that followed a lost frame, which an agent would drop."""
     aged: int = 0
-    """Was on its way for longer than it had left: an agent does not give it either."""
+    """Messages that expired in transit, which an agent would drop."""
     refused: Counter[str] = field(default_factory=Counter)
     ages_us: dict[bool, list[float]] = field(default_factory=lambda: {True: [], False: []})
-    """From the call to the arrival, by whether the sender is at the same station."""
+    """Times from send call to arrival, keyed by whether the sender is at the same station."""
     past_us: list[float] = field(default_factory=list)
-    """By how much each came beyond its deadline, negative: before, counted from when its station took it."""
+    """Arrival times relative to the deadline, which counts from the station's acceptance. Negative means in time."""
     late_us: list[float] = field(default_factory=list)
-    """Of those beyond: by how much for certain, less what the reader was slow by and the least way. Positive only."""
+    """Positive values of `past_us` after subtracting the reader's lag and the minimum transit time."""
 
     def note(self, sent_ns: int, is_same: bool, taken_us: int | None = None, least_us: int = 0) -> None:
-        """One has come.
+        """Record the arrival of a live message.
 
         Args:
-            taken_us: when its station took it, UTC, as it says; None: nobody says.
-            least_us: the shortest way to this host so far, which no host can know.
+            sent_ns: Send time, in monotonic nanoseconds.
+            is_same: Whether the sender is at the receiver's station.
+            taken_us: UTC time at which the station accepted the message; None for a bare relay.
+            least_us: Minimum transit time to this host so far, which a real host cannot know.
         """
-        self.given += 1
+        self.delivered += 1
         now = time.monotonic_ns()
         age = (now - sent_ns) / 1_000
         self.ages_us[is_same].append(age)
         past = age - self.deadline_us if taken_us is None else time.time_ns() / 1_000 - taken_us - self.deadline_us
         self.past_us.append(past)
-        if past > 0 and (certain := past - RESOLUTION_US - least_us - self.reading.slow_by_us(now)) > 0:
+        if past > 0 and (certain := past - RESOLUTION_US - least_us - self.lag.lag_us(now)) > 0:
             self.late_us.append(certain)
 
-    def told(self) -> Json:
-        """For a table."""
+    def summary(self) -> Json:
+        """Return the counts and the percentiles in milliseconds."""
         return {
-            "given": self.given,
+            "given": self.delivered,
             "unfit": self.unfit,
             "aged": self.aged,
             "refused": dict(self.refused),
@@ -113,7 +116,7 @@ def _ms(taken_us: list[float]) -> Json:
 
 
 class LiveStationHost(StationHost):
-    """A host of a station. It gives what is live where it stands in the one order and if it is in time, as an agent."""
+    """A station's host that, like an agent, accepts a live message only in order and within its deadline."""
 
     queue_frames = HOST_QUEUE_FRAMES
 
@@ -124,27 +127,28 @@ class LiveStationHost(StationHost):
         counts: Counts,
         frames: OrderedDict[bytes, Parsed],
         ack_at: OrderedDict[StationHost, float],
-        live: Given,
+        live: LiveStats,
         known: OrderedDict[bytes, LiveMsg],
     ) -> None:
-        """known: live frames, which are the same bytes for hosts that are given the same."""
+        """Share with the fleet the statistics `live` and the cache `known` of decoded live frames."""
         super().__init__(context, place, counts, frames, ack_at)
-        self._live, self._known = live, known
+        self._live = live
+        self._known = known
         self._waiting: deque[bytes] = deque()
-        """What is durable and the socket has not taken."""
+        """Durable frames that the socket has not accepted yet."""
         self._frame = b"", b""
         self._made_for = -1, 0, 0
         self._station = int(self.label)
         self._age = LiveAge()
 
-    def take(self, data: bytes) -> None:
-        """What is live by its mark; all else as ever."""
+    def receive(self, data: bytes) -> None:
+        """Handle a LIVE_MSG, recognised by its type code, and pass other frames to the base class."""
         if not data.startswith(LIVE_MSG, 1):
-            super().take(data)
+            super().receive(data)
         elif self._live.notes:
             self._note(self._known.get(data) or self._decode(data))
         else:
-            self._live.given += 1
+            self._live.delivered += 1
 
     def _decode(self, data: bytes) -> LiveMsg:
         frame = decode_down(data)
@@ -158,7 +162,7 @@ class LiveStationHost(StationHost):
         if frame.last != self._c:
             self._live.unfit += 1
             return
-        if self._age.came(time.time_ns() // 1_000, frame.at) > frame.left:
+        if self._age.incoming(time.time_ns() // 1_000, frame.at) > frame.left:
             self._live.aged += 1
             return
         sent_ns, station = HEAD.unpack_from(frame.body)
@@ -173,7 +177,7 @@ class LiveStationHost(StationHost):
         return super()._parse(head, data)
 
     def publish_live(self, body_bytes: int, deadline_us: int) -> bool:
-        """Send one to all; returns whether the socket took it. What is durable and waits for it goes first."""
+        """Broadcast a live message after any waiting durable frames. Return whether the socket accepted it."""
         if not self.push():
             return False
         key = self._number, body_bytes, deadline_us
@@ -181,7 +185,8 @@ class LiveStationHost(StationHost):
             body = BEFORE.ljust(body_bytes, b".")
             frame = LiveData(epoch=1, number=self._number, to=None, is_topic=False, deadline=deadline_us, body=body)
             head, _, tail = encode_up(frame).partition(BEFORE)
-            self._frame, self._made_for = (head, MARK + tail), key
+            self._frame = (head, MARK + tail)
+            self._made_for = key
         head, tail = self._frame
         try:
             self.socket.send(head + HEAD.pack(time.monotonic_ns(), self._station) + tail, zmq.NOBLOCK)
@@ -189,13 +194,13 @@ class LiveStationHost(StationHost):
             return False
         return True
 
-    def say(self, data: bytes) -> None:
-        """As soon as the socket takes it."""
+    def send_frame(self, data: bytes) -> None:
+        """Queue a frame, and send it as soon as the socket accepts it."""
         self._waiting.append(data)
         self.push()
 
     def push(self) -> bool:
-        """Send what waits; returns whether nothing does any more."""
+        """Send waiting frames, and return whether none remain."""
         while self._waiting:
             try:
                 self.socket.send(self._waiting[0], zmq.NOBLOCK)
@@ -211,24 +216,24 @@ class LiveBareHost(BareHost):
     queue_frames = HOST_QUEUE_FRAMES
 
     def __init__(
-        self, context: zmq.Context[zmq.Socket[bytes]], place: dict[str, Any], counts: Counts, live: Given
+        self, context: zmq.Context[zmq.Socket[bytes]], place: dict[str, Any], counts: Counts, live: LiveStats
     ) -> None:
         super().__init__(context, place, counts)
         self._live = live
         self._station = int(self.label)
 
-    def take(self, data: bytes) -> None:
-        """A message, or the answer to `hello`."""
+    def receive(self, data: bytes) -> None:
+        """Handle a message, or the reply to `hello`."""
         if not self.open:
-            super().take(data)
+            super().receive(data)
         elif self._live.notes:
             sent_ns, station = HEAD.unpack_from(data)
             self._live.note(sent_ns, station == self._station)
         else:
-            self._live.given += 1
+            self._live.delivered += 1
 
     def publish_live(self, body_bytes: int, deadline_us: int) -> bool:
-        """Send one to all; returns whether the socket took it. The relay knows no deadline."""
+        """Broadcast a message, and return whether the socket accepted it. The relay ignores deadlines."""
         body = (HEAD.pack(time.monotonic_ns(), self._station) + MARK).ljust(body_bytes, b".")
         try:
             self.socket.send(body, zmq.NOBLOCK)
@@ -237,5 +242,5 @@ class LiveBareHost(BareHost):
         return True
 
     def push(self) -> bool:
-        """Nothing waits."""
+        """Return True: this host never queues frames."""
         return True

@@ -1,7 +1,7 @@
-"""What the delivery log costs: CPU per logged event beside the same ticks without the log; and nothing per delivery.
+"""CPU time and bytes per delivery log event, and a check that the log has no event per delivery.
 
-The writer, the store and the files are the real ones, with every commit and every block synced; only the core is left
-out: its effects are made before the clock runs.
+The CPU rounds use the real log writer, store and files, and sync every commit and block. They leave out the core: its
+effects are prepared before timing starts.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from benchmarks.child import Json
-from benchmarks.group import StationGroup, seats
+from benchmarks.group import StationGroup, place_hosts
 from benchmarks.plan import Plan
 from benchmarks.tables import table
 from roamcast.middleware.model.delivery_log import ACK, EVENTS, ORDER, Logged
@@ -33,29 +33,29 @@ from roamcast.transport.codec import encode_item
 from roamcast.transport.segment.reader import read_segment
 
 TICKS = (1, 10, 100)
-"""Messages of a tick."""
+"""Batch sizes, in messages per tick."""
 
 MESSAGES = {1: 3_000, 10: 15_000, 100: 40_000}
-"""Of a round, by messages of a tick."""
+"""Messages per round, by batch size."""
 
 BODY = bytes(128)
 HOSTS = (10, 1_000)
 SENT = 200
-"""Messages that all hosts are given."""
+"""Broadcasts sent when counting logged events."""
 
 SETTLE_S = 1.5
-"""Until what was logged is in the file."""
+"""Time for logged events to reach the segment file."""
 
 
-class NotFlat(Exception):
-    """The number of hosts changes what is logged of a message."""
+class LogGrowsWithHosts(Exception):
+    """The events logged per message depend on the number of hosts."""
 
 
-def measure(home: Path, plan: Plan) -> Json:
-    """Both parts."""
+def measure(workdir: Path, plan: Plan) -> Json:
+    """Measure the CPU cost at each batch size, and count the events at each host count."""
     return {
-        "cost": [cost(home, size, plan) for size in TICKS],
-        "hosts": [logged(home, hosts, plan) for hosts in HOSTS],
+        "cost": [cost(workdir, size, plan) for size in TICKS],
+        "hosts": [logged(workdir, hosts, plan) for hosts in HOSTS],
     }
 
 
@@ -63,13 +63,15 @@ def measure(home: Path, plan: Plan) -> Json:
 
 
 def ticks_of(size: int, count: int) -> list[list[Effect]]:
-    """The effects of ticks with `size` messages each, as a core returns them; a fourth as many acknowledgements."""
+    """Build the effects of `count` messages in ticks of `size`, with one acknowledgement per four messages."""
     made: list[list[Effect]] = []
     for begin in range(1, count + 1, size):
         effects: list[Effect] = []
         writes: list[Write] = []
         for n in range(begin, begin + size):
-            host, incarnation, number = 1 << 32 | n % 50 + 1, n % 50 << 57 | 12_345, n // 50
+            host = 1 << 32 | n % 50 + 1
+            incarnation = n % 50 << 57 | 12_345
+            number = n // 50
             item = encode_item(Item(1, n, f"host-{n % 50}", incarnation & 0xFFFFFFFF, number, Kind.BROADCAST, BODY))
             stamp = ((2, n // 3),) if n % 3 == 0 else ()
             sender = (host, incarnation, number, (1, n - 1), 0)
@@ -84,8 +86,8 @@ def ticks_of(size: int, count: int) -> list[list[Effect]]:
     return made
 
 
-def cost(home: Path, size: int, plan: Plan) -> Json:
-    """Rounds with and without the log in turn; the cheapest of each counts."""
+def cost(workdir: Path, size: int, plan: Plan) -> Json:
+    """Run alternating rounds with and without the log, and compare the cheapest of each."""
     plan.say(f"log: ticks of {size} messages, with and without the log")
     count = MESSAGES[size] // (1 if plan.repeats > 1 else 3)
     ticks = ticks_of(size, count)
@@ -94,21 +96,28 @@ def cost(home: Path, size: int, plan: Plan) -> Json:
     size_of_log = 0
     for i in range(max(2, plan.repeats)):
         for is_logged in (False, True):
-            folder = home / f"log-{size}-{i}-{is_logged}"
+            folder = workdir / f"log-{size}-{i}-{is_logged}"
             folder.mkdir()
             used[is_logged].append(_round(folder, ticks, is_logged))
             if is_logged:
                 size_of_log = sum(segment_path(folder, seq).stat().st_size for seq in segments(folder))
-    bare, full = min(used[False]), min(used[True])
+    bare = min(used[False])
+    full = min(used[True])
     return {
-        "messages_per_tick": size, "ticks": len(ticks), "events": events, "without_us": 1e6 * bare / count,
-        "with_us": 1e6 * full / count, "ratio": full / bare, "us_per_event": 1e6 * (full - bare) / events,
-        "bytes_per_event": size_of_log / events, "all_s": {str(key): value for key, value in used.items()},
-    }  # fmt: skip
+        "messages_per_tick": size,
+        "ticks": len(ticks),
+        "events": events,
+        "without_us": 1e6 * bare / count,
+        "with_us": 1e6 * full / count,
+        "ratio": full / bare,
+        "us_per_event": 1e6 * (full - bare) / events,
+        "bytes_per_event": size_of_log / events,
+        "all_s": {str(key): value for key, value in used.items()},
+    }
 
 
 def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
-    """CPU seconds of all ticks, user and system."""
+    """Return the user and system CPU seconds for committing all ticks."""
     identity = StationIdentity("s1", 1, 7)
     Store.create(folder, identity)
     card = StationInfo("s1", 1, "bench", 7, "tcp://a:1", "tcp://a:2", "k" * 40, "00" * 32)
@@ -128,82 +137,89 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
         return time.process_time() - begin
 
 
-# ---- nothing per delivery ----
+# ---- events per message ----
 
 
-def logged(home: Path, hosts: int, plan: Plan) -> Json:
-    """What a station logs of the same messages to so many hosts."""
+def logged(workdir: Path, hosts: int, plan: Plan) -> Json:
+    """Count the events that a station logs for `SENT` broadcasts to `hosts` hosts."""
     plan.say(f"log: {SENT} messages to {hosts} hosts")
     with ExitStack() as stack:
-        group = StationGroup(home / f"log-hosts-{hosts}", 1, seats(hosts, 1))
+        group = StationGroup(workdir / f"log-hosts-{hosts}", 1, place_hosts(hosts, 1))
         stack.callback(group.close)
         fleet = group.fleet()
         stack.callback(fleet.close)
         fleet.ask("attach")
         time.sleep(SETTLE_S)
         before = _in_log(group.directory)
-        told = fleet.ask("round", seconds=60.0, body_bytes=len(BODY), rate=0.0, on_the_way=40, count=SENT)
+        result = fleet.ask("round", seconds=60.0, body_bytes=len(BODY), rate=0.0, in_flight=40, count=SENT)
         time.sleep(SETTLE_S)
-        found = _in_log(group.directory) - before
-    rest = sum(count for event, count in found.items() if event not in (ORDER, ACK))
-    if found[ORDER] != told["messages"] or rest or found[ACK] > told["acks"]:
-        raise NotFlat(f"{told['messages']} messages to {hosts} hosts, {told['acks']} acknowledgements: {dict(found)}")
+        results = _in_log(group.directory) - before
+    rest = sum(count for event, count in results.items() if event not in (ORDER, ACK))
+    if results[ORDER] != result["messages"] or rest or results[ACK] > result["acks"]:
+        raise LogGrowsWithHosts(
+            f"{result['messages']} messages to {hosts} hosts, {result['acks']} acknowledgements: {dict(results)}"
+        )
     return {
-        "hosts": hosts, "messages": told["messages"], "deliveries": told["deliveries"], "order": found[ORDER],
-        "ack": found[ACK], "acks": told["acks"], "per_delivery": found.total() / told["deliveries"],
-    }  # fmt: skip
+        "hosts": hosts,
+        "messages": result["messages"],
+        "deliveries": result["deliveries"],
+        "order": results[ORDER],
+        "ack": results[ACK],
+        "acks": result["acks"],
+        "per_delivery": results.total() / result["deliveries"],
+    }
 
 
 def _in_log(directory: Path) -> Counter[str]:
-    """Events in all segments."""
-    found: Counter[str] = Counter()
+    """Count the events in all segments, by type."""
+    results: Counter[str] = Counter()
     for seq in segments(directory):
         segment = read_segment(segment_path(directory, seq).read_bytes())
-        found.update({event: len(segment.columns(event).get("seq", ())) for event in EVENTS})
-    return found
+        results.update({event: len(segment.columns(event).get("seq", ())) for event in EVENTS})
+    return results
 
 
 # ---- text ----
 
 
-def report(found: Json) -> str:
-    """Both tables."""
-    return "\n".join([_costs(found["log"]["cost"]), _hosts(found["log"]["hosts"])])
+def report(results: Json) -> str:
+    """Format the results."""
+    return "\n".join([_costs(results["log"]["cost"]), _hosts(results["log"]["hosts"])])
 
 
-def _costs(found: list[Json]) -> str:
+def _costs(results: list[Json]) -> str:
     rows = [
         [
-            f"{one['messages_per_tick']}",
-            f"{one['events']:,}",
-            f"{one['without_us']:.2f}",
-            f"{one['with_us']:.2f}",
-            f"{one['ratio']:.2f} x",
-            f"{one['us_per_event']:.2f}",
-            f"{one['bytes_per_event']:.1f}",
+            f"{entry['messages_per_tick']}",
+            f"{entry['events']:,}",
+            f"{entry['without_us']:.2f}",
+            f"{entry['with_us']:.2f}",
+            f"{entry['ratio']:.2f} x",
+            f"{entry['us_per_event']:.2f}",
+            f"{entry['bytes_per_event']:.1f}",
         ]
-        for one in found
+        for entry in results
     ]
-    head = ["messages a tick", "events", "without", "with", "ratio", "us an event", "bytes an event"]
+    head = ["messages/tick", "events", "without", "with", "ratio", "us/event", "bytes/event"]
     notes = [
-        "without, with: CPU of store and log per message, us, user and system, all commits and blocks synced; best",
-        "round of each, in turn. us an event: their difference. A message is one event, and every fourth has another.",
+        "without, with: CPU microseconds per message for store and log, all commits and blocks synced; best round.",
+        "us/event: their difference per event. Each message logs one event, and every fourth an acknowledgement too.",
     ]
-    return table("What the delivery log costs a station, durability FULL", head, rows, notes)
+    return table("Cost of the delivery log, durability FULL", head, rows, notes)
 
 
-def _hosts(found: list[Json]) -> str:
+def _hosts(results: list[Json]) -> str:
     rows = [
         [
-            f"{one['hosts']} hosts",
-            f"{one['messages']}",
-            f"{one['deliveries']:,}",
-            f"{one['order']}",
-            f"{one['ack']:,}",
-            f"{one['acks']:,}",
-            f"{one['per_delivery']:.3f}",
+            f"{entry['hosts']} hosts",
+            f"{entry['messages']}",
+            f"{entry['deliveries']:,}",
+            f"{entry['order']}",
+            f"{entry['ack']:,}",
+            f"{entry['acks']:,}",
+            f"{entry['per_delivery']:.3f}",
         ]
-        for one in found
+        for entry in results
     ]
-    head = ["", "messages", "deliveries", "order events", "ack events", "acknowledgements", "events a delivery"]
-    return table("What is logged of messages, by number of hosts", head, rows)
+    head = ["", "messages", "deliveries", "order events", "ack events", "acknowledgements", "events/delivery"]
+    return table("Logged events by host count", head, rows)

@@ -1,8 +1,8 @@
-"""How many mails a second of CPU carries at a station, by number of stations, with whole bodies and lean ones.
+"""Direct messages per CPU second by number of stations, with full and with header-only replication.
 
-Hosts are dealt out evenly, do not move, and write to hosts of all stations alike: a mail of 2 KiB is for a host at
-another station in all cases but 1 / stations. All stations send at the same rate. The table of up to sixteen stations
-is made in one process (core_world.py); some are measured as processes too, sockets, CURVE and delivery log included.
+Hosts are spread evenly, do not move, and send 2 KiB to random hosts, so all but 1 / stations of the messages cross
+stations. All stations send at the same rate. Groups of up to sixteen stations run in one process (core_world.py); the
+smaller ones also run as processes, with sockets, CURVE and the delivery log.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ from random import Random
 
 from benchmarks.child import Child, Json, difference
 from benchmarks.core_world import CoreWorld
-from benchmarks.group import StationGroup, seats
+from benchmarks.group import StationGroup, place_hosts
 from benchmarks.plan import Plan
 from roamcast.middleware.model.topics import Topics
 
 BODY_BYTES = 2_048
 LEAN = {"whole": 0, "lean": 1_024}
-"""`lean-bodies` of the group."""
+"""Values of the setting `lean-bodies`. With "lean", only the recipient's station gets the body."""
 
 HOSTS_EACH = 8
-A_TICK = 8
-"""Mails that each station takes from its hosts in a tick."""
+PER_TICK = 8
+"""Messages that each station accepts from its hosts per tick."""
 
 TICKS = 40
 IN_PROCESSES = (2, 4)
@@ -31,47 +31,49 @@ MAILS = 1_500
 WARM_UP = 200
 
 
-def measure(home: Path, plan: Plan) -> Json:
-    """Cores in one process, and processes."""
+def measure(workdir: Path, plan: Plan) -> Json:
+    """Measure in one process and with station processes."""
     return {
-        "cores": [_cores(home, stations, plan) for stations in plan.topic_stations],
-        "processes": [_processes(home, stations, plan) for stations in IN_PROCESSES if stations in plan.topic_stations],
+        "cores": [_cores(workdir, stations, plan) for stations in plan.topic_stations],
+        "processes": [
+            _processes(workdir, stations, plan) for stations in IN_PROCESSES if stations in plan.topic_stations
+        ],
     }
 
 
-def _cores(home: Path, stations: int, plan: Plan) -> Json:
-    """The best round of each kind."""
-    plan.say(f"mail: {stations} stations in one process")
-    found: Json = {"stations": stations}
+def _cores(workdir: Path, stations: int, plan: Plan) -> Json:
+    """Return the best in-process round for each value of `LEAN`."""
+    plan.say(f"direct messages: {stations} stations in one process")
+    results: Json = {"stations": stations}
     for name, lean in LEAN.items():
-        rounds = [cores(home / f"mail-{stations}-{name}-{i}", stations, lean) for i in range(plan.repeats)]
-        found[name] = min(rounds, key=lambda one: one["us_per_mail"])
-    return found
+        rounds = [cores(workdir / f"mail-{stations}-{name}-{i}", stations, lean) for i in range(plan.repeats)]
+        results[name] = min(rounds, key=lambda entry: entry["us_per_mail"])
+    return results
 
 
-def cores(home: Path, stations: int, lean: int, ticks: int = TICKS) -> Json:
-    """CPU of one station, the mean of all, per mail of the group, and bytes that one mail makes stations say."""
+def cores(workdir: Path, stations: int, lean: int, ticks: int = TICKS) -> Json:
+    """Run one round. Return the mean CPU time per station and the bytes between stations, both per message."""
     rng = Random(stations)
     body = bytes(BODY_BYTES)
-    with CoreWorld(home, stations, lean_bytes=lean) as world:
+    with CoreWorld(workdir, stations, lean_bytes=lean) as world:
         world.set_topics(Topics())
         for slot in world.slots:
             world.enrol([f"h{slot:02d}-{i:02d}" for i in range(HOSTS_EACH)], slot)
         world.attach(world.hosts, lambda i: i // HOSTS_EACH + 1)
         world.collect()
-        given = [host.given for host in world.hosts]
+        delivered = [host.delivered for host in world.hosts]
         world.reset()
         for _ in range(ticks):
-            for i in range(A_TICK):
+            for i in range(PER_TICK):
                 for slot in world.slots:
                     host = world.hosts[(slot - 1) * HOSTS_EACH + i % HOSTS_EACH]
                     host.send(body, rng.choice(world.hosts).name)
             world.turn()
         world.settle()
-        mails = ticks * A_TICK * stations
-        took = sum(host.given for host in world.hosts) - sum(given)
-        if took != mails:
-            raise RuntimeError(f"{took} of {mails} mails given")
+        mails = ticks * PER_TICK * stations
+        arrived = sum(host.delivered for host in world.hosts) - sum(delivered)
+        if arrived != mails:
+            raise RuntimeError(f"only {arrived} of {mails} direct messages were delivered")
         cpu = sum(station.cpu_s for station in world.stations.values())
         return {**_rates(cpu, mails, stations), "bytes": _bytes(world) / mails, "pulls": _sent(world, "Pull") / mails}
 
@@ -85,19 +87,25 @@ def _sent(world: CoreWorld, kind: str) -> int:
 
 
 def _rates(cpu_s: float, mails: int, stations: int) -> Json:
-    """cpu_s: of all stations together."""
-    one = cpu_s / stations
-    return {"us_per_mail": 1e6 * one / mails, "group_rate": mails / one, "own_rate": mails / stations / one}
+    """Convert the CPU seconds of all stations together into per-message costs and rates."""
+    station_cpu_s = cpu_s / stations
+    return {
+        "us_per_mail": 1e6 * station_cpu_s / mails,
+        "group_rate": mails / station_cpu_s,
+        "own_rate": mails / stations / station_cpu_s,
+    }
 
 
-def _processes(home: Path, stations: int, plan: Plan) -> Json:
-    """The same with processes: rounds of both kinds in turn, the best of each."""
-    found: Json = {"stations": stations}
+def _processes(workdir: Path, stations: int, plan: Plan) -> Json:
+    """Return the best round with station processes for each value of `LEAN`."""
+    results: Json = {"stations": stations}
     with ExitStack() as stack:
         groups = {}
         for name, lean in LEAN.items():
-            plan.say(f"mail: {stations} stations as processes, {name} bodies")
-            group = StationGroup(home / f"mails-{stations}-{name}", stations, seats(HOSTS_EACH * stations, stations))
+            plan.say(f"direct messages: {stations} stations as processes, {name} bodies")
+            group = StationGroup(
+                workdir / f"mails-{stations}-{name}", stations, place_hosts(HOSTS_EACH * stations, stations)
+            )
             stack.callback(group.close)
             group.wait_linked()
             group.config_set("settings/lean-bodies", str(lean))
@@ -111,7 +119,7 @@ def _processes(home: Path, stations: int, plan: Plan) -> Json:
         for _ in range(plan.repeats):
             for name, (group, fleet) in groups.items():
                 rounds.setdefault(name, []).append(_round(group, fleet, MAILS))
-        return found | {name: min(told, key=lambda one: one["us_per_mail"]) for name, told in rounds.items()}
+        return results | {name: min(result, key=lambda entry: entry["us_per_mail"]) for name, result in rounds.items()}
 
 
 def _round(group: StationGroup, fleet: Child, count: int) -> Json:
@@ -120,15 +128,21 @@ def _round(group: StationGroup, fleet: Child, count: int) -> Json:
     before = group.usage()
     hosts = HOSTS_EACH * len(group.stations)
     publishers = Random(count).sample(range(hosts), hosts)
-    told = fleet.ask(
-        "round", seconds=60.0, body_bytes=BODY_BYTES, rate=0.0, on_the_way=A_TICK * len(group.stations) * 4,
-        count=count, mail=True, publishers=publishers,
-    )  # fmt: skip
-    used = [difference(after, one) for after, one in zip(group.usage(), before, strict=True)]
+    result = fleet.ask(
+        "round",
+        seconds=60.0,
+        body_bytes=BODY_BYTES,
+        rate=0.0,
+        in_flight=PER_TICK * len(group.stations) * 4,
+        count=count,
+        mail=True,
+        publishers=publishers,
+    )
+    used = [difference(after, entry) for after, entry in zip(group.usage(), before, strict=True)]
     sent = [station.ask("peer_frames") for station in group.stations]
-    mails = told["messages"]
+    mails = result["messages"]
     return {
-        **_rates(sum(one["cpu_s"] for one in used), mails, len(group.stations)),
-        "mails_per_tick": mails / max(1, max(one["counters"]["commits"] for one in used)),
+        **_rates(sum(entry["cpu_s"] for entry in used), mails, len(group.stations)),
+        "mails_per_tick": mails / max(1, max(entry["counters"]["commits"] for entry in used)),
         "encoded": sum(size for kinds in sent for _, size in kinds.values()) / mails,
     }

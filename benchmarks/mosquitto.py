@@ -48,11 +48,11 @@ def version() -> str:
 
 
 @contextmanager
-def running(home: Path) -> Iterator[int]:
+def running(workdir: Path) -> Iterator[int]:
     """Run a broker and yield its port. Clients find broker.crt, client.crt and client.key in `home`."""
     port = free_port()
     for name in ("broker", "client"):
-        _write_certificate(home, name)
+        _write_certificate(workdir, name)
     settings = [
         f"user {getpass.getuser()}",
         f"max_inflight_messages {WINDOW}",
@@ -66,10 +66,10 @@ def running(home: Path) -> Iterator[int]:
         "require_certificate true",
         "use_identity_as_username true",
     ]
-    (home / "mosquitto.conf").write_text("\n".join(settings) + "\n")
+    (workdir / "mosquitto.conf").write_text("\n".join(settings) + "\n")
     command = [_program(), "-c", "mosquitto.conf"]
-    log = home / "mosquitto.log"
-    with log.open("wb") as errors, subprocess.Popen(command, cwd=home, stderr=errors, env=_environment()) as broker:
+    log = workdir / "mosquitto.log"
+    with log.open("wb") as errors, subprocess.Popen(command, cwd=workdir, stderr=errors, env=_environment()) as broker:
         try:
             deadline = time.monotonic() + READY_S_MAX
             while not _listens(port):
@@ -99,7 +99,7 @@ def _listens(port: int) -> bool:
         return probe.connect_ex((HOST, port)) == 0
 
 
-def _write_certificate(home: Path, name: str) -> None:
+def _write_certificate(workdir: Path, name: str) -> None:
     """Write a self-signed P-256 certificate. The peer pins it, as with CURVE keys, so no chain is sent."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
@@ -114,5 +114,5 @@ def _write_certificate(home: Path, name: str) -> None:
         .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(HOST))]), critical=False)
         .sign(key, hashes.SHA256())
     )
-    (home / f"{name}.crt").write_bytes(certificate.public_bytes(Encoding.PEM))
-    (home / f"{name}.key").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    (workdir / f"{name}.crt").write_bytes(certificate.public_bytes(Encoding.PEM))
+    (workdir / f"{name}.key").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))

@@ -1,6 +1,6 @@
-"""Logs of a large honest group, made as columns: for measurements. No protocol runs.
+"""Synthetic delivery logs of a large, correct group, generated as columns without running the protocol.
 
-Delays between stations obey the triangle inequality, so every station's order is causal; hosts move a few times.
+Delays between stations obey the triangle inequality, so every station's order is causal. Hosts move a few times.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ EVERY = 16
 
 
 def logs(messages: int, stations: int, hosts: int, moves: int, seed: int, mails: float = 0.0) -> list[Segment]:
-    """About messages x hosts deliveries over an hour. mails: the share of messages that are mail to the first host."""
+    """Generate an hour with about `messages` x `hosts` deliveries. The share `mails` goes only to the first host."""
     rng = np.random.default_rng(seed)
     at = rng.random((stations, 2)) * 50_000
     delay = np.sqrt(((at[:, None] - at[None]) ** 2).sum(axis=2)).astype(np.int64) + 1_000
     np.fill_diagonal(delay, 0)
     time = np.sort(rng.integers(0, 3_600_000_000 - messages, messages)) + np.arange(messages)
-    home = rng.integers(0, stations, (hosts, moves + 1))
+    workdir = rng.integers(0, stations, (hosts, moves + 1))
     sender = rng.integers(0, hosts, messages)
     leg = np.minimum(time * (moves + 1) // 3_600_000_000, moves)
-    origin = home[sender, leg]
+    origin = workdir[sender, leg]
     n = _ranks(origin)
     order = [np.argsort(time + delay[origin, s], kind="stable") for s in range(stations)]
     arrival = [(time + delay[origin, s])[order[s]] for s in range(stations)]
@@ -41,41 +41,48 @@ def logs(messages: int, stations: int, hosts: int, moves: int, seed: int, mails:
     taken = np.zeros(messages, np.int64)
     for s in range(stations):
         mine = origin == s
-        before = np.searchsorted(arrival[s], time[mine], side="left")
+        before = np.searchsorted(arrival[s], time[mine], target="left")
         taken[mine] = np.where(before > 0, before, -1)
     mail = (rng.random(messages) < mails).astype(np.int64)
     facts = {
-        "slot": origin + 1, "n": n, "kind": mail, "host": _host(home[sender, 0], sender),
-        "incarnation": (sender + 1).astype(np.uint64), "number": _ranks(sender), "hlc": BEGIN + time,
-        "taken_e": leg + 1, "taken_c": taken, "addressee": mail * _host(home[:1, 0], np.zeros(1, np.int64)),
+        "slot": origin + 1,
+        "n": n,
+        "kind": mail,
+        "host": _host(workdir[sender, 0], sender),
+        "incarnation": (sender + 1).astype(np.uint64),
+        "number": _ranks(sender),
+        "hlc": BEGIN + time,
+        "taken_e": leg + 1,
+        "taken_c": taken,
+        "addressee": mail * _host(workdir[:1, 0], np.zeros(1, np.int64)),
         "size": np.full(messages, 100),
-    }  # fmt: skip
+    }
     made = []
     for s in range(stations):
         columns = {name: values[order[s]] for name, values in facts.items()}
         columns |= {"position": np.arange(1, messages + 1), "wall": BEGIN + arrival[s], "seq": np.arange(messages)}
         columns["stamp_len"], columns["stamp"] = _stamps(origin[order[s]], n[order[s]], s, stations)
-        events = {"order": columns, **_sessions(s, home, begins, order, arrival, (origin, n), stations)}
+        events = {"order": columns, **_sessions(s, workdir, begins, order, arrival, (origin, n), stations)}
         header = {"writer": "station", "slot": s + 1, "id": f"s{s}", "seq": 1, "generation": 1, "prev": b""}
         made.append(Segment(header, events, "closed", f"s{s}", bytes([s]) * 32, BEGIN + 3_700_000_000))
     return made
 
 
-def _host(home: Ints, i: Ints) -> Ints:
-    return ((home + 1) << 32) | (i + 1)
+def _host(workdir: Ints, i: Ints) -> Ints:
+    return ((workdir + 1) << 32) | (i + 1)
 
 
 def _ranks(group: Ints) -> Ints:
-    """1, 2, ... within each group, in the order given."""
+    """Number the elements of each group from 1, keeping their order."""
     by = np.argsort(group, kind="stable")
-    first = np.searchsorted(group[by], group[by], side="left")
+    first = np.searchsorted(group[by], group[by], target="left")
     ranks = np.empty(len(group), np.int64)
     ranks[by] = np.arange(len(group)) - first + 1
     return ranks
 
 
 def _stamps(origin: Ints, n: Ints, s: int, stations: int) -> tuple[Ints, Ints]:
-    """(length, flattened pairs) of the stamps of a station's own rows."""
+    """Return the vector timestamps of station `s`'s own log entries as (lengths, flattened pairs)."""
     own = np.flatnonzero(origin == s)
     lengths = np.zeros(len(origin), np.int64)
     vectors = np.zeros((len(own), stations), np.int64)
@@ -91,29 +98,37 @@ def _stamps(origin: Ints, n: Ints, s: int, stations: int) -> tuple[Ints, Ints]:
 
 
 def _sessions(
-    s: int, home: Ints, begins: Ints, order: list[Ints], arrival: list[Ints], ids: tuple[Ints, Ints], stations: int
+    s: int, workdir: Ints, begins: Ints, order: list[Ints], arrival: list[Ints], ids: tuple[Ints, Ints], stations: int
 ) -> dict[str, dict[str, Ints]]:
-    """Sessions of all hosts at station s, and their acknowledgements."""
+    """Return the session, acknowledgement and membership events of station `s`."""
     origin, n = ids
-    host, leg = np.nonzero(home == s)
+    host, leg = np.nonzero(workdir == s)
     base = np.zeros((len(host), stations + 1), np.int64)
     had = np.zeros((len(host),), np.int64)
     for i, (h, part) in enumerate(zip(host.tolist(), leg.tolist(), strict=True)):
         for earlier in range(part):
-            where = home[h, earlier]
-            upto = int(np.searchsorted(arrival[where], begins[earlier + 1], side="left"))
+            where = workdir[h, earlier]
+            upto = int(np.searchsorted(arrival[where], begins[earlier + 1], target="left"))
             rows = order[where][:upto]
             np.maximum.at(base[i], origin[rows] + 1, n[rows])
-        had[i] = np.searchsorted(arrival[home[h, part - 1]], begins[part], side="left") if part else 0
-    who = {"host": _host(home[host, 0], host), "incarnation": (host + 1).astype(np.uint64), "e": leg + 1}
+        had[i] = np.searchsorted(arrival[workdir[h, part - 1]], begins[part], target="left") if part else 0
+    who = {"host": _host(workdir[host, 0], host), "incarnation": (host + 1).astype(np.uint64), "e": leg + 1}
     zero = np.zeros(len(host), np.int64)
     session = {
-        **who, "at": zero - 1, "le": leg, "c": had, "gap": zero, "base": base.reshape(-1),
-        "base_len": zero + stations + 1, "spool": zero[:0], "spool_len": zero, "wall": BEGIN + begins[leg],
-    }  # fmt: skip
+        **who,
+        "at": zero - 1,
+        "le": leg,
+        "c": had,
+        "gap": zero,
+        "base": base.reshape(-1),
+        "base_len": zero + stations + 1,
+        "spool": zero[:0],
+        "spool_len": zero,
+        "wall": BEGIN + begins[leg],
+    }
     first = np.searchsorted(arrival[s], begins[leg])
-    last = np.searchsorted(arrival[s], begins[leg + 1], side="left")
-    last[leg == home.shape[1] - 1] = len(order[s])
+    last = np.searchsorted(arrival[s], begins[leg + 1], target="left")
+    last[leg == workdir.shape[1] - 1] = len(order[s])
     c = [np.append(np.arange(a + EVERY, b, EVERY), b) for a, b in zip(first.tolist(), last.tolist(), strict=True)]
     rows = np.repeat(np.arange(len(host)), [len(part) for part in c])
     position = np.concatenate([*c, zero[:0]])
@@ -121,14 +136,18 @@ def _sessions(
     ack = {**{name: values[rows] for name, values in who.items()}, "c": position, "wall": wall}
     mine = np.unique(host[leg == 0])
     member = {
-        "host": _host(home[mine, 0], mine), "incarnation": np.zeros(len(mine), np.uint64), "what": mine * 0,
-        "base": zero[:0], "base_len": mine * 0, "wall": mine * 0 + BEGIN,
-    }  # fmt: skip
+        "host": _host(workdir[mine, 0], mine),
+        "incarnation": np.zeros(len(mine), np.uint64),
+        "what": mine * 0,
+        "base": zero[:0],
+        "base_len": mine * 0,
+        "wall": mine * 0 + BEGIN,
+    }
     return {"session": session, "ack": ack, "member": member}
 
 
 def write(segments: Sequence[Segment], directory: Path, size: int = 1 << 62) -> int:
-    """Write them as files that nobody has signed, `size` events each at most. Returns how many events they hold."""
+    """Write unsigned segment files of at most `size` events each, and return the number of events."""
     count = 0
     for segment in segments:
         rows = [(event, row) for event, columns in segment.events.items() for row in _rows(event, columns)]
@@ -143,7 +162,7 @@ def write(segments: Sequence[Segment], directory: Path, size: int = 1 << 62) -> 
 
 
 def _write(path: Path, encoder: SegmentEncoder, rows: Sequence[tuple[str, Any]], closed: int) -> bytes:
-    """One file; returns its chain end."""
+    """Write one segment file and return its final chain hash."""
     with path.open("wb") as file:
 
         def keep(data: bytes) -> None:
@@ -165,7 +184,7 @@ def _rows(event: str, columns: Columns) -> Iterator[tuple[Any, ...]]:
 
 
 def _listed(event: str, columns: Columns) -> list[list[Any]]:
-    """wall and the columns of an event, as lists of values of rows."""
+    """Return the `wall` column and the event's other columns as Python lists."""
     made = [columns["wall"].tolist()]
     for name, kind in EVENTS[event].items():
         values = columns.get(name)

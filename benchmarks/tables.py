@@ -1,6 +1,10 @@
-"""The tables of a run, as text."""
+"""Table formatting for all benchmarks, and the result tables of the default benchmark."""
 
 from __future__ import annotations
+
+import textwrap
+
+from tabulate import tabulate
 
 from benchmarks.child import Json
 from benchmarks.fan_out import FLOOR, FLOOR_PLAIN, PACED, SATURATED
@@ -8,166 +12,164 @@ from benchmarks.latency import BARE, FULL, NORMAL
 
 
 def table(title: str, head: list[str], rows: list[list[str]], notes: list[str] | None = None) -> str:
-    """Rows under a head, the first column to the left, the others to the right."""
-    widths = [max(len(row[i]) for row in [head, *rows]) for i in range(len(head))]
-    lines = [
-        "  ".join(
-            cell.ljust(width) if i == 0 else cell.rjust(width)
-            for i, (cell, width) in enumerate(zip(row, widths, strict=True))
-        ).rstrip()
-        for row in [head, *rows]
-    ]
-    return "\n".join([title, "-" * len(title), *lines, *(f"  {note}" for note in notes or []), ""])
+    """Format a titled table with wrapped notes below. The first column is left-aligned, the others right-aligned."""
+    alignment = ["left"] + ["right"] * (len(head) - 1)
+    body = tabulate(rows, head, colalign=alignment if rows else None, disable_numparse=True)
+    footer = [textwrap.fill(note, 118, initial_indent="  ", subsequent_indent="    ") for note in notes or []]
+    return "\n".join([title, "=" * len(title), body, *footer, ""])
 
 
-def fan_out(found: list[Json]) -> str:
-    """CPU per delivery: station and bare relay."""
+def fan_out(results: list[Json]) -> str:
+    """Format the CPU time per delivery of the station and the bare relay."""
     rows = []
-    for one in found:
+    for entry in results:
         for mode in (SATURATED, PACED):
-            ours, bare = one["best"][f"station {mode}"], one["best"][f"bare {mode}"]
+            station_result = entry["best"][f"station {mode}"]
+            bare = entry["best"][f"bare {mode}"]
             rows.append(
                 [
-                    f"{one['hosts']} hosts, {mode}",
-                    f"{ours['messages'] / ours['seconds']:,.0f}",
-                    f"{ours['messages_per_tick'] or 0:.1f}",
-                    f"{ours['us_per_delivery']:.2f}",
+                    f"{entry['hosts']} hosts, {mode}",
+                    f"{station_result['messages'] / station_result['seconds']:,.0f}",
+                    f"{station_result['messages_per_tick'] or 0:.1f}",
+                    f"{station_result['us_per_delivery']:.2f}",
                     f"{bare['us_per_delivery']:.2f}",
-                    f"{ours['us_per_delivery'] / bare['us_per_delivery']:.2f} x",
-                    f"{ours['deliveries_per_second'] / 1e6:.2f}",
+                    f"{station_result['us_per_delivery'] / bare['us_per_delivery']:.2f} x",
+                    f"{station_result['deliveries_per_second'] / 1e6:.2f}",
                     f"{bare['deliveries_per_second'] / 1e6:.2f}",
-                    f"{ours['acks'] / ours['deliveries']:.3f}",
+                    f"{station_result['acks'] / station_result['deliveries']:.3f}",
                 ]
             )
-    head = ["", "messages/s", "a tick", "station", "bare", "ratio", "station M/s", "bare M/s", "acks"]
+    head = ["", "messages/s", "per tick", "station", "bare", "ratio", "station M/s", "bare M/s", "acks"]
     notes = [
-        "station, bare: CPU per delivery to one host, us, user and system, I/O thread included; best round of each.",
-        "bare: pyzmq ROUTER with CURVE, two sends a peer, one shared frame; no order, no store, no acknowledgements.",
-        "a tick: messages per commit. M/s: million deliveries per second. acks: acknowledgements per delivery.",
+        "station, bare: CPU microseconds per delivery to one host, user and system, with the I/O thread; best round.",
+        "bare: a pyzmq ROUTER with CURVE that shares one frame among all hosts; no ordering, storage or acks.",
+        "per tick: messages per commit. M/s: million deliveries per second. acks: acknowledgements per delivery.",
     ]
-    return table("CPU of the station per delivery, durability FULL", head, rows, notes)
+    return table("Station CPU per delivery, durability FULL", head, rows, notes)
 
 
-def split(found: list[Json]) -> str:
-    """Where the station's CPU goes."""
-    columns = [(one, mode) for one in found for mode in (SATURATED, PACED)]
-    parts = list(found[0]["split"][SATURATED]["main"])
+def split(results: list[Json]) -> str:
+    """Format the station's CPU time by component."""
+    columns = [(entry, mode) for entry in results for mode in (SATURATED, PACED)]
+    parts = list(results[0]["split"][SATURATED]["main"])
     rows = [
-        [f"main thread: {part}", *(f"{one['split'][mode]['main'][part]:.3f}" for one, mode in columns)]
+        [f"main thread: {part}", *(f"{entry['split'][mode]['main'][part]:.3f}" for entry, mode in columns)]
         for part in parts
     ]
     for name, key in (("cipher, libzmq (user)", "other user"), ("kernel TCP (system)", "other system")):
-        rows.append([f"I/O thread: {name}", *(f"{one['split'][mode][key]:.3f}" for one, mode in columns)])
-    rows.append(["all, timers included", *(f"{one['split'][mode]['us_per_delivery']:.3f}" for one, mode in columns)])
+        rows.append([f"I/O thread: {name}", *(f"{entry['split'][mode][key]:.3f}" for entry, mode in columns)])
+    rows.append(["total, with timers", *(f"{entry['split'][mode]['us_per_delivery']:.3f}" for entry, mode in columns)])
     notes = [
-        "us per delivery, from rounds of their own with timers (thread_time) around the parts: these cost some too.",
+        "Microseconds per delivery, from separate rounds with a timer around each component. Timers add overhead.",
     ]
-    for one in found:
-        best = one["best"]
+    for entry in results:
+        best = entry["best"]
         per_frame = best[f"station {SATURATED}"]["deliveries"] / best[f"station {SATURATED}"]["frames"]
         floor, plain = (best[name]["us_per_delivery"] / per_frame for name in (FLOOR, FLOOR_PLAIN))
         notes.append(
-            f"{one['hosts']} hosts: a bare relay of the station's frames ({best[FLOOR]['frame_bytes']:,} bytes, "
-            f"{per_frame:.0f} messages): {floor:.3f} us per delivery, without CURVE {plain:.3f}; "
-            f"so the cipher is {max(0.0, floor - plain):.3f}."
+            f"{entry['hosts']} hosts: a bare relay that sends frames of the same size ({best[FLOOR]['frame_bytes']:,} "
+            f"bytes, {per_frame:.0f} messages) takes {floor:.3f} us per delivery, and {plain:.3f} without CURVE, "
+            f"so encryption costs {max(0.0, floor - plain):.3f}."
         )
     return table(
-        "Where the station's CPU goes", ["", *(f"{one['hosts']} {mode}" for one, mode in columns)], rows, notes
+        "Station CPU by component", ["", *(f"{entry['hosts']} {mode}" for entry, mode in columns)], rows, notes
     )
 
 
-def memory(found: list[Json]) -> str:
-    """Memory of the station per attached host."""
+def memory(results: list[Json]) -> str:
+    """Format the memory per attached host and the CPU time per attach."""
     rows = [
         [
-            f"{one['hosts']} hosts",
+            f"{entry['hosts']} hosts",
             *(
-                f"{one['memory_kib_per_host'][name][when]:.0f}"
+                f"{entry['memory_kib_per_host'][name][when]:.0f}"
                 for when in ("attached", "after_rounds")
                 for name in ("station", "bare")
             ),
-            f"{one['messages']:,}",
-            *(f"{one['attach_cpu_us'][name]:,.0f}" for name in ("station", "bare")),
+            f"{entry['messages']:,}",
+            *(f"{entry['attach_cpu_us'][name]:,.0f}" for name in ("station", "bare")),
         ]
-        for one in found
+        for entry in results
     ]
-    head = ["", "attached", "bare", "after rounds", "bare", "messages so far", "an attach, us CPU", "bare"]
+    head = ["", "attached", "bare", "after rounds", "bare", "messages sent", "CPU us/attach", "bare"]
     notes = [
-        "KiB resident over the idle process, by host; after the rounds the log of all messages so far is in it too.",
-        "an attach: handshake, key, HELLO, the custody record and its row, WELCOME; bare: handshake and first frame.",
+        "Resident KiB per host above the idle process. After the rounds this includes the log of all messages sent.",
+        "attach: handshake, key check, HELLO, custody record, log entry and WELCOME. bare: handshake and first frame.",
     ]
-    return table("Memory of the station per attached host, and CPU per attach", head, rows, notes)
+    return table("Station memory per attached host, and CPU per attach", head, rows, notes)
 
 
 def latency(paths: Json, agents: Json) -> str:
-    """Latency host to host."""
+    """Format the host-to-host latencies."""
     bare = paths[BARE]
     rows = [
-        ["bare relay", *_four(bare), "", "", ""],
+        ["bare relay", *_latency_cells(bare), "", "", ""],
         *(
             [
                 f"station, {name}",
-                *_four(paths[name]),
+                *_latency_cells(paths[name]),
                 f"{paths[name]['one']['p50'] / bare['one']['p50']:.2f} x",
                 f"{paths[name]['two']['p50'] / bare['two']['p50']:.2f} x",
                 " + ".join(f"{commit['p50_ms']:.2f}" for commit in paths[name]["commits"]),
             ]
             for name in (NORMAL, FULL)
         ),
-        *([f"agents, {name}", *_four(agents[name]), "", "", ""] for name in (NORMAL, FULL)),
+        *([f"agents, {name}", *_latency_cells(agents[name]), "", "", ""] for name in (NORMAL, FULL)),
     ]
     commits = sum(commit["p50_ms"] for commit in paths[FULL]["commits"])
     left = (paths[FULL]["two"]["p50"] - commits) / bare["two"]["p50"]
     notes = [
-        "ms, 100 messages/s, 10 hosts at each station; least p50 and p99 of the rounds. x: p50 against the bare relay.",
-        f"FULL over two stations without its two commits, in sequence: {left:.2f} x the bare relay.",
-        "agents: real ones, from the call to the application, state files on disk; of it the call itself: "
+        "Milliseconds at 100 messages/s with 10 hosts per station; lowest p50 and p99 of all rounds.",
+        "one, two: stations on the path. x: p50 relative to the bare relay.",
+        f"FULL over two stations, minus its two sequential commits: {left:.2f} x the bare relay.",
+        "agents: real agents with state files on disk, from the send call to the receiving application. "
+        "p50 of the call alone: "
         + ", ".join(f"{name} {agents[name]['call']['p50']:.2f}" for name in (NORMAL, FULL))
-        + " (p50).",
+        + ".",
     ]
     head = ["", "one p50", "p99", "two p50", "p99", "one x", "two x", "commits p50"]
-    return table("Latency host to host over one station and over two", head, rows, notes)
+    return table("Host-to-host latency over one and two stations", head, rows, notes)
 
 
-def _four(told: Json) -> list[str]:
-    return [f"{told[way][share]:.2f}" for way in ("one", "two") for share in ("p50", "p99")]
+def _latency_cells(result: Json) -> list[str]:
+    return [f"{result[path][share]:.2f}" for path in ("one", "two") for share in ("p50", "p99")]
 
 
-def handoff(told: Json) -> str:
-    """Handoff times."""
-    row = [f"{told['moves']} moves", *(f"{told[key]:.1f}" for key in ("p50_ms", "p99_ms"))]
-    row += [f"{told[key]:,}" for key in ("messages", "lost", "doubled", "disordered")]
-    notes = ["ms from the call `move` to the open session at the other station; real agents, durability FULL."]
-    head = ["", "p50", "p99", "messages meanwhile", "lost", "doubled", "out of order"]
+def handoff(result: Json) -> str:
+    """Format the handoff times."""
+    row = [f"{result['moves']} moves", *(f"{result[key]:.1f}" for key in ("p50_ms", "p99_ms"))]
+    row += [f"{result[key]:,}" for key in ("messages", "lost", "doubled", "disordered")]
+    notes = ["Milliseconds from `Agent.move` to an open session at the other station; real agents, durability FULL."]
+    head = ["", "p50", "p99", "messages sent", "lost", "duplicated", "out of order"]
     return table("Handoff on loopback under 100 messages/s", head, [row], notes)
 
 
-def headers(found: list[Json], fans: list[Json]) -> str:
-    """Bytes of header."""
+def headers(results: list[Json], fans: list[Json]) -> str:
+    """Format the header sizes."""
     rows = [
-        [f"{one['hosts']} hosts", *(f"{one[key]:.2f}" for key in ("host_link", "between_stations", "claims_frame"))]
-        for one in found
+        [f"{entry['hosts']} hosts", *(f"{entry[key]:.2f}" for key in ("host_link", "between_stations", "claims_frame"))]
+        for entry in results
     ]
-    verdict = "equal" if headers_are_equal(found) else "NOT EQUAL: the header depends on the number of hosts"
+    verdict = "equal" if headers_are_equal(results) else "NOT EQUAL: the header depends on the number of hosts"
     notes = [
-        "Over body and sender name, one message per frame (the head of a frame is shared by all messages of a tick).",
-        f"A CLAIMS frame goes once in 20 ms of traffic. Host link and DATA between stations: {verdict}.",
+        "Bytes beyond the body and the sender's name, with one message per frame. Messages of a tick share a frame.",
+        f"One CLAIMS frame is sent per 20 ms of traffic. Host link and DATA sizes across host counts: {verdict}.",
     ]
-    for one in fans:
-        best = one["best"][f"station {SATURATED}"]
+    for entry in fans:
+        best = entry["best"][f"station {SATURATED}"]
         notes.append(
-            f"Host link in the saturated rounds with {one['hosts']} hosts: {best['deliveries'] / best['frames']:.0f} "
-            f"messages a frame, {best['header_bytes'] / best['deliveries']:.1f} bytes of header each."
+            f"Host link in the saturated rounds with {entry['hosts']} hosts: {best['deliveries'] / best['frames']:.0f} "
+            f"messages per frame, {best['header_bytes'] / best['deliveries']:.1f} header bytes per message."
         )
-    head = ["", "host link", "between stations: DATA", "a CLAIMS frame"]
-    return table("Bytes of header per message", head, rows, notes)
+    head = ["", "host link", "between stations: DATA", "CLAIMS frame"]
+    return table("Header bytes per message", head, rows, notes)
 
 
 CLOCK_BYTES = 2
-"""By so many the step of the hybrid clock may be longer where messages are farther apart."""
+"""Tolerance for the hybrid clock's delta encoding, which grows with the time between messages."""
 
 
-def headers_are_equal(found: list[Json]) -> bool:
-    """Whether every number of hosts has the same bytes of header, but for the steps of the stations' clocks."""
-    between = [one["between_stations"] for one in found]
-    return len({one["host_link"] for one in found}) == 1 and max(between) - min(between) <= CLOCK_BYTES
+def headers_are_equal(results: list[Json]) -> bool:
+    """Return whether header sizes are the same at all host counts, within `CLOCK_BYTES`."""
+    between = [entry["between_stations"] for entry in results]
+    return len({entry["host_link"] for entry in results}) == 1 and max(between) - min(between) <= CLOCK_BYTES

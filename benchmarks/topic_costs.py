@@ -1,5 +1,6 @@
-"""What topics cost beside messages: bytes of header at 1 and 10,000 topics; a subscription; an attachment with many; a
-right that is taken back; presence. In one process (see core_world.py); of repeated rounds the cheapest counts.
+"""Overheads of topics: header size, subscribing, attaching with subscriptions, revoking a permission, and presence.
+
+All run in one process (core_world.py). Of repeated rounds the cheapest counts.
 """
 
 from __future__ import annotations
@@ -21,24 +22,24 @@ from roamcast.transport.wire.host import decode_down
 
 BODY = bytes(128)
 WARM_UP = 300
-"""Messages before, so that positions and numbers take three bytes each."""
+"""Warm-up messages, after which positions and sequence numbers take three bytes each."""
 
 HEADERS_AT = (1, 10_000)
 INTEGER_BYTES = 4
-"""By so many bytes the number of a topic may be longer than that of another one: 32 bits, 1 to 5 bytes in CBOR."""
+"""Tolerance for topic numbers, which have 32 bits and take 1 to 5 bytes in CBOR."""
 
 HELD = (0, 1, 999)
 SUBSCRIBED = (0, 10, 1_000)
-A_TICK = 20
-"""Hosts that do it in one tick."""
+PER_TICK = 20
+"""Hosts that act in the same tick."""
 
 
 class HeadersDiffer(Exception):
-    """The bytes of header depend on the number of topics."""
+    """The header size depends on the number of topics."""
 
 
 def topics_of(count: int) -> list[Topic]:
-    """Open topics, with numbers as they are drawn."""
+    """Return `count` unrestricted topics with random numbers."""
     numbers = Random("topics").sample(range(1, UINT32_MAX), count)
     return [Topic(number, f"topic{i:04d}") for i, number in enumerate(numbers)]
 
@@ -46,26 +47,26 @@ def topics_of(count: int) -> list[Topic]:
 # ---- headers ----
 
 
-def headers(home: Path, plan: Plan, counts: Sequence[int] = HEADERS_AT) -> list[Json]:
-    """Exact bytes of one message on a topic, of as many topics. Raises HeadersDiffer."""
-    plan.say("topics: bytes of header")
-    found = [_headers(home, count) for count in counts]
+def headers(workdir: Path, plan: Plan, counts: Sequence[int] = HEADERS_AT) -> list[Json]:
+    """Measure the header of a topic message at each topic count. Raise HeadersDiffer if the sizes differ."""
+    plan.say("topics: header sizes")
+    results = [_headers(workdir, count) for count in counts]
     for key in ("item", "row", "frame_to_host", "frame_to_station"):
-        sizes = [one[key] for one in found]
+        sizes = [entry[key] for entry in results]
         if max(sizes) - min(sizes) > INTEGER_BYTES:
             raise HeadersDiffer(f"{key}: {dict(zip(counts, sizes, strict=True))} bytes by number of topics")
-    return found
+    return results
 
 
-def _headers(home: Path, count: int) -> Json:
-    """One message of a host on the last of `count` topics, to which another host at its station is subscribed."""
+def _headers(workdir: Path, count: int) -> Json:
+    """Measure one message on the last of `count` topics, with one subscriber at the sender's station."""
     topics = topics_of(count)
     topic = topics[-1]
-    with CoreWorld(home / f"headers-{count}", 2) as world:
+    with CoreWorld(workdir / f"headers-{count}", 2) as world:
         world.set_topics(Topics(topics))
-        sender, taker = world.enrol(["sender", "taker0"], 1)
-        world.attach([sender, taker], lambda i: 1)
-        taker.publish(Kind.SUB, topic.name)
+        sender, subscriber = world.enrol(["sender", "reader"], 1)
+        world.attach([sender, subscriber], lambda i: 1)
+        subscriber.publish(Kind.SUB, topic.name)
         for _ in range(WARM_UP):
             sender.send(BODY)
             world.turn()
@@ -102,27 +103,27 @@ def _headers(home: Path, count: int) -> Json:
 
 
 FRAME_OF_ROW = 4
-"""Of a DATA frame with one row: the array, its kind, the origin, the number of rows."""
+"""Framing bytes of a DATA frame with one log entry: array head, frame type, origin and entry count."""
 
 
 # ---- subscriptions ----
 
 
-def subscribing(home: Path, plan: Plan) -> list[Json]:
-    """A SUB, to its end at both stations: with so many subscriptions of the host before, with and without a value."""
-    found = []
+def subscribing(workdir: Path, plan: Plan) -> list[Json]:
+    """Measure a SUB at both stations, by the host's existing subscriptions, with and without a retained message."""
+    results = []
     for held in HELD:
         for value in (False, True):
-            plan.say(f"topics: a subscription of a host that has {held}{', with a last value' * value}")
-            rounds = [_subscribing(home / f"sub-{held}-{value}-{i}", held, value) for i in range(plan.repeats + 1)]
-            found.append(min(rounds, key=lambda one: one["here_us"]))
-    return found
+            plan.say(f"topics: subscribing with {held} existing subscriptions{', retained message' * value}")
+            rounds = [_subscribing(workdir / f"sub-{held}-{value}-{i}", held, value) for i in range(plan.repeats + 1)]
+            results.append(min(rounds, key=lambda entry: entry["here_us"]))
+    return results
 
 
-def _subscribing(home: Path, held: int, value: bool, hosts: int = 100) -> Json:
+def _subscribing(workdir: Path, held: int, value: bool, hosts: int = 100) -> Json:
     topics = topics_of(held + 1)
     fresh = topics[-1]
-    with CoreWorld(home, 2) as world:
+    with CoreWorld(workdir, 2) as world:
         world.set_topics(Topics(topics))
         enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _subs(topics[:held]))
         world.attach(enrolled, lambda i: 1)
@@ -130,10 +131,10 @@ def _subscribing(home: Path, held: int, value: bool, hosts: int = 100) -> Json:
             enrolled[0].publish(Kind.RETAINED, fresh.name, BODY)
             world.settle()
         world.collect()
-        given = sum(host.given for host in enrolled)
+        delivered = sum(host.delivered for host in enrolled)
         cost = _per_host(world, enrolled, lambda host: host.publish(Kind.SUB, fresh.name))
-        took = sum(host.given for host in enrolled) - given
-        assert took == hosts * (2 if value else 1), f"{took} entries given to {hosts} hosts"
+        arrived = sum(host.delivered for host in enrolled) - delivered
+        assert arrived == hosts * (2 if value else 1), f"{arrived} entries delivered to {hosts} hosts"
         return {"held": held, "value": value, **cost}
 
 
@@ -142,14 +143,15 @@ def _subs(topics: Sequence[Topic]) -> Subs:
 
 
 def _per_host(world: CoreWorld, hosts: Sequence[CoreHost], act: Callable[[CoreHost], None]) -> Json:
-    """Each host does it, A_TICK in a tick: CPU of the stations 1 and 2, bytes and rows between them, for one."""
+    """Apply `act` to each host, `PER_TICK` at a time. Return CPU time and traffic of stations 1 and 2, per host."""
     world.reset()
-    for begin in range(0, len(hosts), A_TICK):
-        for host in hosts[begin : begin + A_TICK]:
+    for begin in range(0, len(hosts), PER_TICK):
+        for host in hosts[begin : begin + PER_TICK]:
             act(host)
         world.turn()
     world.settle()
-    here, there = world.stations[1], world.stations[2]
+    here = world.stations[1]
+    there = world.stations[2]
     sent = here.sent + there.sent
     rows = sent.pop("rows", 0)
     claims = sent.pop("Claims", 0)
@@ -165,23 +167,23 @@ def _per_host(world: CoreWorld, hosts: Sequence[CoreHost], act: Callable[[CoreHo
 # ---- attachments ----
 
 
-def attaching(home: Path, plan: Plan) -> list[Json]:
-    """A host attaches that has so many subscriptions: again at its station, and at the other one."""
-    found = []
+def attaching(workdir: Path, plan: Plan) -> list[Json]:
+    """Measure reattaching at the same station and moving to the other one, by number of subscriptions."""
+    results = []
     for held in SUBSCRIBED:
         plan.say(f"topics: attachments of hosts with {held} subscriptions")
-        rounds = [_attaching(home / f"attach-{held}-{i}", held) for i in range(plan.repeats + 1)]
-        found.append({"held": held, **{key: min((r[key] for r in rounds), key=_cpu) for key in rounds[0]}})
-    return found
+        rounds = [_attaching(workdir / f"attach-{held}-{i}", held) for i in range(plan.repeats + 1)]
+        results.append({"held": held, **{key: min((r[key] for r in rounds), key=_cpu) for key in rounds[0]}})
+    return results
 
 
 def _cpu(cost: Json) -> float:
     return float(cost["here_us"] + cost["there_us"])
 
 
-def _attaching(home: Path, held: int, hosts: int = 100) -> Json:
+def _attaching(workdir: Path, held: int, hosts: int = 100) -> Json:
     topics = topics_of(max(1, held))
-    with CoreWorld(home, 2) as world:
+    with CoreWorld(workdir, 2) as world:
         world.set_topics(Topics(topics))
         enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _subs(topics[:held]))
         world.attach(enrolled, lambda i: 1)
@@ -194,37 +196,37 @@ def _attaching(home: Path, held: int, hosts: int = 100) -> Json:
         return {"again": again, "moved": moved}
 
 
-# ---- rights ----
+# ---- permissions ----
 
 
-def revoking(home: Path, plan: Plan, hosts: int = 1_000) -> list[Json]:
-    """A right is taken back while so many hosts are attached: how long the station does nothing else."""
-    return [_revoking(home / f"revoke-{held}", plan, hosts, held) for held in SUBSCRIBED]
+def revoking(workdir: Path, plan: Plan, hosts: int = 1_000) -> list[Json]:
+    """Measure the tick in which a permission is revoked while `hosts` hosts are attached."""
+    return [_revoking(workdir / f"revoke-{held}", plan, hosts, held) for held in SUBSCRIBED]
 
 
-def _revoking(home: Path, plan: Plan, hosts: int, held: int) -> Json:
-    plan.say(f"topics: a right is taken back from hosts with {held} subscriptions")
+def _revoking(workdir: Path, plan: Plan, hosts: int, held: int) -> Json:
+    plan.say(f"topics: revoking a permission from hosts with {held} subscriptions")
     topics = topics_of(10_000)
-    with CoreWorld(home, 1) as world:
+    with CoreWorld(workdir, 1) as world:
         world.set_topics(Topics(topics))
         enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _subs(topics[:held]))
         world.attach(enrolled, lambda i: 1)
         world.collect()
         station = world.stations[1]
         everybody = frozenset(host.number for host in enrolled)
-        one = [_change(world, station, topics, i, everybody - {enrolled[i].number}) for i in range(3)]
+        from_one = [_change(world, station, topics, i, everybody - {enrolled[i].number}) for i in range(3)]
         added = [_change(world, station, [*topics, Topic(UINT32_MAX, "more")], 9_999, everybody) for _ in range(3)]
         return {
             "held": held,
             "hosts": hosts,
-            "one_ms": min(one),
+            "one_ms": min(from_one),
             "added_ms": min(added),
             "all_ms": _change(world, station, topics, 5, frozenset()),
         }
 
 
 def _change(world: CoreWorld, station: CoreStation, topics: Sequence[Topic], i: int, receive: frozenset[int]) -> float:
-    """Milliseconds of a tick in which only these may receive on the i-th topic from now on."""
+    """Restrict the i-th topic to the hosts in `receive`, and return the CPU milliseconds of that tick."""
     changed = [*topics[:i], replace(topics[i], receive=receive), *topics[i + 1 :]]
     world.set_topics(Topics(topics))
     world.reset()
@@ -235,17 +237,17 @@ def _change(world: CoreWorld, station: CoreStation, topics: Sequence[Topic], i: 
 # ---- presence ----
 
 
-def presence(home: Path, plan: Plan) -> list[Json]:
-    """What a host that comes and goes makes the stations say, without presence and with it."""
+def presence(workdir: Path, plan: Plan) -> list[Json]:
+    """Measure the traffic between stations as hosts come and go, with presence off and on."""
     plan.say("topics: presence")
-    return [_presence(home / f"presence-{on}", on) for on in (False, True)]
+    return [_presence(workdir / f"presence-{on}", on) for on in (False, True)]
 
 
-def _presence(home: Path, on: bool, hosts: int = 100) -> Json:
-    with CoreWorld(home, 2) as world:
+def _presence(workdir: Path, on: bool, hosts: int = 100) -> Json:
+    with CoreWorld(workdir, 2) as world:
         world.set_topics(Topics([], presence=on))
         enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1)
-        world.collect()  # what follows from the switch itself is over
+        world.collect()  # let the effects of enabling presence finish
         first = _per_host(world, enrolled, lambda host: host.attach(1))
         world.cut(enrolled)
         again = _per_host(world, enrolled, lambda host: host.attach(1))

@@ -1,8 +1,6 @@
-"""The tables of `bench --topics`, as text."""
+"""Result tables of `--topics`."""
 
 from __future__ import annotations
-
-import textwrap
 
 from benchmarks.child import Json
 from benchmarks.fan_out import PACED, SATURATED
@@ -11,37 +9,33 @@ from benchmarks.tables import table
 from benchmarks.topic_fan import BARE, BROADCAST, TOPIC
 
 
-def report(found: Json) -> str:
-    """All tables."""
+def report(results: Json) -> str:
+    """Format the results."""
     return "\n".join(
         [
-            fan(found["fan"]),
-            headers(found["headers"]),
-            subscribing(found["subscribing"]),
-            attaching(found["attaching"]),
-            revoking(found["revoking"]),
-            presence(found["presence"]),
-            mail(found["mail"]),
+            fan(results["fan"]),
+            headers(results["headers"]),
+            subscribing(results["subscribing"]),
+            attaching(results["attaching"]),
+            revoking(results["revoking"]),
+            presence(results["presence"]),
+            mail(results["mail"]),
         ]
     )
 
 
-def _wrapped(text: str) -> list[str]:
-    return textwrap.wrap(text, 116)
-
-
-def fan(found: list[Json]) -> str:
-    """CPU per message and delivery."""
+def fan(results: list[Json]) -> str:
+    """Format the CPU time per topic message and per delivery."""
     rows = []
-    for one in found:
+    for entry in results:
         for mode in (SATURATED, PACED):
-            topic, broadcast, bare = (one["best"][f"{name} {mode}"] for name in (TOPIC, BROADCAST, BARE))
+            topic, broadcast, bare = (entry["best"][f"{name} {mode}"] for name in (TOPIC, BROADCAST, BARE))
             per = topic["us_per_delivery"]
-            spread = ", the same" if one["same"] else ""
+            spread = ", the same" if entry["same"] else ""
             rows.append(
                 [
-                    f"{one['topics']} x {one['subscribers']}{spread}, {mode}",
-                    f"{one['per_host']:g}",
+                    f"{entry['topics']} x {entry['subscribers']}{spread}, {mode}",
+                    f"{entry['per_host']:g}",
                     f"{topic['messages_per_tick'] or 0:.1f}",
                     f"{topic['messages_per_frame']:.1f}",
                     f"{topic['header_bytes']:.1f}",
@@ -53,128 +47,124 @@ def fan(found: list[Json]) -> str:
                     f"{per / bare['us_per_delivery']:.2f} x",
                 ]
             )
-    head = ["topics x subscribers", "a host", "a tick", "a frame", "header", "a message", "a delivery", "broadcast", ""]
-    notes = _wrapped(
-        "CPU of the station, us, user and system, less what it uses when nobody sends; 128 bytes; the "
-        "best round of each. topics x subscribers: of each topic, of 1,000 attached hosts, drawn for each "
-        "topic or the same for all; sent on in turn. a host: subscriptions of each. a tick, a frame: "
-        "messages in it. header: bytes on the host link for a delivery, over body and names of sender and "
-        "topic, frames included. broadcast: to all of as many hosts, by a station that has no others; "
-        "bare: a bare ROUTER to as many. Each also per delivery, and what a topic is of it."
-    )
-    return table("A message on a topic, durability FULL", [*head, "bare", ""], rows, notes)
+    head = ["topics x subscribers", "subs/host", "per tick", "per frame", "header", "us/message", "us/delivery"]
+    notes = [
+        "Station CPU above idle, user and system, with 1,000 attached hosts and 128-byte bodies; best round. "
+        "Subscribers are drawn per topic unless marked as the same for all topics.",
+        "per tick, per frame: messages batched together. header: host link bytes per delivery beyond the body and "
+        "the names of sender and topic, including framing.",
+        "broadcast, bare: microseconds per delivery for a station and a bare relay that have only that many hosts. "
+        "ratio: the topic's cost relative to each.",
+    ]
+    return table("Topic messages, durability FULL", [*head, "broadcast", "ratio", "bare", "ratio"], rows, notes)
 
 
-def headers(found: list[Json]) -> str:
-    """Bytes, exactly."""
+def headers(results: list[Json]) -> str:
+    """Format the header sizes."""
     keys = ("item", "frame_to_host", "broadcast_to_host", "row", "frame_to_station", "broadcast_to_station")
-    rows = [[f"{one['topics']:,} topics", *(f"{one[key]}" for key in keys)] for one in found]
-    head = ["", "item", "frame to host", "of a broadcast", "row", "frame to station", "of a broadcast"]
-    notes = _wrapped(
-        "Bytes over body and names, one message in a frame. The row is without the item, which is in it "
-        "between stations. The number of a topic is drawn from 32 bits: 5 bytes, and 1 to 4 for one topic "
-        "in 65,536."
-    )
-    return table("Bytes of header of a message on a topic", head, rows, notes)
+    rows = [[f"{entry['topics']:,} topics", *(f"{entry[key]}" for key in keys)] for entry in results]
+    head = ["", "payload", "frame to host", "broadcast", "log entry", "frame to station", "broadcast"]
+    notes = [
+        "Bytes beyond the body and the names, with one message per frame. log entry: without the payload it carries.",
+        "Topic numbers are random 32-bit integers. They take 5 bytes, or fewer for one topic in 65,536.",
+    ]
+    return table("Header bytes of a topic message", head, rows, notes)
 
 
-def subscribing(found: list[Json]) -> str:
-    """A subscription."""
+def subscribing(results: list[Json]) -> str:
+    """Format the cost of subscribing."""
     rows = [
         [
-            f"{one['held']:,} before{', last value' if one['value'] else ''}",
-            f"{one['here_us']:.0f}",
-            f"{one['there_us']:.0f}",
-            f"{one['bytes']:.0f}",
+            f"{entry['held']:,} existing{', retained message' if entry['value'] else ''}",
+            f"{entry['here_us']:.0f}",
+            f"{entry['there_us']:.0f}",
+            f"{entry['bytes']:.0f}",
         ]
-        for one in found
+        for entry in results
     ]
-    notes = _wrapped(
-        "us: decoding, core, commit, encoding, 20 hosts in a tick, without sockets; at the host's station "
-        "from the SUB to the frame with its answer and the last value, at another one for the row. bytes: "
-        "to each other station, CLAIMS apart."
-    )
-    return table("A subscription", ["subscriptions", "us here", "us there", "bytes"], rows, notes)
+    notes = [
+        "CPU for decoding, core, commit and encoding, with 20 hosts per tick and no sockets. local: at the host's "
+        "station, from SUB to the reply with any retained message. peer: at another station.",
+        "bytes: sent to each other station, without CLAIMS.",
+    ]
+    return table("Cost of one subscription", ["subscriptions", "local us", "peer us", "bytes"], rows, notes)
 
 
-def attaching(found: list[Json]) -> str:
-    """Attachments."""
+def attaching(results: list[Json]) -> str:
+    """Format the cost of attaching."""
     rows = [
         [
-            f"{one['held']:,} subscriptions",
-            f"{one['again']['here_us']:.0f}",
-            f"{one['moved']['here_us']:.0f}",
-            f"{one['moved']['there_us']:.0f}",
-            f"{one['moved']['bytes']:,.0f}",
+            f"{entry['held']:,} subscriptions",
+            f"{entry['again']['here_us']:.0f}",
+            f"{entry['moved']['here_us']:.0f}",
+            f"{entry['moved']['there_us']:.0f}",
+            f"{entry['moved']['bytes']:,.0f}",
         ]
-        for one in found
+        for entry in results
     ]
-    head = ["", "us, at its station", "us, moved: former", "new", "bytes between stations"]
-    notes = _wrapped(
-        "From HELLO to the first acknowledgement, and of a handoff to RELEASED; 20 hosts in a tick, without sockets."
-    )
-    return table("An attachment", head, rows, notes)
+    head = ["", "reattach, us", "handoff: old station, us", "new station, us", "bytes between stations"]
+    notes = ["From HELLO to the first acknowledgement, or to RELEASED in a handoff; 20 hosts per tick, no sockets."]
+    return table("Cost of one attach", head, rows, notes)
 
 
-def revoking(found: list[Json]) -> str:
-    """Rights."""
+def revoking(results: list[Json]) -> str:
+    """Format the cost of permission changes."""
     rows = [
-        [f"{one['held']:,} subscriptions", *(f"{one[key]:.1f}" for key in ("added_ms", "one_ms", "all_ms"))]
-        for one in found
+        [f"{entry['held']:,} subscriptions", *(f"{entry[key]:.1f}" for key in ("added_ms", "one_ms", "all_ms"))]
+        for entry in results
     ]
-    notes = _wrapped(
-        f"ms of CPU in which the station does nothing else; {found[0]['hosts']:,} hosts attached, 10,000 "
-        "topics. To all is one record, with all its subscriptions, written and one frame sent for each "
-        "host."
-    )
-    head = ["each host has", "a topic is added", "one host loses a right", "all hosts lose it"]
-    return table("A change of rights", head, rows, notes)
+    notes = [
+        f"CPU milliseconds during which the station is blocked, with {results[0]['hosts']:,} attached hosts and 10,000 "
+        "topics. Revoking from all hosts writes each host's record, with all its subscriptions, and sends it one frame."
+    ]
+    head = ["per host", "add a topic", "revoke from one host", "revoke from all hosts"]
+    return table("Cost of a permission change", head, rows, notes)
 
 
-def presence(found: list[Json]) -> str:
-    """Presence."""
+def presence(results: list[Json]) -> str:
+    """Format the cost of presence."""
     keys = ("first", "again", "moved", "away", "back")
     rows = [
         [
-            f"presence {'on' if one['on'] else 'off'}",
-            *(f"{one[key]['rows']:.0f} / {one[key]['bytes']:.0f}" for key in keys),
-            *(f"{one[key]['here_us'] + one[key]['there_us']:.0f}" for key in keys),
+            f"presence {'on' if entry['on'] else 'off'}",
+            *(f"{entry[key]['rows']:.0f} / {entry[key]['bytes']:.0f}" for key in keys),
+            *(f"{entry[key]['here_us'] + entry[key]['there_us']:.0f}" for key in keys),
         ]
-        for one in found
+        for entry in results
     ]
     names = ["first", "again", "moved", "away", "back"]
-    notes = _wrapped(
-        "rows / bytes to each other station, custody included, then us at both of two stations. first: of "
-        "a host that was enrolled; again: within the grace; moved: to the other station; away: the grace "
-        "is over; back: after that."
-    )
-    return table("Presence: what a host makes two stations say", ["", *names, *(f"us {n}" for n in names)], rows, notes)
+    notes = [
+        "Log entries / bytes sent to each other station, including custody traffic; then CPU us of both stations.",
+        "first: first attach. again: reattach within the grace period. moved: handoff. away: the grace period "
+        "expires. back: attach after that.",
+    ]
+    return table("Cost of presence per host", ["", *names, *(f"us {n}" for n in names)], rows, notes)
 
 
-def mail(found: Json) -> str:
-    """Mail."""
+def mail(results: Json) -> str:
+    """Format the direct-message rates."""
     rows = []
     for where in ("cores", "processes"):
-        for one in found[where]:
+        for entry in results[where]:
             for name in LEAN:
-                told = one[name]
-                sent = told["bytes"] if "bytes" in told else told["encoded"]
+                result = entry[name]
+                sent = result["bytes"] if "bytes" in result else result["encoded"]
                 rows.append(
                     [
-                        f"{one['stations']} stations, {name}{', processes' if where == 'processes' else ''}",
-                        f"{told['us_per_mail']:.1f}",
-                        f"{told['group_rate']:,.0f}",
-                        f"{told['own_rate']:,.0f}",
+                        f"{entry['stations']} stations, {name}{', processes' if where == 'processes' else ''}",
+                        f"{result['us_per_mail']:.1f}",
+                        f"{result['group_rate']:,.0f}",
+                        f"{result['own_rate']:,.0f}",
                         f"{sent:,.0f}" + (" encoded" if where == "processes" else ""),
                     ]
                 )
-    notes = _wrapped(
-        f"Mails of {BODY_BYTES:,} bytes, {HOSTS_EACH} hosts a station, at home; to hosts of all stations "
-        "alike. us: CPU of one station for a mail of anybody in the group. group: mails that the whole "
-        "group carries for a second of CPU of each station; station: of them those of its own hosts. "
-        "bytes: of all frames between stations together, one mail. In one process, without sockets and "
-        "delivery log, 8 mails of each station in a tick; as processes with them, and bytes as encoded: a "
-        "frame that goes to all is encoded once."
-    )
-    head = ["", "us a mail", "group, mails / CPU s", "station", "bytes a mail"]
-    return table("Mail by number of stations", head, rows, notes)
+    notes = [
+        f"Messages of {BODY_BYTES:,} bytes to random hosts; {HOSTS_EACH} hosts per station, each at its home station. "
+        "lean: only the recipient's station gets the body.",
+        "us/message: CPU of one station per message in the group. group: messages that the group carries per CPU "
+        "second of each station. station: the part of those that one station's hosts send.",
+        "bytes: all frames between stations, per message. In one process there are no sockets or delivery log; each "
+        "station accepts 8 messages per tick. Processes include both, and count a frame for all peers once.",
+    ]
+    head = ["", "us/message", "group, messages/CPU s", "station", "bytes/message"]
+    return table("Direct messages by number of stations", head, rows, notes)

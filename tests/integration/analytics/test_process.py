@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import json
 import os
-import random
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -20,29 +18,26 @@ from tests.integration.analytics.jvm import FAST_JAVA
 DAY = "2026-01-01"
 
 
-def audit(logs: Path, out: Path, day: str) -> subprocess.Popen[bytes]:
+def audit(logs: Path, out: Path, day: str, *options: str) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-m", "roamcast.analytics.cli", "--logs", logs, "--out", out, "--date", day]
     return subprocess.Popen(
-        [*map(str, command), "--engine", "local"], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE
+        [*map(str, command), "--engine", "local", *options], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE
     )
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT])
-def test_a_run_that_is_ended_leaves_nothing_that_is_taken_for_a_report(tmp_path: Path, number: signal.Signals) -> None:
+def test_an_interrupted_run_leaves_no_partial_report(tmp_path: Path, number: signal.Signals) -> None:
     logs, out = tmp_path / "logs", tmp_path / "out"
     logs.mkdir()
-    assert audit(logs, out, DAY).wait(30) == 4
+    assert audit(logs, out, DAY).wait(60) == 4
     before = (out / DAY / "report.json").read_bytes()
-    for i in range(2_000):
-        (logs / f"noise{i}").write_bytes(random.Random(i).randbytes(50_000))
-    running = audit(logs, out, "all")
-    end = time.monotonic() + 30
-    lock = out / ".lock"
-    lock.unlink()
-    while not lock.exists() and time.monotonic() < end:
-        time.sleep(0.01)
-    running.send_signal(number)
-    _, errors = running.communicate(timeout=30)
+    # The audit reads its key file while it holds the output directory; a pipe keeps it there until the signal.
+    pipe = tmp_path / "keys"
+    os.mkfifo(pipe)
+    running = audit(logs, out, "all", "--keys", str(pipe))
+    with pipe.open("wb"):
+        running.send_signal(number)
+    _, errors = running.communicate(timeout=60)
     assert running.returncode in (-number, 128 + number), errors
     assert b"Traceback" not in errors
     assert [path.name for path in out.iterdir() if not path.name.startswith(".")] == [DAY]

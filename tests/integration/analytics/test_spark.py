@@ -331,8 +331,8 @@ def test_places_that_cannot_be(spark: SparkEngine, tmp_path: Path) -> None:
 
 ALONE = """
 import sys
-from roamcast.analytics.engine import EngineError
-from roamcast.analytics.engine_spark import SparkEngine
+from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.spark.engine import SparkEngine
 try:
     with SparkEngine(sys.argv[1], master=sys.argv[3] or None, conf=dict([sys.argv[4].split("=", 1)])) as engine:
         print(len(engine.read(sys.argv[2], bool, None)), "segments of", engine.session.sparkContext.master)

@@ -8,7 +8,7 @@ from roamcast.analytics.engines.staging import Staging
 
 DIES = """
 import os, sys
-from roamcast.analytics.staging import Staging
+from roamcast.analytics.engines.staging import Staging
 staging = Staging(sys.argv[1])
 staging.folder.put("thing", 1)
 os._exit(9)

@@ -17,27 +17,27 @@ TURNS = {2: 200, 8: 60, 20: 30, 50: 12, 100: 6}
 
 @pytest.mark.parametrize("load", causal_headers.LOADS)
 @pytest.mark.parametrize("stations", causal_headers.STATIONS)
-def test_they_are_within_the_bound(stations: int, load: str) -> None:
-    found = causal_headers.measure_one(stations, load, TURNS[stations])
-    assert 6 < found["header"] <= causal_headers.bound(stations)
-    assert found["messages"] >= TURNS[stations] * (load == "one alone")
-    assert causal_headers.is_good([found])
-    assert f"{stations} stations, {load}" in causal_headers.report([found])
+def test_causal_headers_are_within_the_bound(stations: int, load: str) -> None:
+    results = causal_headers.measure_one(stations, load, TURNS[stations])
+    assert 6 < results["header"] <= causal_headers.bound(stations)
+    assert results["messages"] >= TURNS[stations] * (load == "one alone")
+    assert causal_headers.passed([results])
+    assert f"{stations} stations, {load}" in causal_headers.report([results])
 
 
-def test_in_values_they_are_not(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What the bound is worth: the same messages without steps."""
+def test_headers_exceed_the_bound_without_delta_encoding(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The bound is tight enough to fail when timestamps are sent in full."""
 
-    def in_values(self: Stamps, rows: Sequence[Row], to: tuple[int, ...]) -> list[Row]:
+    def unshortened(self: Stamps, rows: Sequence[Row], to: tuple[int, ...]) -> list[Row]:
         return list(rows)
 
-    monkeypatch.setattr(Stamps, "shorten", in_values)
-    found: list[Json] = [causal_headers.measure_one(8, load, 30) for load in ("all equally", "hot pairs")]
-    assert all(one["header"] > one["bound"] for one in found)
-    assert not causal_headers.is_good(found)
+    monkeypatch.setattr(Stamps, "shorten", unshortened)
+    results: list[Json] = [causal_headers.measure_one(8, load, 30) for load in ("all equally", "hot pairs")]
+    assert all(entry["header"] > entry["bound"] for entry in results)
+    assert not causal_headers.passed(results)
 
 
-def test_who_sends() -> None:
+def test_each_load_selects_its_senders() -> None:
     def of(load: str, turn: int) -> list[int]:
         return list(causal_headers.senders(load, tuple(range(1, 101)), turn, Random(1)))
 

@@ -1,4 +1,4 @@
-"""The channel to a process of the benchmark."""
+"""The request channel to a benchmark's child process."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from benchmarks.child import Child
 COMMANDS = 400
 
 
-def test_commands_that_come_while_one_is_carried_out_are_answered_in_turn(tmp_path: Path) -> None:
+def test_pipelined_commands_are_answered_in_order(tmp_path: Path) -> None:
     child = Child("relay", tmp_path, "live_bare")
     try:
         for _ in range(COMMANDS):
-            child.tell("hello")
+            child.send("hello")
         assert [child.answer() for _ in range(COMMANDS)] == [child.hello] * COMMANDS
     finally:
         child.close()

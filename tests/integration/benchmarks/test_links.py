@@ -47,7 +47,7 @@ def test_a_duplicate_fails_the_benchmark(tmp_path: Path) -> None:
         trial = Trial(faulty, PROFILES["lan"], 1_000, threading.Event()).run()
     link = {"profile": "", "payload_bytes": 1_000, "trials": {system: [trial] for system in links.SYSTEMS}}
     found = {"baseline": "", "links": {"lan": link}}
-    assert not links.is_good(found)
+    assert not links.passed(found)
     assert "FAILED lan, Roamcast, backlog up: received something else" in link_tables.report(found)
 
 

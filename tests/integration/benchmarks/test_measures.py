@@ -1,4 +1,4 @@
-"""The benchmark's own judgement: what it counts, and when it calls a run bad."""
+"""The benchmarks' counters, timers and pass criteria."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ def message(position, body):
     return encode_msg(position - 1, position, [(position, item)])
 
 
-def test_a_host_counts_what_it_takes_and_its_header(host):
-    host.take(encode_down(Welcome(PROTOCOL_VERSION, 1, 0, False, 300, 1 << 18, 512)))
+def test_a_host_counts_deliveries_and_header_bytes(host):
+    host.receive(encode_down(Welcome(PROTOCOL_VERSION, 1, 0, False, 300, 1 << 18, 512)))
     assert host.open
     frame = message(301, STAMP.pack(5) + b"body")
-    host.take(frame)
+    host.receive(frame)
     assert (host.counts.deliveries, host.counts.frames, host.counts.lost) == (1, 1, 0)
     assert host.counts.header_bytes == len(frame) - len("h1") - STAMP.size - len("body")
 
 
 def test_a_host_sees_a_lost_frame_and_a_refusal(host):
-    host.take(encode_down(Welcome(PROTOCOL_VERSION, 1, 0, False, 300, 1 << 18, 512)))
-    host.take(message(302, STAMP.pack(5)))
-    host.take(encode_down(Refused("name", "no")))
+    host.receive(encode_down(Welcome(PROTOCOL_VERSION, 1, 0, False, 300, 1 << 18, 512)))
+    host.receive(message(302, STAMP.pack(5)))
+    host.receive(encode_down(Refused("name", "no")))
     assert host.counts.deliveries == 0
     assert host.counts.lost == 1
     assert len(host.counts.other) == 1
@@ -54,7 +54,7 @@ def test_headers_are_equal_only_if_both_links_agree():
     ten = {"hosts": 10, "host_link": 26.0, "between_stations": 67.0}
     assert headers_are_equal([ten, {**ten, "hosts": 1_000}])
     assert not headers_are_equal([ten, {**ten, "host_link": 27.0}])
-    assert headers_are_equal([ten, {**ten, "between_stations": 69.0}]), "steps of clocks"
+    assert headers_are_equal([ten, {**ten, "between_stations": 69.0}]), "clock deltas vary in length"
     assert not headers_are_equal([ten, {**ten, "between_stations": 69.5}])
 
 
