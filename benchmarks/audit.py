@@ -75,13 +75,13 @@ class Setup:
 
     def run_checks(self, engine: Engine) -> Report:
         """Run only the checks, on the ingested tables."""
-        return checked(engine.run_checks(self.made, self.differences, self.made["orders"], Options(), silent))
+        return checked(engine.judge(self.made, self.differences, self.made["orders"], Options(), silent))
 
 
 def run_audit(logs: Path, engine: Engine) -> Report:
     """Run the whole audit, from files to verdict."""
     made, differences = ingest(engine.read(str(logs), everything, None, silent))
-    return checked(engine.run_checks(made, differences, made["orders"], Options(), silent))
+    return checked(engine.judge(made, differences, made["orders"], Options(), silent))
 
 
 def checked(report: Report) -> Report:
@@ -129,7 +129,7 @@ def measure_size(workdir: Path, messages: int, repeats: int, spark: SparkEngine,
     }
 
 
-def measure_hard(workdir: Path, plan: Plan) -> Json:
+def measure_hard(workdir: Path, plan: Plan) -> list[Json]:
     """Measure the stress cases: one host with half of all deliveries, and very many small files.
 
     Each case is generated in one fresh process and audited in another, so that peak memory belongs to that audit alone.

@@ -29,7 +29,7 @@ from compared
 
 def sort(deliveries: Path) -> None:
     """Sort the deliveries by (host, place) into a table."""
-    import duckdb  # type: ignore[import-not-found]
+    import duckdb
 
     with duckdb.connect(config={"threads": THREADS}) as database:
         database.execute(f"create table t as select * from read_parquet('{deliveries}') order by client, place")
@@ -42,4 +42,4 @@ def checks(deliveries: Path, messages: Path) -> tuple[int, int, int, int]:
     with duckdb.connect(config={"threads": THREADS}) as database:
         row = database.execute(CHECKS.format(deliveries=deliveries, messages=messages)).fetchone()
     assert row is not None and row[1] == row[3] == 0
-    return row  # type: ignore[no-any-return]
+    return row

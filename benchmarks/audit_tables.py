@@ -37,7 +37,7 @@ def size(results: Json) -> str:
     return table(f"Audit of {results['deliveries']:,} deliveries", head, rows, notes)
 
 
-def hard(results: Json) -> str:
+def hard(results: list[Json]) -> str:
     """Format the results of the stress cases."""
     rows = [
         [

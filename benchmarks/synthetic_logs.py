@@ -41,7 +41,7 @@ def logs(messages: int, stations: int, hosts: int, moves: int, seed: int, mails:
     taken = np.zeros(messages, np.int64)
     for s in range(stations):
         mine = origin == s
-        before = np.searchsorted(arrival[s], time[mine], target="left")
+        before = np.searchsorted(arrival[s], time[mine], side="left")
         taken[mine] = np.where(before > 0, before, -1)
     mail = (rng.random(messages) < mails).astype(np.int64)
     facts = {
@@ -75,7 +75,7 @@ def _host(workdir: Ints, i: Ints) -> Ints:
 def _ranks(group: Ints) -> Ints:
     """Number the elements of each group from 1, keeping their order."""
     by = np.argsort(group, kind="stable")
-    first = np.searchsorted(group[by], group[by], target="left")
+    first = np.searchsorted(group[by], group[by], side="left")
     ranks = np.empty(len(group), np.int64)
     ranks[by] = np.arange(len(group)) - first + 1
     return ranks
@@ -108,10 +108,10 @@ def _sessions(
     for i, (h, part) in enumerate(zip(host.tolist(), leg.tolist(), strict=True)):
         for earlier in range(part):
             where = workdir[h, earlier]
-            upto = int(np.searchsorted(arrival[where], begins[earlier + 1], target="left"))
+            upto = int(np.searchsorted(arrival[where], begins[earlier + 1], side="left"))
             rows = order[where][:upto]
             np.maximum.at(base[i], origin[rows] + 1, n[rows])
-        had[i] = np.searchsorted(arrival[workdir[h, part - 1]], begins[part], target="left") if part else 0
+        had[i] = np.searchsorted(arrival[workdir[h, part - 1]], begins[part], side="left") if part else 0
     who = {"host": _host(workdir[host, 0], host), "incarnation": (host + 1).astype(np.uint64), "e": leg + 1}
     zero = np.zeros(len(host), np.int64)
     session = {
@@ -127,7 +127,7 @@ def _sessions(
         "wall": BEGIN + begins[leg],
     }
     first = np.searchsorted(arrival[s], begins[leg])
-    last = np.searchsorted(arrival[s], begins[leg + 1], target="left")
+    last = np.searchsorted(arrival[s], begins[leg + 1], side="left")
     last[leg == workdir.shape[1] - 1] = len(order[s])
     c = [np.append(np.arange(a + EVERY, b, EVERY), b) for a, b in zip(first.tolist(), last.tolist(), strict=True)]
     rows = np.repeat(np.arange(len(host)), [len(part) for part in c])

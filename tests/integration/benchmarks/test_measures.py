@@ -59,31 +59,29 @@ def test_headers_are_equal_only_if_both_links_agree():
 
 
 class Work:
-    """An outer part with an inner one."""
+    """An outer part with an inner one, which advance a fake CPU clock."""
+
+    cpu_s = 0.0
 
     def outer(self, seconds):
-        burn(seconds)
+        self.cpu_s += seconds
         self.inner(2 * seconds)
 
     def inner(self, seconds):
-        burn(seconds)
+        self.cpu_s += seconds
 
 
-def burn(seconds):
-    end = time.thread_time() + seconds
-    while time.thread_time() < end:
-        pass
-
-
-def test_a_part_does_not_count_the_parts_inside_it():
+def test_a_part_does_not_count_the_parts_inside_it(monkeypatch):
+    work = Work()
+    monkeypatch.setattr(time, "thread_time", lambda: work.cpu_s)
     split = Split([(Work, "outer", CORE), (Work, "inner", CODEC)])
     before = Work.outer
     split.begin()
-    Work().outer(0.01)
+    work.outer(0.01)
     parts = split.end()["parts"]
-    assert parts[CORE][0] == pytest.approx(0.01, abs=0.005)
-    assert parts[CODEC][0] == pytest.approx(0.02, abs=0.005)
-    assert parts[POLL][0] < 0.005
+    assert parts[CORE][0] == pytest.approx(0.01)
+    assert parts[CODEC][0] == pytest.approx(0.02)
+    assert parts[POLL][0] == pytest.approx(0)
     assert Work.outer is before
 
 
