@@ -176,7 +176,7 @@ class CoreHost:
         if isinstance(frame, Welcome):
             self.open = True
             self.last = self.slot
-            self.last_epoch = frame.e
+            self.last_epoch = frame.epoch
             self.cursor = frame.at
             self.acknowledge()
         elif isinstance(frame, Uack):
