@@ -240,7 +240,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.audit or args.topics or args.live or args.headers or args.clusters
     signal.alarm(LONG_LIMIT_S if long else LIMIT_S)
-    plan.say(load_line("before"))
+    plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
     try:
         work, format_results, check = select_benchmark(args)

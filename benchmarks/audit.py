@@ -61,7 +61,7 @@ class Setup:
         self.logs.mkdir(parents=True)
         segments = synthetic_logs.logs(messages, STATIONS, HOSTS, MOVES, 7)
         self.events = synthetic_logs.write(segments, self.logs)
-        plan.say(f"{self.events:,} events of {STATIONS} stations written")
+        plan.progress(f"{self.events:,} events of {STATIONS} stations written")
         self.made, self.differences = ingest(LocalEngine().read(str(self.logs), everything, None))
         case = Case(self.made, self.made["orders"], Options())
         rows = case.deliveries(0, len(case.names))
@@ -120,7 +120,7 @@ def measure_size(workdir: Path, messages: int, repeats: int, spark: SparkEngine,
             if turn:  # the first one warms up
                 old = best.get(name)
                 best[name] = cost if old is None or cost.cpu_s < old.cpu_s else old
-        plan.say(f"{setup.count:,} deliveries: round {turn} of {repeats}")
+        plan.progress(f"{setup.count:,} deliveries: round {turn} of {repeats}")
     return {
         "deliveries": setup.count,
         "events": setup.events,
@@ -144,7 +144,7 @@ def measure_hard(workdir: Path, plan: Plan) -> list[Json]:
         logs = workdir / f"hard{i}"
         in_fresh_process(make, logs, *shape)
         results.append({"name": name, **in_fresh_process(hard, logs)})
-        plan.say(f"{name}: {results[-1]['wall_s']:.0f} s")
+        plan.progress(f"{name}: {results[-1]['wall_s']:.0f} s")
         shutil.rmtree(logs)
     return results
 

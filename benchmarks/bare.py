@@ -12,7 +12,7 @@ from typing import Any
 
 import zmq
 
-from benchmarks.child import Json, serve_beside, usage
+from benchmarks.child import Json, serve_in_background, usage
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.sockets.common import new_context, set_client
 from roamcast.transport.sockets.station import BACKLOG, raise_limits
@@ -104,7 +104,7 @@ def main(arguments: list[str]) -> None:
     """Run the relay until stdin ends."""
     relay = Relay("--plain" in arguments)
     handlers: dict[str, Any] = {"hello": relay.hello, "connect": relay.connect, "usage": usage}
-    serve_beside(handlers, relay.stop)
+    serve_in_background(handlers, relay.stop)
     relay.run()
     relay.close()
 

@@ -204,7 +204,7 @@ def measure(plan: Plan, sizes: tuple[int, ...] = STATIONS) -> list[Json]:
     """Measure every group size under every load."""
     results = []
     for stations, load in product(sizes, LOADS):
-        plan.say(f"causal headers: {stations} stations, {load}")
+        plan.progress(f"causal headers: {stations} stations, {load}")
         results.append(measure_one(stations, load, max(20, 400 // stations)))
     return results
 

@@ -112,7 +112,7 @@ def serve(handlers: Mapping[str, Handler]) -> None:
         answer(handlers, line)
 
 
-def serve_beside(handlers: Mapping[str, Handler], end: Callable[[], None]) -> None:
+def serve_in_background(handlers: Mapping[str, Handler], end: Callable[[], None]) -> None:
     """Answer commands in the background by interrupting the main thread with a signal.
 
     Handlers run in the main thread, so `usage` can separate that thread's CPU time from the rest.

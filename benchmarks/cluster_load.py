@@ -47,7 +47,7 @@ def measure(workdir: Path, plan: Plan) -> Json:
 
 def _cores(workdir: Path, stations: int, plan: Plan) -> Json:
     """Return the best in-process round of each layout, by the CPU time of the busiest station."""
-    plan.say(f"clusters: {stations} stations in one process")
+    plan.progress(f"clusters: {stations} stations in one process")
     results: Json = {"stations": stations, "clusters": len(pairs(stations).clusters)}
     for name, layout in ((FLAT_GROUP, FLAT), (COMPOSITE, pairs(stations))):
         rounds = [
@@ -112,7 +112,7 @@ def _processes(workdir: Path, plan: Plan) -> Json:
     with ExitStack() as stack:
         groups = {}
         for name in (FLAT_GROUP, COMPOSITE):
-            plan.say(f"clusters: {PROCESSES} stations as processes, {name}")
+            plan.progress(f"clusters: {PROCESSES} stations as processes, {name}")
             group = StationGroup(workdir / f"sites-{name}", PROCESSES, place_hosts(PROCESSES, PROCESSES))
             stack.callback(group.close)
             group.wait_linked()

@@ -60,19 +60,19 @@ class Target:
 def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
     """Measure with `hosts` hosts: CPU per delivery, memory, CPU by component, and bare frames of equal size."""
     with ExitStack() as stack:
-        plan.say(f"{hosts} hosts: starting a station and two bare relays, attaching the hosts of each")
+        plan.progress(f"{hosts} hosts: starting a station and two bare relays, attaching the hosts of each")
         station_result = Target(stack, StationGroup(workdir / f"station-{hosts}", 1, place_hosts(hosts, 1)))
         bare = Target(stack, RelayGroup(workdir / f"bare-{hosts}", 1, place_hosts(hosts, 1)))
         plain = Target(stack, RelayGroup(workdir / f"plain-{hosts}", 1, place_hosts(hosts, 1), plain=True))
         rate = min(PACED_RATE, PACED_DELIVERIES / hosts)
         rounds: dict[str, list[Json]] = {}
         for i in range(plan.repeats):
-            plan.say(f"{hosts} hosts: saturated and paced rounds, {i + 1} of {plan.repeats}")
+            plan.progress(f"{hosts} hosts: saturated and paced rounds, {i + 1} of {plan.repeats}")
             for mode, pace in ((SATURATED, 0.0), (PACED, rate)):
                 for name, target in (("station", station_result), ("bare", bare)):
                     rounds.setdefault(f"{name} {mode}", []).append(target.round(plan.round_s, pace, IN_FLIGHT))
         memory = {name: _memory(target, hosts) for name, target in (("station", station_result), ("bare", bare))}
-        plan.say(f"{hosts} hosts: where the CPU goes")
+        plan.progress(f"{hosts} hosts: where the CPU goes")
         split = {mode: _split(station_result, plan, pace) for mode, pace in ((SATURATED, 0.0), (PACED, rate))}
         best = {name: _best(result, PACED in name) for name, result in rounds.items()}
         frame = round(best[f"station {SATURATED}"]["bytes"] / best[f"station {SATURATED}"]["frames"])

@@ -23,7 +23,7 @@ MEASURED = 50
 
 def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
     """Measure with `hosts` hosts at two stations. One host per station publishes, one message at a time."""
-    plan.say(f"headers: two stations with {hosts} hosts")
+    plan.progress(f"headers: two stations with {hosts} hosts")
     with ExitStack() as stack:
         everybody = place_hosts(hosts, 2)
         group = StationGroup(workdir / f"headers-{hosts}", 2, everybody)

@@ -53,7 +53,7 @@ def measure(workdir: Path, plan: Plan) -> Json:
 
 def recoveries(stations: int, keys: int, plan: Plan) -> list[Json]:
     """Simulate a recovery for each of `CHANGES`, and compute the cost of sending all entries for comparison."""
-    plan.say(f"lan: recoveries of one of {stations} stations with {keys:,} keys, simulated")
+    plan.progress(f"lan: recoveries of one of {stations} stations with {keys:,} keys, simulated")
     lan = LanWorld(stations, keys)
     push = full_push(lan.entries.values())
     results = []
@@ -70,18 +70,18 @@ def recoveries(stations: int, keys: int, plan: Plan) -> list[Json]:
 
 def spread(workdir: Path, stations: int, plan: Plan) -> Json:
     """Time repeated `config set` commands until all stations have the value, and simulate one such change."""
-    plan.say(f"lan: one change to {stations} stations, simulated")
+    plan.progress(f"lan: one change to {stations} stations, simulated")
     simulated = LanWorld(stations, 1, len(setting_value(FIRST_VALUE))).change()
     if not simulated["equal"]:
         raise NotConverged(f"{stations} stations: no convergence after one change")
-    plan.say(f"lan: starting {stations} stations")
+    plan.progress(f"lan: starting {stations} stations")
     with ExitStack() as stack:
         group = StationGroup(workdir / f"lan-{stations}", stations, ())
         stack.callback(group.close)
         group.wait_linked()
         _poll_meters(group.stations)
         _spread_once(group, 0)
-        plan.say(f"lan: {plan.lan_changes} changes to {stations} stations")
+        plan.progress(f"lan: {plan.lan_changes} changes to {stations} stations")
         rounds = [_spread_once(group, i) for i in range(1, plan.lan_changes + 1)]
     last = [entry["last_ms"] for entry in rounds]
     return {

@@ -38,7 +38,7 @@ def paths(workdir: Path, plan: Plan) -> Json:
     with ExitStack() as stack:
         pairs: dict[str, Pair] = {}
         for name in (FULL, NORMAL, BARE):
-            plan.say(f"latency: starting two stations, {name}")
+            plan.progress(f"latency: starting two stations, {name}")
             where = workdir / f"latency-{name}"
             if name == BARE:
                 pairs[name] = Pair(stack, RelayGroup(where, 2, place_hosts(HOSTS, 2)))
@@ -52,7 +52,7 @@ def copies(workdir: Path, plan: Plan) -> Json:
     with ExitStack() as stack:
         pairs: dict[str, Pair] = {}
         for name, count in COPIES.items():
-            plan.say(f"latency: starting two stations, {name}")
+            plan.progress(f"latency: starting two stations, {name}")
             group = StationGroup(workdir / f"copies-{count}", 2, place_hosts(HOSTS, 2))
             pairs[name] = Pair(stack, group)
             group.wait_linked()
@@ -76,7 +76,7 @@ def _alternate(pairs: Mapping[str, Pair], plan: Plan, rate: float) -> Json:
     """Run alternating rounds at `rate` messages per second, and return each pair's best figures."""
     result: dict[str, list[Json]] = {name: [] for name in pairs}
     for i in range(plan.repeats + 1):
-        plan.say(f"latency: rounds of {', '.join(pairs)}, " + (f"{i} of {plan.repeats}" if i else "to warm up"))
+        plan.progress(f"latency: rounds of {', '.join(pairs)}, " + (f"{i} of {plan.repeats}" if i else "to warm up"))
         for name, pair in pairs.items():
             results = _round(pair, plan.latency_s if i else 0.5, rate)
             if i:
@@ -113,7 +113,7 @@ def agents(workdir: Path, plan: Plan) -> Json:
     result: Json = {}
     for name in (FULL, NORMAL):
         with ExitStack() as stack:
-            plan.say(f"agents: starting two stations, {name}, and {MOVERS} agents")
+            plan.progress(f"agents: starting two stations, {name}, and {MOVERS} agents")
             names = [f"agent{i}" for i in range(MOVERS)]
             where = workdir / f"agents-{name}"
             group = StationGroup(where, 2, place_hosts(HOSTS, 2), names, durability=DURABILITY[name])
@@ -130,7 +130,7 @@ def agents(workdir: Path, plan: Plan) -> Json:
                 fleet.close()
             else:
                 child.ask("open", files=group.credentials[:4], at=at[:4])
-            plan.say(f"agents: latency, {name}")
+            plan.progress(f"agents: latency, {name}")
             results = child.ask("latency", seconds=plan.latency_s, rate=RATE, body_bytes=BODY_BYTES)
             local, remote = (results["latencies_us"].get(station, []) for station in group.station_ids)
             call = _percentiles(results["call_us"])
@@ -140,7 +140,7 @@ def agents(workdir: Path, plan: Plan) -> Json:
 
 def _handoffs(fleet: Child, agents: Child, group: StationGroup, plan: Plan) -> Json:
     """Move agents back and forth under a load of `RATE` broadcasts per second."""
-    plan.say(f"handoff: {plan.moves} moves under {RATE:.0f} messages per second")
+    plan.progress(f"handoff: {plan.moves} moves under {RATE:.0f} messages per second")
     seconds = plan.moves * (PAUSE_S + 0.05) + 2
     fleet.send("round", seconds=seconds, body_bytes=BODY_BYTES, rate=RATE, in_flight=100)
     durations_ms = agents.ask("moves", count=plan.moves, stations=group.station_ids, pause_s=PAUSE_S)["ms"]

@@ -38,7 +38,7 @@ def measure(workdir: Path, plan: Plan, names: Sequence[str], quick: bool) -> Jso
         directory = Path(tempfile.mkdtemp(prefix=f"{name}-{system}-", dir=workdir))
         with Relay() as relay, SYSTEMS[system](directory, relay) as server:
             result = Trial(server, LINKS[name], payloads[name], cancelled).run()
-        plan.say(f"{name}, {system}: {result['failure'] or 'done'}")
+        plan.progress(f"{name}, {system}: {result['failure'] or 'done'}")
         return result
 
     with ThreadPoolExecutor(len(LINKS) * len(SYSTEMS)) as pool:

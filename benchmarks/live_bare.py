@@ -13,7 +13,7 @@ from typing import Any
 import zmq
 
 from benchmarks.bare import DRAIN_MAX, HELLO, SNDMORE_NOBLOCK
-from benchmarks.child import Json, serve_beside, usage
+from benchmarks.child import Json, serve_in_background, usage
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.common import new_context, set_client
 from roamcast.transport.sockets.station import (
@@ -122,7 +122,7 @@ def main(arguments: list[str]) -> None:
     """Run the relay until stdin ends."""
     relay = PubSubRelay()
     handlers: dict[str, Any] = {"hello": relay.hello, "connect": relay.connect, "usage": usage}
-    serve_beside(handlers, relay.stop)
+    serve_in_background(handlers, relay.stop)
     relay.run()
     relay.close()
 

@@ -134,13 +134,15 @@ def _both(latencies_us: dict[str, list[float]]) -> Json:
 def measure(workdir: Path, capacity: float, plan: Plan) -> Json:
     """Run all flood and reverse rounds alternately, and summarise each kind."""
     with ExitStack() as stack:
-        plan.say(f"flood: starting two pairs of stations; {FLOOD_FACTOR} x {capacity:.0f} live messages per second")
+        plan.progress(
+            f"flood: starting two pairs of stations; {FLOOD_FACTOR} x {capacity:.0f} live messages per second"
+        )
         setup = Setup(stack, workdir, FLOOD_FACTOR * capacity)
         setup.beside(None, 0.5)
         result: dict[str, list[Json]] = {}
         back: dict[tuple[int, bool], list[Json]] = {}
         for i in range(plan.repeats):
-            plan.say(f"flood: rounds, {i + 1} of {plan.repeats}")
+            plan.progress(f"flood: rounds, {i + 1} of {plan.repeats}")
             for name, fleet in ((UNLOADED, None), (ELSEWHERE, setup.elsewhere), (FLOODED, setup.flooding)):
                 result.setdefault(name, []).append(setup.beside(fleet, plan.latency_s))
             for name, rate in ((OWN_UNLOADED, 0.0), (OWN_FLOODED, setup.rate)):

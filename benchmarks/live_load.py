@@ -127,7 +127,7 @@ def causes(counts: Json, expected: int, hosts: int, stations: int, aged: int) ->
 def measure(workdir: Path, stations: int, plan: Plan) -> Json:
     """Measure capacity and all load levels with `stations` stations."""
     with ExitStack() as stack:
-        plan.say(f"live: starting {stations} stations and {stations} bare relays")
+        plan.progress(f"live: starting {stations} stations and {stations} bare relays")
         everybody = place_hosts(HOSTS_EACH * stations, stations)
         targets = {
             STATION: Target(stack, StationGroup(workdir / f"live-{stations}", stations, everybody)),
@@ -136,10 +136,10 @@ def measure(workdir: Path, stations: int, plan: Plan) -> Json:
         capacity = {}
         for name, target in targets.items():
             capacity[name] = target.capacity(plan)
-            plan.say(f"live: {stations} stations, capacity of {name}: {capacity[name]:.0f} messages per second")
+            plan.progress(f"live: {stations} stations, capacity of {name}: {capacity[name]:.0f} messages per second")
         result: dict[tuple[float, str], list[Json]] = {}
         for i in range(plan.repeats):
-            plan.say(f"live: {stations} stations, rounds at all loads, {i + 1} of {plan.repeats}")
+            plan.progress(f"live: {stations} stations, rounds at all loads, {i + 1} of {plan.repeats}")
             for factor in QUICK_FACTORS if plan.repeats == 1 else FACTORS:
                 for name, target in targets.items():
                     result.setdefault((factor, name), []).append(target.round(factor * capacity[STATION], plan.round_s))

@@ -88,7 +88,7 @@ def ticks_of(size: int, count: int) -> list[list[Effect]]:
 
 def cost(workdir: Path, size: int, plan: Plan) -> Json:
     """Run alternating rounds with and without the log, and compare the cheapest of each."""
-    plan.say(f"log: ticks of {size} messages, with and without the log")
+    plan.progress(f"log: ticks of {size} messages, with and without the log")
     count = MESSAGES[size] // (1 if plan.repeats > 1 else 3)
     ticks = ticks_of(size, count)
     events = sum(isinstance(effect, Logged) for tick in ticks for effect in tick)
@@ -142,7 +142,7 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
 
 def logged(workdir: Path, hosts: int, plan: Plan) -> Json:
     """Count the events that a station logs for `SENT` broadcasts to `hosts` hosts."""
-    plan.say(f"log: {SENT} messages to {hosts} hosts")
+    plan.progress(f"log: {SENT} messages to {hosts} hosts")
     with ExitStack() as stack:
         group = StationGroup(workdir / f"log-hosts-{hosts}", 1, place_hosts(hosts, 1))
         stack.callback(group.close)

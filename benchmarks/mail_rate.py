@@ -43,7 +43,7 @@ def measure(workdir: Path, plan: Plan) -> Json:
 
 def _cores(workdir: Path, stations: int, plan: Plan) -> Json:
     """Return the best in-process round for each value of `LEAN`."""
-    plan.say(f"direct messages: {stations} stations in one process")
+    plan.progress(f"direct messages: {stations} stations in one process")
     results: Json = {"stations": stations}
     for name, lean in LEAN.items():
         rounds = [cores(workdir / f"mail-{stations}-{name}-{i}", stations, lean) for i in range(plan.repeats)]
@@ -102,7 +102,7 @@ def _processes(workdir: Path, stations: int, plan: Plan) -> Json:
     with ExitStack() as stack:
         groups = {}
         for name, lean in LEAN.items():
-            plan.say(f"direct messages: {stations} stations as processes, {name} bodies")
+            plan.progress(f"direct messages: {stations} stations as processes, {name} bodies")
             group = StationGroup(
                 workdir / f"mails-{stations}-{name}", stations, place_hosts(HOSTS_EACH * stations, stations)
             )

@@ -38,7 +38,7 @@ class Plan:
     """Ticks per cluster round. In each tick, one station in twenty sends a message."""
     began: float = field(default_factory=time.monotonic)
 
-    def say(self, text: str) -> None:
+    def progress(self, text: str) -> None:
         """Print a progress line to stderr."""
         print(f"bench: {time.monotonic() - self.began:4.0f} s  {text}", file=sys.stderr, flush=True)
 

@@ -44,7 +44,7 @@ def measure(home: Path, plan: Plan) -> Json:
 
 
 def _measure(peers: int, plan: Plan) -> Json:
-    plan.say(f"broadcasts to {peers} peers")
+    plan.progress(f"broadcasts to {peers} peers")
     spawned = multiprocessing.get_context("spawn")
     heard, cpu, done = spawned.Value("q", 0), spawned.Value("d", 0.0), spawned.Event()
     ours, theirs = spawned.Pipe()

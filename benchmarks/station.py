@@ -11,7 +11,7 @@ import sys
 import time
 from typing import Any
 
-from benchmarks.child import Json, percentile, serve_beside, usage
+from benchmarks.child import Json, percentile, serve_in_background, usage
 from benchmarks.lan_meter import LanMeter
 from benchmarks.split import DECODE_PEER, PeerFrames, Split
 from roamcast.mss_station import Station
@@ -87,7 +87,7 @@ def main(arguments: list[str]) -> None:
             "received_frames": meter.received_frames,
             "lan": LanMeter(station._metrics).take,
         }
-        serve_beside(handlers, station.stop)
+        serve_in_background(handlers, station.stop)
         station.run()
 
 

@@ -49,7 +49,7 @@ def topics_of(count: int) -> list[Topic]:
 
 def headers(workdir: Path, plan: Plan, counts: Sequence[int] = HEADERS_AT) -> list[Json]:
     """Measure the header of a topic message at each topic count. Raise HeadersDiffer if the sizes differ."""
-    plan.say("topics: header sizes")
+    plan.progress("topics: header sizes")
     results = [_headers(workdir, count) for count in counts]
     for key in ("item", "row", "frame_to_host", "frame_to_station"):
         sizes = [entry[key] for entry in results]
@@ -114,7 +114,7 @@ def subscribing(workdir: Path, plan: Plan) -> list[Json]:
     results = []
     for held in HELD:
         for value in (False, True):
-            plan.say(f"topics: subscribing with {held} existing subscriptions{', retained message' * value}")
+            plan.progress(f"topics: subscribing with {held} existing subscriptions{', retained message' * value}")
             rounds = [_subscribing(workdir / f"sub-{held}-{value}-{i}", held, value) for i in range(plan.repeats + 1)]
             results.append(min(rounds, key=lambda entry: entry["here_us"]))
     return results
@@ -171,7 +171,7 @@ def attaching(workdir: Path, plan: Plan) -> list[Json]:
     """Measure reattaching at the same station and moving to the other one, by number of subscriptions."""
     results = []
     for held in SUBSCRIBED:
-        plan.say(f"topics: attachments of hosts with {held} subscriptions")
+        plan.progress(f"topics: attachments of hosts with {held} subscriptions")
         rounds = [_attaching(workdir / f"attach-{held}-{i}", held) for i in range(plan.repeats + 1)]
         results.append({"held": held, **{key: min((r[key] for r in rounds), key=_cpu) for key in rounds[0]}})
     return results
@@ -205,7 +205,7 @@ def revoking(workdir: Path, plan: Plan, hosts: int = 1_000) -> list[Json]:
 
 
 def _revoking(workdir: Path, plan: Plan, hosts: int, held: int) -> Json:
-    plan.say(f"topics: revoking a permission from hosts with {held} subscriptions")
+    plan.progress(f"topics: revoking a permission from hosts with {held} subscriptions")
     topics = topics_of(10_000)
     with CoreWorld(workdir, 1) as world:
         world.set_topics(Topics(topics))
@@ -239,7 +239,7 @@ def _change(world: CoreWorld, station: CoreStation, topics: Sequence[Topic], i: 
 
 def presence(workdir: Path, plan: Plan) -> list[Json]:
     """Measure the traffic between stations as hosts come and go, with presence off and on."""
-    plan.say("topics: presence")
+    plan.progress("topics: presence")
     return [_presence(workdir / f"presence-{on}", on) for on in (False, True)]
 
 

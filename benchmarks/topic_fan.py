@@ -97,7 +97,7 @@ class References:
     def __init__(self, stack: ExitStack, workdir: Path, sizes: Sequence[int], plan: Plan) -> None:
         self._sides: dict[tuple[str, int], IdleCorrectedTarget] = {}
         for size in sizes:
-            plan.say(f"topics: a station and a bare relay with {size} hosts")
+            plan.progress(f"topics: a station and a bare relay with {size} hosts")
             groups: dict[str, StationGroup | RelayGroup] = {
                 BROADCAST: StationGroup(workdir / f"all-{size}", 1, place_hosts(size, 1)),
                 BARE: RelayGroup(workdir / f"bare-{size}", 1, place_hosts(size, 1)),
@@ -121,7 +121,9 @@ def measure(workdir: Path, plan: Plan, hosts: int = HOSTS) -> list[Json]:
 def _case(workdir: Path, plan: Plan, case: Case, hosts: int, references: References) -> Json:
     """Run saturated and paced rounds of one pattern, alternating with its baselines."""
     size = round(case.share * hosts)
-    plan.say(f"topics: {case.topics} topics, {size} of {hosts} hosts subscribed to each{' (the same)' * case.same}")
+    plan.progress(
+        f"topics: {case.topics} topics, {size} of {hosts} hosts subscribed to each{' (the same)' * case.same}"
+    )
     everybody = place_hosts(hosts, 1)
     subscribed = case.subscribed([placement.name for placement in everybody])
     with ExitStack() as stack:
