@@ -1,4 +1,4 @@
-"""Errors of the station's commands, configuration, store and directory. Each text says what is wrong and what to do."""
+"""Errors of the station's commands, configuration, store and directory. Each message names cause and remedy."""
 
 from __future__ import annotations
 
@@ -6,71 +6,71 @@ from roamcast.middleware.errors import Error
 
 
 class UsageError(Error):
-    """A command was given what it cannot take."""
+    """A command received an invalid argument."""
 
 
 class SchemaError(UsageError):
-    """A key or a value of the replicated configuration is not of the form that its schema asks for."""
+    """A key or value of the replicated configuration does not match its schema."""
 
 
 class StationRetired(Error):
-    """The group has retired this station, or given it up as lost: it must not run any more."""
+    """The group has retired this station or declared it lost, so it must not run again."""
 
 
 class RetirementDone(StationRetired):
-    """This station was retired in order, and that is done: the process ends, and nothing is wrong."""
+    """The orderly retirement of this station is complete. The process ends normally."""
 
 
 class StationStopped(Error):
-    """This station does not run (any more): it takes no mail and gives none."""
+    """The station is not running, so it neither accepts nor delivers station mail."""
 
 
 class MailUnknown(StationStopped):
-    """The station has ended in the midst of it: it is not known whether the mail was taken, or is acknowledged."""
+    """The station stopped during the call: the message may or may not have been accepted or acknowledged."""
 
 
 class MailReaderBusy(Error):
-    """Somebody else takes the mail of this station."""
+    """Another reader is receiving this station's mail."""
 
 
 class StoreError(Error):
-    """Root of every error of the store and of the station's directory."""
+    """Base class of the errors of the store and the station's directory."""
 
 
 class StoreUnusable(StoreError):
-    """The store cannot serve this station: the process must end. The file has not been changed."""
+    """The store cannot be used by this station, and the process must end. The file is unchanged."""
 
 
 class StoreMissing(StoreUnusable):
-    """There is no store. An empty one is never made in its place: its numbers would be given twice."""
+    """The store does not exist. An empty one is never created instead, as it would reuse message numbers."""
 
 
 class StoreExists(StoreUnusable):
-    """A new store was asked for where there is one."""
+    """A store cannot be created because one already exists."""
 
 
 class StoreForeign(StoreUnusable):
-    """The file is not a store of Roamcast."""
+    """The file is not a Roamcast store."""
 
 
 class StoreVersion(StoreUnusable):
-    """The store has a format that this release does not know."""
+    """The store has a format that this release does not support."""
 
 
 class StoreIdentity(StoreUnusable):
-    """The store belongs to another station, slot or generation than the configuration says."""
+    """The station id, slot or generation in the store differs from station.toml."""
 
 
 class StoreDamaged(StoreUnusable):
-    """The content of the store contradicts itself."""
+    """The store is corrupt or inconsistent."""
 
 
 class StoreNotCommitted(StoreError):
-    """The transaction was rolled back as a whole; the store is as before and may be asked again later."""
+    """The whole transaction was rolled back. The store is unchanged, and the commit may be retried."""
 
 
 class StoreFull(StoreNotCommitted):
-    """There is no room for the transaction."""
+    """The disk has no space for the transaction."""
 
 
 class StoreUnwritable(StoreNotCommitted):
@@ -82,11 +82,14 @@ class StoreBusy(StoreNotCommitted):
 
 
 class StoreWentBack(StoreError):
-    """A peer knows more of this station than its own store: an old copy must neither run nor be changed."""
+    """The directory was rolled back to an old copy: a peer knows of later activity of this station.
+
+    Such a directory must not be run or changed.
+    """
 
 
 class DirectoryInUse(StoreError):
-    """Another process works on this station's directory."""
+    """Another process holds the lock of the station's directory."""
 
 
 WrongUse = UsageError  # released name

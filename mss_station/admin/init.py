@@ -1,4 +1,4 @@
-"""The first content of a station's store: a founder of a group knows itself, a newcomer what its sponsor has told."""
+"""The initial content of a station's store: its own record for a first station, all records for a joining one."""
 
 from __future__ import annotations
 
@@ -20,50 +20,53 @@ from roamcast.mss_station.system.files import StationInfo, read_signing_key, rea
 
 
 def own_entry(path: Path, wall: int) -> Entry:
-    """The record of the station in `path`, signed by itself. wall: UTC microseconds. Raises KeyFileError."""
-    card = read_station(path).info
-    value = schema.station_value(wanted_record(path, card, None))
-    entry = Entry(schema.station_key(card.id), Version(wall, 0, card.id, secrets.randbits(64)), value)
-    return replace(entry, signature=Signer(read_signing_key(path), card.group).sign(entry))
+    """Return the self-signed record of the station in `path`, dated `wall` (UTC microseconds). Raises KeyFileError."""
+    info = read_station(path).info
+    value = schema.station_value(wanted_record(path, info, None))
+    entry = Entry(schema.station_key(info.id), Version(wall, 0, info.id, secrets.randbits(64)), value)
+    return replace(entry, signature=Signer(read_signing_key(path), info.group).sign(entry))
 
 
 def create_first_store(path: Path, wall: int) -> None:
-    """Make the store of the station in `path`, the first one of its group.
+    """Create the store of a group's first station in `path`, at the time `wall` (UTC microseconds).
 
     Raises:
-        KeyFileError: the directory is not that of a station.
-        StoreError: there is a store already, or it cannot be made.
+        KeyFileError: `path` is not a station directory.
+        StoreError: The store already exists or cannot be created.
     """
-    card = read_station(path).info
+    info = read_station(path).info
     with DirectoryLock(path):
-        Store.create(path, _identity(card))
-        _put(path, card, _news((own_entry(path, wall),), wall))
+        Store.create(path, _identity(info))
+        _put(path, info, _entry_writes((own_entry(path, wall),), wall))
 
 
-def fill(path: Path, card: StationInfo, sponsor_slot: int, entries: tuple[Entry, ...], wall: int) -> None:
-    """Make the store of a newcomer, or take up one that an interrupted join has made. The caller holds the lock.
+def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry, ...], wall: int) -> None:
+    """Create the store of a joining station, or reuse that of an interrupted join. The caller holds the lock.
 
     Args:
-        card: the newcomer.
-        entries: the records of all stations.
+        path: The station's directory.
+        info: The joining station.
+        sponsor_slot: The slot of the station that invited it.
+        entries: The records of all stations.
+        wall: The current time in UTC microseconds.
 
     Raises:
-        StoreError: it cannot be made, or is another station's.
+        StoreError: The store cannot be created, or belongs to another station.
     """
-    with suppress(StoreExists):  # the generation in it shows whose it is
-        Store.create(path, _identity(card))
-    view = View(members=tuple(sorted((sponsor_slot, card.slot))), serving=False, sponsor=sponsor_slot)
-    _put(path, card, [*_news(entries, wall), PutView(view)])
+    with suppress(StoreExists):  # opening it below checks that it has this station's generation
+        Store.create(path, _identity(info))
+    view = View(members=tuple(sorted((sponsor_slot, info.slot))), serving=False, sponsor=sponsor_slot)
+    _put(path, info, [*_entry_writes(entries, wall), PutView(view)])
 
 
-def _identity(card: StationInfo) -> StationIdentity:
-    return StationIdentity(card.id, card.slot, card.generation)
+def _identity(info: StationInfo) -> StationIdentity:
+    return StationIdentity(info.id, info.slot, info.generation)
 
 
-def _news(entries: tuple[Entry, ...], wall: int) -> list[Write]:
+def _entry_writes(entries: tuple[Entry, ...], wall: int) -> list[Write]:
     return [write for entry in entries for write in (PutEntry(entry), PutHistory(entry, wall))]
 
 
-def _put(path: Path, card: StationInfo, writes: list[Write]) -> None:
-    with Store.open(path, _identity(card)) as store:
+def _put(path: Path, info: StationInfo, writes: list[Write]) -> None:
+    with Store.open(path, _identity(info)) as store:
         store.commit(writes)

@@ -1,9 +1,10 @@
-"""`mss-station join`: a new station asks its sponsor to be counted in.
+"""The client side of `mss-station join`: a new station asks its sponsor for membership.
 
-It connects under the one-time key of its token, says Join, and says it again until the sponsor answers: the sponsor
-first has the slot confirmed by every living station, and tells whom it waits for. That the answer is the sponsor's is
-CURVE's affair; that each record in it is its author's is checked here, beginning with the key in the token. A join that
-was interrupted, at whatever point, goes on when the same command is given again.
+The client connects with the one-time key of its token and repeats JOIN until it gets a final answer. Meanwhile the
+sponsor has every member confirm the slot, and reports which members it is waiting for. CURVE authenticates the sponsor.
+This module verifies the signature of each station record in the answer, anchored by the signing key in the token.
+
+A join that is interrupted at any point resumes when the same command is run again.
 """
 
 from __future__ import annotations
@@ -42,17 +43,17 @@ from roamcast.transport.wire.join import decode_join_answer, encode_join
 REPEAT_S: Final = 3.0
 LOOKUP_POLL_S: Final = 0.05
 TIMEOUT_S: Final = 600.0
-GO_ON: Final = "the same command with the same token goes on from here"
-KEPT: Final = "; the keys that were made here are kept: put it right, and give the command again"
-SPENT: Final = ("generation", "key")
-"""Refusals of these very keys."""
+RESUME_HINT: Final = "run the same command with the same token to resume"
+RETRY_HINT: Final = "; the keys in this directory are kept: correct the problem and run the command again"
+KEYS_REFUSED: Final = ("generation", "key")
+"""Refusal codes that reject this directory's keys themselves, so that retrying with them cannot succeed."""
 
 Fill = Callable[[StationInfo, int, tuple[Entry, ...]], None]
-"""(the new station, slot of its sponsor, all records): makes the store and puts them into it (see `complete`)."""
+"""Creates the store, given the new station, its sponsor's slot and all station records (see `complete`)."""
 
 
 class JoinError(Error):
-    """The station is not counted in; the text says why, and what to do."""
+    """The station has not joined. The message gives the cause and the remedy."""
 
     def __init__(self, text: str) -> None:
         super().__init__(printable(text))  # it may quote the token or the sponsor
@@ -60,60 +61,63 @@ class JoinError(Error):
 
 @dataclass(frozen=True, slots=True)
 class NewStation:
-    """What the operator gives a new station."""
+    """The id and addresses that the operator chose for a new station."""
 
     id: str
     hosts: str
-    """Endpoint at which hosts reach it."""
+    """Endpoint that hosts connect to."""
     stations: str
-    """Endpoint at which stations reach it."""
+    """Endpoint that other stations connect to."""
     binds: Mapping[str, str] = field(default_factory=dict, compare=False)
     """Addresses to listen on, by their keys in station.toml."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rejoin:
-    """The directory is that of a station which its group has given up: another one is to be made of it."""
+    """A request to turn the directory of a station that was declared lost into a new station."""
 
     id: str | None = None
-    """The new one; None: made from the old one."""
+    """The new id, or None to derive it from the old one."""
 
 
 def join(
     directory: Path,
-    pasted: str,
-    who: NewStation | Rejoin,
+    token_text: str,
+    station: NewStation | Rejoin,
     *,
     fill: Fill,
     wall: int,
     tell: Callable[[str], object],
     timeout_s: float = TIMEOUT_S,
 ) -> StationConfig:
-    """Make `directory` that of a station which belongs to the group.
+    """Turn `directory` into a station that is a member of the token's group.
 
     Args:
-        pasted: the token.
-        wall: UTC microseconds.
-        tell: shows the operator a line of progress.
-        timeout_s: without success it ends after so long; nothing is lost by that.
+        directory: The new station's directory.
+        token_text: The invitation token.
+        station: The new station's id and addresses, or a request to rejoin.
+        fill: Creates the store once the station is a member.
+        wall: The current time in UTC microseconds.
+        tell: Shows the operator a line of progress.
+        timeout_s: Seconds after which to give up. The join can be resumed later.
 
     Raises:
-        KeyFileError: the token, a name or the directory cannot be used.
-        JoinError: refused, not reached, interrupted, or answered what cannot be.
-        StoreError: by `fill`, or another process works on the directory.
+        KeyFileError: The token, the id, an address or the directory cannot be used.
+        JoinError: The sponsor refused, was unreachable or gave an invalid answer, or the command was interrupted.
+        StoreError: `fill` failed, or another process has locked the directory.
     """
-    token = parse(pasted)
-    if (done := _done(directory, who, token)) is not None:
+    token = parse(token_text)
+    if (done := _already_joined(directory, station, token)) is not None:
         return done
     if not has_begun(directory):
-        parse(pasted, wall)
-    if isinstance(who, NewStation):
+        parse(token_text, wall)
+    if isinstance(station, NewStation):
         directory.mkdir(parents=True, exist_ok=True)
     with DirectoryLock(directory):
         finished = finish(directory)
         if finished is not None:
             return finished
-        draft = _prepare(directory, who, token, wall)
+        draft = _prepare(directory, station, token, wall)
         try:
             joined = _Asking(token, draft, tell).ask(timeout_s)
             sponsor = check_answer(token, draft, joined)
@@ -122,73 +126,74 @@ def join(
                 draft,
                 joined.slot,
                 joined.group,
-                lambda card: fill(card, sponsor.slot, joined.entries),
-                who.binds if isinstance(who, NewStation) else None,
+                lambda info: fill(info, sponsor.slot, joined.entries),
+                station.binds if isinstance(station, NewStation) else None,
             )
         except KeyboardInterrupt:
-            raise JoinError(f"interrupted; {GO_ON}") from None
+            raise JoinError(f"interrupted; {RESUME_HINT}") from None
 
 
-def _done(directory: Path, who: NewStation | Rejoin, token: Token) -> StationConfig | None:
-    """The station that this command has made before, if that is what `directory` holds; it may run."""
+def _already_joined(directory: Path, station: NewStation | Rejoin, token: Token) -> StationConfig | None:
+    """Return the station in `directory` if an earlier run of the same command created it. It may be running."""
     if has_begun(directory) or not (directory / STATION_FILE).exists():
         return None
     try:
-        config, _, known = read_configuration(directory)
-    except (KeyFileError, StoreError):  # told by what follows
+        config, _, registry = read_configuration(directory)
+    except (KeyFileError, StoreError):  # reported by the later steps
         return None
-    card = config.info
-    named = who == NewStation(card.id, card.hosts, card.stations) if isinstance(who, NewStation) else who.id == card.id
-    signing = [key for record in known.members() if record.id == token.sponsor for key in record.signing]
-    return config if named and card.group == token.group and token.signing_key in signing else None
+    info = config.info
+    named = station == NewStation(info.id, info.hosts, info.stations) if isinstance(station, NewStation) else station.id == info.id
+    signing = [key for record in registry.members() if record.id == token.sponsor for key in record.signing]
+    return config if named and info.group == token.group and token.signing_key in signing else None
 
 
-def _prepare(directory: Path, who: NewStation | Rejoin, token: Token, wall: int) -> Draft:
-    if isinstance(who, NewStation):
-        return prepare(directory, id=who.id, hosts=who.hosts, stations=who.stations)
+def _prepare(directory: Path, station: NewStation | Rejoin, token: Token, wall: int) -> Draft:
+    if isinstance(station, NewStation):
+        return prepare(directory, id=station.id, hosts=station.hosts, stations=station.stations)
     recover(directory)
-    draft = prepare_rejoin(directory, who.id, wall)
+    draft = prepare_rejoin(directory, station.id, wall)
     if draft.group != token.group:
         raise KeyFileError(f"the token is for group {token.group!r}, {directory} belongs to {draft.group!r}")
     return draft
 
 
 def check_answer(token: Token, draft: Draft, joined: Joined) -> StationRecord:
-    """The sponsor's record, if the answer is one that a true sponsor gives to this newcomer.
+    """Verify the sponsor's answer against the token and the joining station, and return the sponsor's record.
 
     Raises:
-        JoinError: it is not.
+        JoinError: The answer is inconsistent, wrongly signed, or about a different station.
     """
     entries = {entry.key: entry for entry in joined.entries}
     if joined.group != token.group or len(entries) != len(joined.entries):
-        raise JoinError(f"{token.sponsor} answers for group {joined.group!r}, or tells one record twice")
+        raise JoinError(f"{token.sponsor} answered for group {joined.group!r}, or sent a record twice")
     records: dict[str, StationRecord] = {}
     for entry in joined.entries:
         if entry.value is None or not entry.key.startswith(STATIONS):
-            raise JoinError(f"{token.sponsor} tells {entry.key!r}, which is no record of a station")
+            raise JoinError(f"{token.sponsor} sent {entry.key!r}, which is not a station record")
         try:
             record = read_station(entry.key, entry.value)
         except SchemaError as error:
-            raise JoinError(f"{token.sponsor} tells a record that this release cannot read: {error}") from None
+            raise JoinError(f"{token.sponsor} sent a record that this release cannot read: {error}") from None
         if not verify(entry, token.group, author_keys(entry, entries)):
-            raise JoinError(f"the record of {record.id} does not bear the signature of {entry.version.node}")
+            raise JoinError(f"the record of {record.id} is not signed by {entry.version.node}")
         records[record.id] = record
-    sponsor, own = records.get(token.sponsor), records.get(draft.id)
+    sponsor = records.get(token.sponsor)
+    own = records.get(draft.id)
     if sponsor is None or token.key not in sponsor.keys or token.signing_key not in sponsor.signing:
-        raise JoinError(f"the record of {token.sponsor} does not name the keys of the token; ask for a new token")
+        raise JoinError(f"the record of {token.sponsor} does not contain the keys of the token; ask for a new token")
     if len({record.slot for record in records.values()}) != len(records):
-        raise JoinError(f"{token.sponsor} tells of two stations with one slot")
+        raise JoinError(f"{token.sponsor} sent two stations with the same slot")
     if own is None or (own.slot, own.generation, own.state) != (joined.slot, draft.generation, ACTIVE):
-        raise JoinError(f"{token.sponsor} has not counted in {draft.id} of this directory")
+        raise JoinError(f"{token.sponsor} has not admitted {draft.id} from this directory")
     if (own.hosts, own.stations) != (draft.hosts, draft.stations):
-        raise JoinError(f"{own.id} is counted in at --hosts {own.hosts} --stations {own.stations}: give these")
+        raise JoinError(f"{own.id} was admitted with --hosts {own.hosts} --stations {own.stations}: use these")
     if draft.key not in own.keys or draft.signing_key not in own.signing:
-        raise JoinError(f"{token.sponsor} has counted in {own.id} with other keys than those in this directory")
+        raise JoinError(f"{token.sponsor} has admitted {own.id} with other keys than those in this directory")
     return sponsor
 
 
 class _Asking:
-    """The conversation with the sponsor."""
+    """The exchange with the sponsor, over as many connections as it takes."""
 
     def __init__(self, token: Token, draft: Draft, tell: Callable[[str], object]) -> None:
         self._token = token
@@ -205,14 +210,15 @@ class _Asking:
             )
         )
         self._show = tell
-        self._told = f"{token.sponsor} at {token.endpoint} is not reached"
+        self._last_progress = f"{token.sponsor} at {token.endpoint} has not been reached"
         self._up = False
         self._reached = False
-        """It has shown that it has the key of the token: what looks like another key is a link that broke."""
+        """Whether the sponsor has proved its key once. A later "wrong key" failure is then only a broken link."""
         self._due = 0.0
+        """Monotonic time, in seconds, at which JOIN is sent next."""
 
     def ask(self, timeout_s: float) -> Joined:
-        """The sponsor's answer. Raises JoinError."""
+        """Return the sponsor's positive answer. Raises JoinError."""
         token = self._token
         try:
             normalise(token.endpoint)
@@ -230,7 +236,7 @@ class _Asking:
                 address = addresses.next()
                 if address is None:
                     if addresses.error is not None:
-                        self._tell(f"{token.sponsor} at {token.endpoint}: {addresses.error}")
+                        self._report_progress(f"{token.sponsor} at {token.endpoint}: {addresses.error}")
                     time.sleep(LOOKUP_POLL_S)
                     continue
                 outcome = self._attempt(context, address, end)
@@ -242,11 +248,11 @@ class _Asking:
                 if outcome == UNKNOWN_KEY or addresses.is_round_over:
                     self._check_failures(failures)
                     failures.clear()
-                    self._tell(f"{token.sponsor} at {token.endpoint}: {outcome}")
+                    self._report_progress(f"{token.sponsor} at {token.endpoint}: {outcome}")
                     time.sleep(max(0, min(REPEAT_S / 3, end - time.monotonic())))
         finally:
             context.destroy(0)
-        raise JoinError(f"not counted in within {timeout_s:g} s: {self._told}; {GO_ON}")
+        raise JoinError(f"not admitted within {timeout_s:g} s: {self._last_progress}; {RESUME_HINT}")
 
     def _attempt(self, context: zmq.Context[zmq.Socket[bytes]], address: str, end: float) -> Joined | str | None:
         """Ask on one connection. Return the answer, or why the connection ended, or None when the time is up."""
@@ -257,9 +263,9 @@ class _Asking:
             raise JoinError(f"{token.sponsor} at {token.endpoint}: {error.strerror}") from None
         self._up = False
         with dealer, closing(monitor):
-            return self._converse(dealer, monitor, end)
+            return self._exchange(dealer, monitor, end)
 
-    def _converse(self, dealer: zmq.Socket[bytes], monitor: LinkMonitor, end: float) -> Joined | str | None:
+    def _exchange(self, dealer: zmq.Socket[bytes], monitor: LinkMonitor, end: float) -> Joined | str | None:
         poller = zmq.Poller()
         for socket in (dealer, monitor.socket):
             poller.register(socket, zmq.POLLIN)
@@ -278,7 +284,7 @@ class _Asking:
                 self._up = True
                 self._reached = True
                 self._due = 0.0
-                self._tell(f"{self._token.sponsor} is reached, and asked")
+                self._report_progress(f"connected to {self._token.sponsor}, asking to join")
         return None
 
     def _check_failures(self, failures: set[str]) -> None:
@@ -286,13 +292,13 @@ class _Asking:
         token = self._token
         if UNKNOWN_KEY in failures:
             raise JoinError(
-                f"{token.sponsor} does not let this token in: it was used by another station, or withdrawn, or it has "
-                f"expired there (it was good until {utc(token.expires_s)}); ask for a new token"
+                f"{token.sponsor} rejects this token: it was used by another station, was withdrawn, or has "
+                f"expired (it was valid until {utc(token.expires_s)}); ask for a new token"
             )
         if WRONG_KEY in failures and not self._reached:
             raise JoinError(
-                f"at {token.endpoint} there is not the {token.sponsor} of this token, or it has changed its key since, "
-                "or it ended just now: try once more, then ask for a new token"
+                f"the station at {token.endpoint} does not have the key in this token: it is not {token.sponsor}, has "
+                "changed its key, or has just stopped; try once more, then ask for a new token"
             )
 
     def _hear(self, dealer: zmq.Socket[bytes]) -> Joined | None:
@@ -304,17 +310,17 @@ class _Asking:
             try:
                 frame = decode_join_answer(b"".join(parts))
             except DecodeError as error:
-                raise JoinError(f"{self._token.sponsor} answers what this release cannot read: {error.text}") from None
+                raise JoinError(f"{self._token.sponsor} sent an answer that this release cannot read: {error.text}") from None
             match frame:
                 case Joined():
                     return frame
                 case JoinRefused(_, text, True):
-                    self._tell(text)
+                    self._report_progress(text)
                 case JoinRefused(code, text):
-                    kept = "" if code in SPENT else KEPT
+                    kept = "" if code in KEYS_REFUSED else RETRY_HINT
                     raise JoinError(f"{self._token.sponsor} refuses: {text}{kept}")
 
-    def _tell(self, text: str) -> None:
-        if text != self._told:
-            self._told = text
+    def _report_progress(self, text: str) -> None:
+        if text != self._last_progress:
+            self._last_progress = text
             self._show(printable(text))

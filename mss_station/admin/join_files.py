@@ -1,13 +1,14 @@
-"""The directory of a newcomer: what is made before it asks its sponsor, and after it was counted in.
+"""The files of a joining station, written so that the join can resume after a crash at any point.
 
-Before: keys, and joining.toml with the generation. They are kept if the join does not come to its end, so that the same
-newcomer asks again and is given the same slot. After: the store, then station.toml, then joining.toml goes.
+Before asking the sponsor, the station creates its keys and joining.toml, which holds its generation. Both survive an
+unfinished join, so a retry presents the same identity and gets the same slot. After the answer it creates the store,
+then station.toml, and finally removes joining.toml.
 
-With `--rejoin` the directory is that of a station which its group has given up as lost. It becomes another one, for no
-id, slot or link key is used twice: id, generation and keys are new, the keys made in the folder joining. What stays is
-the key that hosts know, and the rest of station.toml. Only when it is counted in its old store is moved, to the folder
-that joining.toml names, then the keys take their places, and station.toml gets id, slot and generation last: until then
-the station starts neither as the old one (there is no store, or that of another generation) nor as the new one.
+With `--rejoin`, the directory belongs to a station that was declared lost. Ids, slots and link keys are never reused,
+so it gets a new id, generation and keys; the keys are created in the subdirectory `joining`. The key for hosts and the
+rest of station.toml are kept. Only after the answer is the old store moved to the subdirectory that joining.toml names.
+Then the new keys are moved into place, and station.toml gets the new id, slot and generation last. Until then the
+directory starts neither as the old station (its store is missing or has another generation) nor as the new one.
 """
 
 from __future__ import annotations
@@ -34,14 +35,13 @@ from roamcast.mss_station.system.files import (
     STATION_FILE,
     StationConfig,
     StationInfo,
-    TomlTable,
     check_station,
     make_keys,
     new_generation,
     read_signing_key,
     read_station,
     replace_file,
-    toml_text,
+    dump_toml,
     write_new,
     write_station,
 )
@@ -54,7 +54,7 @@ from roamcast.transport.limits import INT64_MAX
 JOINING_FILE: Final = "joining.toml"
 KEYS_FOLDER: Final = "joining"
 STORE_FILES: Final = (f"{STORE_NAME}-wal", f"{STORE_NAME}-shm", STORE_NAME)
-"""In the order in which they are moved: once the store itself is away, all of it is."""
+"""The database is moved last, so its presence at the target shows that the other files have been moved."""
 
 ASIDE: Final = re.compile(r"store\.old-\d{8}T\d{6}Z")
 OWN_LINE: Final = r"(?m)^{}[ \t]*=.*$"
@@ -62,7 +62,7 @@ OWN_LINE: Final = r"(?m)^{}[ \t]*=.*$"
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A directory that is to become a station's."""
+    """The identity of a station that has not been admitted yet."""
 
     id: str
     hosts: str
@@ -75,18 +75,18 @@ class Draft:
     signing_key: str
     """Ed25519 public key, hexadecimal."""
     aside: str = ""
-    """Folder for the old store; empty: there is none."""
+    """Name of the subdirectory for the old store, or "" if this is not a rejoin."""
     group: str = ""
-    """Of the former membership; empty: there was none."""
+    """The group of the old station, or "" if this is not a rejoin."""
 
 
 def has_begun(directory: Path) -> bool:
-    """Whether a join has begun here and not come to its end."""
+    """Return whether the directory has an unfinished join."""
     return (directory / JOINING_FILE).exists()
 
 
 def finish(directory: Path) -> StationConfig | None:
-    """The station, if a join came to its end here, but for joining.toml. Raises KeyFileError."""
+    """Complete a join that only has joining.toml left to remove. Return its station, or None. Raises KeyFileError."""
     if not has_begun(directory) or not (directory / STATION_FILE).exists():
         return None
     config = read_station(directory)
@@ -97,15 +97,17 @@ def finish(directory: Path) -> StationConfig | None:
 
 
 def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
-    """Keys and generation of a new station; those of a join that has begun here are kept. The caller holds the lock.
+    """Create the keys and generation of a new station, or reuse those of an unfinished join.
+
+    The caller holds the directory's lock.
 
     Raises:
-        KeyFileError: a value is not acceptable, or a station is there already.
+        KeyFileError: A value is invalid, or the directory already contains a station.
     """
     check_station(id=id, group=id, hosts=hosts, stations=stations)
     if (directory / STATION_FILE).exists():
         raise KeyFileError(
-            f"{directory} holds a station already; if its group has given it up as lost, --rejoin makes another of it"
+            f"{directory} already contains a station; if that station was declared lost, use --rejoin"
         )
     key, signing_key = make_keys(directory)
     generation, _ = _generation(directory, "")
@@ -113,38 +115,39 @@ def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
 
 
 def prepare_rejoin(directory: Path, id: str | None, wall: int) -> Draft:
-    """The same for the directory of a station that the group has given up as lost. Its store stays as yet.
+    """Do the same as `prepare` in the directory of a lost station. Its store is not touched yet.
 
     Args:
-        id: the new one; None: made from the old one.
-        wall: UTC microseconds; names the folder for the old store.
+        directory: The lost station's directory.
+        id: The new id, or None to derive it from the old one.
+        wall: The current time in UTC microseconds, which names the subdirectory for the old store.
 
     Raises:
-        KeyFileError: there is no station, or the id is not acceptable.
+        KeyFileError: There is no station, or the id is invalid.
     """
-    card = read_station(directory).info
-    id = id or next_id(card.id)
-    check_station(id=id, group=card.group, hosts=card.hosts, stations=card.stations)
-    if has_begun(directory) and not _generation(directory, "")[1]:  # left from before there was a station
+    info = read_station(directory).info
+    id = id or next_id(info.id)
+    check_station(id=id, group=info.group, hosts=info.hosts, stations=info.stations)
+    if has_begun(directory) and not _generation(directory, "")[1]:  # left over from the first join
         _forget(directory)
     if not has_begun(directory):
         make_keys(directory / KEYS_FOLDER)
     name = datetime.fromtimestamp(wall // SECOND, UTC).strftime("store.old-%Y%m%dT%H%M%SZ")
     generation, aside = _generation(directory, name)
-    key = read_keys(read_table(_home_of(directory, CURVE_FILE) / CURVE_FILE, private=True)).public
-    signing_key = read_signing_key(_home_of(directory, SIGNING_FILE)).public_key().public_bytes_raw().hex()
+    key = read_keys(read_table(_key_directory(directory, CURVE_FILE) / CURVE_FILE, private=True)).public
+    signing_key = read_signing_key(_key_directory(directory, SIGNING_FILE)).public_key().public_bytes_raw().hex()
     keys = (key, read_host_keys(directory).public, signing_key)
-    return Draft(id, card.hosts, card.stations, generation, *keys, aside, card.group)
+    return Draft(id, info.hosts, info.stations, generation, *keys, aside, info.group)
 
 
 def next_id(id: str) -> str:
-    """The id under which a lost station comes back: s2.2 for s2, s2.3 for s2.2."""
+    """Return the default id for rejoining: s2.2 for s2, and s2.3 for s2.2."""
     stem, _, count = id.rpartition(".")
     return f"{stem}.{int(count) + 1}" if stem and count.isdecimal() else f"{id}.2"
 
 
-def _home_of(directory: Path, name: str) -> Path:
-    """Where a new key is: it may have taken its place already."""
+def _key_directory(directory: Path, name: str) -> Path:
+    """Return the directory that holds the new key file `name`, which may have been moved into place already."""
     fresh = directory / KEYS_FOLDER
     return fresh if (fresh / name).exists() else directory
 
@@ -157,57 +160,63 @@ def complete(
     fill: Callable[[StationInfo], None],
     binds: Mapping[str, str] | None = None,
 ) -> StationConfig:
-    """The newcomer is counted in: make it a station.
+    """Turn the directory of an admitted station into a station directory.
 
     Args:
-        fill: makes the store and puts into it what the sponsor told. After a crash it is called again, for a store that
-            it has made, full or not.
-        binds: the bind addresses for a new station.toml, by key.
+        directory: The station's directory.
+        draft: The result of `prepare` or `prepare_rejoin`.
+        slot: The slot that the sponsor assigned.
+        group: The name of the group.
+        fill: Creates the store with the sponsor's records. After a crash it is called again, and may then find a
+            store that it has created or filled before.
+        binds: The bind addresses for a new station.toml, by key.
 
     Raises:
-        KeyFileError: a file cannot be written.
+        KeyFileError: A file cannot be written.
     """
-    card = StationInfo(
+    info = StationInfo(
         draft.id, slot, group, draft.generation, draft.hosts, draft.stations, draft.key, draft.signing_key
     )
     if draft.aside:
         _set_aside(directory, directory / draft.aside)
         _change_keys(directory)
-    fill(card)
-    config = _rename(directory, card) if draft.aside else write_station(directory, card, binds)
+    fill(info)
+    config = _update_identity(directory, info) if draft.aside else write_station(directory, info, binds)
     _forget(directory)
     return config
 
 
-def _rename(directory: Path, card: StationInfo) -> StationConfig:
-    """Write id, slot and generation into station.toml; whatever else the operator wrote there stays."""
+def _update_identity(directory: Path, info: StationInfo) -> StationConfig:
+    """Write id, slot and generation into station.toml, preserving the rest of the text, including comments."""
     path = directory / STATION_FILE
     text = path.read_text("utf-8")
-    wanted = {"id": card.id, "slot": card.slot, "generation": card.generation}
+    wanted = {"id": info.id, "slot": info.slot, "generation": info.generation}
     for name, value in wanted.items():
         text = re.sub(OWN_LINE.format(name), f"{name} = {json.dumps(value)}", text, count=1)
     values = tomllib.loads(text)
     if {name: values[name] for name in wanted} != wanted:
         raise KeyFileError(
-            f"{path}: write id = ..., slot = ... and generation = ... on lines of their own, and repeat this"
+            f"{path}: write id = ..., slot = ... and generation = ... on lines of their own, then run the command again"
         )
     replace_file(path, text)
     return read_station(directory)
 
 
 def _generation(directory: Path, aside: str) -> tuple[int, str]:
-    """Generation, and folder for the old store, of the join that has begun here, or else of one that begins now."""
+    """Return the generation and old-store subdirectory from joining.toml, creating the file if necessary."""
     path = directory / JOINING_FILE
     if not path.exists():
-        own: TomlTable = {"generation": new_generation()} | ({"aside": aside} if aside else {})
-        write_new(path, toml_text(own))
+        values: dict[str, int | str] = {"generation": new_generation()}
+        if aside:
+            values["aside"] = aside
+        write_new(path, dump_toml(values))
     table = read_table(path)
     found = table.text("aside", ASIDE, "store.old-<time>") if "aside" in table.values else ""
     return table.integer("generation", 1, INT64_MAX), found
 
 
 def _set_aside(directory: Path, aside: Path) -> None:
-    """Move the old store, its log and what was noted of it, unless they are there: what is in place then is new."""
+    """Move the old store, delivery log and rollback marker to `aside`, unless an earlier attempt already has."""
     try:
         aside.mkdir(exist_ok=True)
         if not (aside / STORE_NAME).exists():
@@ -221,7 +230,7 @@ def _set_aside(directory: Path, aside: Path) -> None:
 
 
 def _change_keys(directory: Path) -> None:
-    """Let the new keys take their places, unless they have; hosts go on with the one that they know."""
+    """Move the new keys into place, unless that is already done. The key for hosts stays the same."""
     fresh = directory / KEYS_FOLDER
     if not fresh.exists():
         return

@@ -1,20 +1,21 @@
-"""`mss-station config ...`: the configuration that all stations of the group share."""
+"""`mss-station config`: read and write the configuration that the stations of a group replicate."""
 
 from __future__ import annotations
 
 import argparse
 import json
 import re
-from collections.abc import Callable, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry, LanImage, PutHistory, Version
 from roamcast.mss_station.admin.client import apply_change
-from roamcast.mss_station.cli.output import columns
+from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
-from roamcast.mss_station.config.settings import SETTINGS
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS, Setting
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import describe_overridden, lost_to, read_outcome
 from roamcast.mss_station.errors import SchemaError
@@ -22,167 +23,187 @@ from roamcast.mss_station.store import read_found, read_history
 from roamcast.mss_station.system.control import Json
 
 CELL_CHARS: Final = 72
-"""Of a value in a table; `config get` shows all of it."""
-
-ARRIVES: Final = "every station takes it over as soon as it has arrived there"
+"""Longest value shown in a table. `config get` shows the whole value."""
 
 NEGATIVE: Final = re.compile(r"-\d")
-EPILOG: Final = f"keys: {config_text.KNOWN}"
 
 
 class _Parser(argparse.ArgumentParser):
-    """Takes what begins with a minus sign and a digit for a value, which is then refused for what it is."""
+    """A parser that treats "-1d" as a value, so that the error describes the value instead of an unknown option."""
 
     def parse_known_args(  # type: ignore[override]
         self, args: Sequence[str] | None = None, namespace: Any = None
     ) -> tuple[argparse.Namespace, list[str]]:
-        given = list(args or ())  # what is behind `config NAME`
-        values = [one for one in given if NEGATIVE.match(one)]
-        if values and "--" not in given:
-            given = [*(one for one in given if one not in values), "--", *values]
-        return super().parse_known_args(given, namespace)
+        words = list(args or ())  # the words after `config NAME`
+        values = [word for word in words if NEGATIVE.match(word)]
+        if values and "--" not in words:
+            words = [*(word for word in words if word not in values), "--", *values]
+        return super().parse_known_args(words, namespace)
 
 
-def add_parsers(commands: Any) -> None:
-    """Add `config` to the commands."""
-    config = commands.add_parser("config", help="the configuration that all stations share")
-    subcommands = config.add_subparsers(title="commands", required=True, parser_class=_Parser)
+def add_parsers(commands: Commands) -> None:
+    """Add the `config` commands."""
+    group = add_group(commands, "config", "Read and change the configuration of the group.", parser_class=_Parser)
+    key_help = f"Key of the entry: {config_text.KEY_FORMS}."
+    example = "/var/lib/s1 settings/away-max"
 
-    def add(name: str, action: Callable[[argparse.Namespace], str], about: str, example: str) -> Any:
-        one = subcommands.add_parser(
-            name,
-            help=about,
-            description=about,
-            epilog=f"example: mss-station config {name} /var/lib/s1 {example}; {EPILOG}",
-        )
-        one.add_argument("dir", type=Path, metavar="DIR")
-        one.add_argument("--json", action="store_true", help="for a program")
-        one.set_defaults(action=action)
-        return one
+    parser = add_command(group, "get", get, "Show one entry, or the default of a setting.", example=example)
+    parser.add_argument("key", metavar="KEY", help=key_help)
 
-    add("get", get, "show one entry", "settings/away-max").add_argument("key", metavar="KEY")
-    one = add("set", put, "write an entry, here and so at every station", "settings/away-max 14d")
-    one.add_argument("key", metavar="KEY")
-    about = "30d, 256MiB, 512, a word; names with commas for a right or group; one JSON object for all else"
-    one.add_argument("value", metavar="VALUE", help=about)
-    about = "let a setting go back to its default, or a right to everybody; delete a group, or a topic without lists"
-    one = add("delete", delete, about, "settings/away-max")
-    one.add_argument("key", metavar="KEY")
-    one = add("list", listing, "show all entries, or those whose key begins with PREFIX", "settings/")
-    one.add_argument("prefix", metavar="PREFIX", nargs="?", default="")
-    other = one.add_mutually_exclusive_group()
-    other.add_argument("--settings", action="store_true", help="all settings: value, default, meaning")
-    other.add_argument("--found", action="store_true", help="entries set aside: deleted elsewhere in a long absence")
-    one = add("history", history, "who wrote an entry when, and which concurrent write lost", "settings/away-max")
-    one.add_argument("key", metavar="KEY")
+    parser = add_command(group, "set", put, "Write an entry. It is replicated to every station.", example=f"{example} 14d")
+    parser.add_argument("key", metavar="KEY", help=key_help)
+    parser.add_argument(
+        "value",
+        metavar="VALUE",
+        help="For a setting, a duration (30d), a size (256MiB), a number or a word. For a permission or a group, "
+        "comma-separated names. For any other entry, one JSON object.",
+    )
+
+    parser = add_command(
+        group,
+        "delete",
+        delete,
+        "Delete an entry.",
+        "A setting returns to its default, and a permission is granted to every host again. Groups, and topics without "
+        "permission lists, can also be deleted.",
+        example=example,
+    )
+    parser.add_argument("key", metavar="KEY", help=key_help)
+
+    parser = add_command(group, "list", list_entries, "List entries or settings.", example="/var/lib/s1 settings/")
+    parser.add_argument(
+        "prefix", metavar="PREFIX", nargs="?", default="", help="List only the keys that start with this text."
+    )
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument(
+        "--settings", action="store_true", help="List every setting with its value, default, range and description."
+    )
+    choice.add_argument(
+        "--found",
+        action="store_true",
+        help="List lost+found: entries that were set aside because the group deleted them during a long downtime of "
+        "this station.",
+    )
+
+    parser = add_command(
+        group,
+        "history",
+        history,
+        "Show the writes of an entry, newest first.",
+        "The list includes writes that lost to a concurrent write at another station.",
+        example=example,
+    )
+    parser.add_argument("key", metavar="KEY", help=key_help)
 
 
 # ---- reading ----
 
 
 def get(options: argparse.Namespace) -> str:
-    """One entry, or the default of a setting."""
+    """Return the value of one entry, or the default of a setting that has no entry."""
     _, image, _ = read_configuration(options.dir)
-    key, entry = options.key, _live(image).get(options.key)
+    key = options.key
+    entry = _existing_entries(image).get(key)
     if entry is not None:
         if options.json:
             return json.dumps(config_text.describe(entry), indent=1)
-        lost = lost_to(read_history(options.dir, key), entry.version)
-        return "\n".join([config_text.shown(entry), *(describe_overridden(line.entry) for line in lost)])
-    one = SETTINGS.get(key.removeprefix(schema.SETTINGS)) if key.startswith(schema.SETTINGS) else None
-    if one is None:
-        raise SchemaError(f"there is no entry {key!r}; {EPILOG}")
+        overridden = lost_to(read_history(options.dir, key), entry.version)
+        return "\n".join([config_text.shown(entry), *(describe_overridden(write.entry) for write in overridden)])
+    setting = _setting_of(key)
+    if setting is None:
+        raise SchemaError(f"there is no entry {key!r}; keys have the form {config_text.KEY_FORMS}")
     if options.json:
-        return json.dumps({"key": key, "value": one.default, "default": True})
-    return f"{one.show(one.default)} (default)"
+        return json.dumps({"key": key, "value": setting.default, "default": True})
+    return f"{setting.show(setting.default)} (default)"
 
 
-def listing(options: argparse.Namespace) -> str:
-    """Many entries."""
-    _, image, directory = read_configuration(options.dir)
+def list_entries(options: argparse.Namespace) -> str:
+    """Return a list of the entries, of the settings, or of lost+found."""
+    _, image, registry = read_configuration(options.dir)
     if options.settings:
-        return _settings(options, {name: directory.value(name) for name in SETTINGS})
+        return _settings_json(registry) if options.json else _settings_table(registry)
     if options.found:
-        held = [line.entry for line in read_found(options.dir)]
+        entries = [found.entry for found in read_found(options.dir)]
     else:
-        held = [entry for _, entry in sorted(_live(image).items())]
-    entries = [entry for entry in held if entry.key.startswith(options.prefix)]
+        entries = [entry for _, entry in sorted(_existing_entries(image).items())]
+    entries = [entry for entry in entries if entry.key.startswith(options.prefix)]
     if options.json:
         return json.dumps([config_text.describe(entry) for entry in entries], indent=1)
     rows = [
-        [entry.key, _cut(config_text.shown(entry)), entry.version.node, config_text.time_of(entry.version)]
+        [entry.key, _shorten(config_text.shown(entry)), entry.version.node, config_text.time_of(entry.version)]
         for entry in entries
     ]
-    return "\n".join(columns(["key", "value", "by", "at (UTC)"], rows)).rstrip() or "no entries"
+    return format_table(["key", "value", "written by", "time (UTC)"], rows) or "no entries"
 
 
-def _cut(text: str) -> str:
+def _shorten(text: str) -> str:
     return text if len(text) <= CELL_CHARS else f"{text[: CELL_CHARS - 4]} ..."
 
 
-def _settings(options: argparse.Namespace, values: dict[str, Any]) -> str:
-    if options.json:
-        told = [
-            {
-                "name": one.name,
-                "value": values[one.name],
-                "default": one.default,
-                "kind": one.kind.value,
-                "wanted": one.wanted,
-                "about": one.about,
-                "effect": one.effect,
-            }
-            for one in SETTINGS.values()
-        ]
-        return json.dumps(told, indent=1)
-    rows = [
-        [
-            one.name,
-            "" if values[one.name] is None else _cut(one.show(values[one.name])),
-            one.show(one.default),
-            one.about,
-            one.wanted,
-        ]
-        for one in SETTINGS.values()
+def _settings_json(registry: ConfigRegistry) -> str:
+    settings = [
+        {
+            "name": setting.name,
+            "value": registry.value(setting.name),
+            "default": setting.default,
+            "kind": setting.kind.value,
+            "wanted": setting.wanted,
+            "about": setting.about,
+            "effect": setting.effect,
+        }
+        for setting in SETTINGS.values()
     ]
-    return "\n".join(columns(["setting", "value", "default", "meaning", "may be"], rows)).rstrip()
+    return json.dumps(settings, indent=1)
+
+
+def _settings_table(registry: ConfigRegistry) -> str:
+    rows = []
+    for setting in SETTINGS.values():
+        value = registry.value(setting.name)
+        shown = "" if value is None else _shorten(setting.show(value))
+        description = f"{setting.about} Must be {setting.wanted}."
+        rows.append([setting.name, shown, setting.show(setting.default), description])
+    return format_table(["setting", "value", "default", "description"], rows)
 
 
 def history(options: argparse.Namespace) -> str:
-    """All writes of one key that this station knows of, newest first."""
+    """Return the writes of one key that this station has recorded, newest first."""
     _, image, _ = read_configuration(options.dir)
-    lines = read_history(options.dir, options.key)[::-1]
-    if not lines:
-        raise SchemaError(f"this station knows of no write of {options.key!r}")
-    held = image.entries.get(options.key)
+    writes = read_history(options.dir, options.key)[::-1]
+    if not writes:
+        raise SchemaError(f"this station has recorded no write of {options.key!r}")
+    current = image.entries.get(options.key)
     if options.json:
-        return json.dumps([{**config_text.describe(line.entry), **_fate(line, held)} for line in lines], indent=1)
+        return json.dumps([_write_json(write, current) for write in writes], indent=1)
     rows = [
         [
-            config_text.time_of(line.entry.version),
-            config_text.shown(line.entry),
-            line.entry.version.node,
-            _remark(line, held),
+            config_text.time_of(write.entry.version),
+            config_text.shown(write.entry),
+            write.entry.version.node,
+            _write_state(write, current),
         ]
-        for line in lines
+        for write in writes
     ]
-    return "\n".join(columns(["at (UTC)", "value", "by", ""], rows)).rstrip()
+    return format_table(["time (UTC)", "value", "written by", "state"], rows)
 
 
-def _fate(line: PutHistory, held: Entry | None) -> Json:
-    holds = held is not None and held.version == line.entry.version
+def _is_current(write: PutHistory, current: Entry | None) -> bool:
+    return current is not None and current.version == write.entry.version
+
+
+def _write_json(write: PutHistory, current: Entry | None) -> Json:
     return {
-        "state": "holds" if holds else "lost" if line.lost_to else "replaced",
-        "lost_to": list(line.lost_to) if line.lost_to else None,
-        "known_here": config_text.utc_text(line.wall),
+        **config_text.describe(write.entry),
+        "state": "holds" if _is_current(write, current) else "lost" if write.lost_to else "replaced",
+        "lost_to": list(write.lost_to) if write.lost_to else None,
+        "known_here": config_text.utc_text(write.wall),
     }
 
 
-def _remark(line: PutHistory, held: Entry | None) -> str:
-    if line.lost_to is not None:
-        winner = f"{line.lost_to.node} at {config_text.time_of(line.lost_to)}"
-        return f"lost to the write of {winner}, whose author had not seen it"
-    return "holds" if held is not None and held.version == line.entry.version else "replaced"
+def _write_state(write: PutHistory, current: Entry | None) -> str:
+    if write.lost_to is not None:
+        return f"lost to the concurrent write of {write.lost_to.node} at {config_text.time_of(write.lost_to)}"
+    return "current" if _is_current(write, current) else "replaced"
 
 
 # ---- writing ----
@@ -190,47 +211,56 @@ def _remark(line: PutHistory, held: Entry | None) -> str:
 
 def put(options: argparse.Namespace) -> str:
     """Write an entry."""
-    key, text = options.key, options.value
-    request = {"command": "config set", "key": key, "text": text}
     answer = apply_change(
-        options.dir, request, lambda station: {"version": list(station.updates.set(key, text))}, _unknown(options)
+        options.dir,
+        {"command": "config set", "key": options.key, "text": options.value},
+        lambda station: {"version": list(station.updates.set(options.key, options.value))},
+        _if_unanswered(options),
     )
-    return _told(options, "is", answer)
+    return _report(options, Version(*answer["version"]))
 
 
 def delete(options: argparse.Namespace) -> str:
     """Delete an entry."""
-    key = options.key
-    request = {"command": "config delete", "key": key}
     answer = apply_change(
-        options.dir, request, lambda station: {"version": list(station.updates.delete(key))}, _unknown(options)
+        options.dir,
+        {"command": "config delete", "key": options.key},
+        lambda station: {"version": list(station.updates.delete(options.key))},
+        _if_unanswered(options),
     )
-    return _told(options, "goes back to", answer)
+    return _report(options, Version(*answer["version"]))
 
 
-def _unknown(options: argparse.Namespace) -> str:
-    return f"it is not known whether it was taken; look with mss-station config get {options.dir} {options.key}"
+def _if_unanswered(options: argparse.Namespace) -> str:
+    return f"the change may or may not have been made; check with mss-station config get {options.dir} {options.key}"
 
 
-def _told(options: argparse.Namespace, word: str, answer: Json) -> str:
-    """What the write has done: the new value, the one that it replaced, and when it takes effect."""
-    key, version = options.key, Version(*answer["version"])
-    done = read_outcome(options.dir, key, version)
+def _report(options: argparse.Namespace, version: Version) -> str:
+    """Describe a write: the new value, the value that it replaced, and when it takes effect."""
+    key = options.key
+    outcome = read_outcome(options.dir, key, version)
     if options.json:
-        told = {
-            **config_text.describe(done.entry),
-            "replaced": None if done.before is None else config_text.describe(done.before),
-            "unseen": [config_text.describe(entry) for entry in done.unseen],
+        report = {
+            **config_text.describe(outcome.entry),
+            "replaced": None if outcome.before is None else config_text.describe(outcome.before),
+            "unseen": [config_text.describe(entry) for entry in outcome.unseen],
         }
-        return json.dumps(told, indent=1)
-    one = SETTINGS.get(key.removeprefix(schema.SETTINGS)) if key.startswith(schema.SETTINGS) else None
-    if done.entry.value is not None or one is not None:
-        value = config_text.shown(done.entry) if one is None or done.entry.value is not None else one.show(one.default)
-        first = f"{key} {word} {value}"
+        return json.dumps(report, indent=1)
+    setting = _setting_of(key)
+    if outcome.entry.value is not None:
+        headline = f"{key} is {config_text.shown(outcome.entry)}"
+    elif setting is not None:
+        headline = f"{key} is reset to {setting.show(setting.default)}"
     else:
-        first = f"{key} is deleted" + (": every host has the right" if key.count("/") == 2 else "")
-    return "\n".join([first, *done.remarks(), ARRIVES if one is None else one.effect])
+        is_permission = key.count("/") == 2
+        headline = f"{key} is deleted" + (": every host has this permission" if is_permission else "")
+    return "\n".join([headline, *outcome.remarks(), AT_ONCE if setting is None else setting.effect])
 
 
-def _live(image: LanImage) -> dict[str, Entry]:
+def _setting_of(key: str) -> Setting | None:
+    return SETTINGS.get(key.removeprefix(schema.SETTINGS)) if key.startswith(schema.SETTINGS) else None
+
+
+def _existing_entries(image: LanImage) -> dict[str, Entry]:
+    """Return the entries without tombstones."""
     return {key: entry for key, entry in image.entries.items() if entry.value is not None}

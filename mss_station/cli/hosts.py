@@ -1,17 +1,19 @@
-"""`mss-station hosts ...`: who may attach. The whole group learns it from the station where it is said."""
+"""`mss-station hosts`: enrol, list and revoke hosts. A change made at one station is replicated to all."""
 
 from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Callable
+from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.client import OutcomeUnknown, apply_change
 from roamcast.mss_station.admin.offline import StoppedStation
+from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, HostRecord
@@ -19,142 +21,180 @@ from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import check_host
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.control import Json
-from roamcast.mss_station.system.files import StationInfo, TomlTable, toml_text, write_credential, write_new
+from roamcast.mss_station.system.files import StationInfo, write_credential, write_credential_without_secret
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import SLOT_MAX
 
+KEY_OPTION: Final = "--public-key"
 
-def add_parsers(commands: Any) -> None:
-    """Add `hosts` to the commands."""
-    hosts = commands.add_parser("hosts", help="who may attach").add_subparsers(title="commands", required=True)
 
-    def add(name: str, action: Callable[[argparse.Namespace], str], about: str, example: str) -> Any:
-        one = hosts.add_parser(
-            name, help=about, description=about, epilog=f"example: mss-station hosts {name} /var/lib/s1 {example}"
-        )
-        one.add_argument("dir", type=Path, metavar="DIR")
-        one.add_argument("--json", action="store_true", help="for a program")
-        one.set_defaults(action=action)
-        return one
+def add_parsers(commands: Commands) -> None:
+    """Add the `hosts` commands."""
+    group = add_group(commands, "hosts", "Enrol, list and revoke hosts.")
 
-    one = add("enrol", enrol, "make a host a member; its credential goes to a file", "ann --out ann.toml")
-    one.add_argument("name", metavar="NAME")
-    one.add_argument(
+    parser = add_command(
+        group,
+        "enrol",
+        enrol,
+        "Add a host to the group and write its credential file.",
+        "If the command is interrupted or gets no answer, run it again with the same arguments.",
+        example="/var/lib/s1 ann --out ann.toml",
+    )
+    parser.add_argument("name", metavar="NAME", help="Name of the host: up to 64 letters, digits, '.', '_' or '-'.")
+    parser.add_argument(
         "--out",
         required=True,
         type=Path,
         metavar="FILE",
-        help="the credential; one that is there is used if the same command has left it",
+        help="Credential file to write. An existing file is never overwritten; it is reused if an earlier run of the "
+        "same command wrote it.",
     )
-    one.add_argument("--public-key", metavar="KEY", help="of a pair that the host has made itself (Z85)")
-    add("list", show, "all hosts of the group", "--json")
-    one = add("revoke", withdraw, "a host may not come any more, for good", "ann")
-    one.add_argument("name", metavar="NAME")
+    parser.add_argument(
+        KEY_OPTION,
+        metavar="KEY",
+        help="CURVE public key (40 Z85 characters) of a key pair that the host generated itself. The host then appends "
+        "its secret key to the credential.",
+    )
+
+    add_command(group, "list", list_hosts, "List the hosts of the group, including revoked ones.", example="/var/lib/s1")
+
+    parser = add_command(
+        group,
+        "revoke",
+        revoke,
+        "Revoke a host permanently.",
+        "Each station ends the host's session when it receives the revocation. The name cannot be enrolled again.",
+        example="/var/lib/s1 ann",
+    )
+    parser.add_argument("name", metavar="NAME", help="Name of the host.")
+
+
+def join_key_option(arguments: Sequence[str]) -> list[str]:
+    """Rewrite `--public-key KEY` as `--public-key=KEY`.
+
+    One Z85 key in 85 starts with "-", and argparse would mistake it for an option.
+    """
+    words = list(arguments)
+    while KEY_OPTION in words[:-1]:
+        index = words.index(KEY_OPTION)
+        words[index : index + 2] = [f"{KEY_OPTION}={words[index + 1]}"]
+    return words
 
 
 def enrol(options: argparse.Namespace) -> str:
-    """Enrol a host here. The credential is written first, so that no key is lost; it goes again if that is refused.
+    """Enrol a host at this station.
 
-    Where no answer comes it stays: the same command takes its key again, whether the host is enrolled by then or not.
+    The credential is written first, so that a crash cannot lose the key, and is removed if the station refuses. If the
+    station does not answer, the file stays and a repeated command reuses its key.
     """
-    path, name, out = options.dir, options.name, options.out
-    config, _, directory = read_configuration(path)
-    again, card = out.exists(), directory.named(name)
-    key = _key_of(options, config.info) if again else _write(options, config.info, directory)
-    if again and card is not None and card.key != key:
-        raise SchemaError(f"host {name!r} is enrolled already, with another key than that in {out}")
-    if not again or card is None:
-        card = _ask(options, key, again)
+    name = options.name
+    out = options.out
+    config, _, registry = read_configuration(options.dir)
+    repeated = out.exists()
+    record = registry.named(name)
+    key = _key_of_earlier_run(options, config.info) if repeated else _create_credential(options, config.info, registry)
+    if repeated and record is not None and record.key != key:
+        raise SchemaError(f"host {name!r} is already enrolled with a different key than the one in {out}")
+    if not repeated or record is None:
+        record = _request_enrolment(options, key, repeated)
     if options.json:
-        return json.dumps({"host": asdict(card), "credential": str(out)})
-    told = f"host {name} enrolled; its credential is {out}; the other stations learn of it by themselves"
-    if options.public_key is not None and not again:
-        told += f'\nthe host must add its secret key to {out}: secret = "..."'
-    return told
+        return json.dumps({"host": asdict(record), "credential": str(out)})
+    report = f"host {name} enrolled; its credential is {out}"
+    if options.public_key is not None and not repeated:
+        report += f'\nthe host must add its secret key to {out}: secret = "..."'
+    return report
 
 
-def _ask(options: argparse.Namespace, key: str, again: bool) -> HostRecord:
-    """Let the station enrol the host; where it refuses, the credential goes, unless it was there before."""
-    path, name, out = options.dir, options.name, options.out
+def _request_enrolment(options: argparse.Namespace, key: str, repeated: bool) -> HostRecord:
+    """Ask the station to enrol the host. If it refuses, remove the credential unless an earlier run wrote it."""
+    name = options.name
+    out = options.out
     request = {"command": "hosts enrol", "name": name, "key": key}
-    unknown = f"it is not known whether host {name} is enrolled; its key is in {out}: give the same command again"
+    if_unanswered = f"host {name} may or may not be enrolled; its key is in {out}: run the same command again"
     try:
-        answer = apply_change(path, request, lambda station: {"host": asdict(station.enrol(name, key))}, unknown)
+        answer = apply_change(
+            options.dir, request, lambda station: {"host": asdict(station.enrol(name, key))}, if_unanswered
+        )
     except OutcomeUnknown:
         raise
     except Error:
-        if not again:
+        if not repeated:
             out.unlink(missing_ok=True)
             raise
-        card = read_configuration(path)[2].named(name)
-        if card is None or card.key != key:
+        _, _, registry = read_configuration(options.dir)
+        record = registry.named(name)
+        if record is None or record.key != key:
             raise
-        return card  # what was asked for before has been done now
+        return record  # the station has just carried out the earlier, unanswered request
     return HostRecord(**answer["host"])
 
 
-def _write(options: argparse.Namespace, own: StationInfo, directory: ConfigRegistry) -> str:
-    """Write the credential; returns the host's public key."""
+def _create_credential(options: argparse.Namespace, own: StationInfo, registry: ConfigRegistry) -> str:
+    """Write the credential and return the host's public key."""
     check_host(options.name, options.public_key)
-    here = StationAddress(own.id, own.slot, own.hosts, read_host_keys(options.dir).public)
-    others = [record for record in directory.members() if record.state == ACTIVE and record.id != own.id]
-    addresses = [here, *(StationAddress(one.id, one.slot, one.hosts, one.key_for_hosts) for one in others)]
+    addresses = [StationAddress(own.id, own.slot, own.hosts, read_host_keys(options.dir).public)]
+    addresses += [
+        StationAddress(peer.id, peer.slot, peer.hosts, peer.key_for_hosts)
+        for peer in registry.members()
+        if peer.state == ACTIVE and peer.id != own.id
+    ]
     stations = tuple(sorted(addresses, key=lambda address: address.slot))
     if options.public_key is None:
         keys = generate()
         write_credential(options.out, Credential(own.group, options.name, keys, own.slot, stations))
         return keys.public
     key = str(options.public_key)
-    tables = {"stations": [asdict(station) for station in stations]}
-    values: TomlTable = {"group": own.group, "name": options.name, "public": key, "last": own.slot}
-    write_new(options.out, toml_text(values, tables), 0o600)  # the host adds the line with its secret
+    write_credential_without_secret(options.out, own.group, options.name, key, own.slot, stations)
     return key
 
 
-def _key_of(options: argparse.Namespace, own: StationInfo) -> str:
-    """The host's public key in the credential that the same command has left before. Raises KeyFileError."""
-    out, wanted = options.out, (own.group, options.name, own.slot)
+def _key_of_earlier_run(options: argparse.Namespace, own: StationInfo) -> str:
+    """Return the public key in the existing credential. Raises KeyFileError unless the same command wrote the file."""
+    out = options.out
     try:
         table = read_table(out, private=True)
         key = read_keys(table).public if options.public_key is None else table.key("public")
-        found = table.name("group"), table.name("name"), table.integer("last", 0, SLOT_MAX)
+        group = table.name("group")
+        name = table.name("name")
+        slot = table.integer("last", 0, SLOT_MAX)
     except KeyFileError as error:
-        raise KeyFileError(f"{out} is there already; it is not overwritten ({error})") from None
-    if found != wanted or options.public_key not in (None, key):
+        raise KeyFileError(f"{out} already exists and is not overwritten ({error})") from None
+    if (group, name, slot) != (own.group, options.name, own.slot) or options.public_key not in (None, key):
         raise KeyFileError(
-            f"{out} is there already; it is not overwritten: this command has not left it, for it is that of host "
-            f"{found[1]} of group {found[0]}, enrolled in slot {found[2]}, or has another key"
+            f"{out} already exists and is not overwritten: its host, station or key differs from this command's (it "
+            f"belongs to host {name} of group {group}, enrolled at slot {slot}); choose another file"
         )
     return key
 
 
-def show(options: argparse.Namespace) -> str:
-    """List the hosts."""
-    _, _, directory = read_configuration(options.dir)
-    cards = [(card, False) for card in directory.hosts()] + [(card, True) for card in directory.revoked()]
-    hosts = [
-        {"name": card.name, "number": card.number, "slot": card.slot, "revoked": revoked}
-        for card, revoked in sorted(cards, key=lambda entry: entry[0].number)
-    ]
+def list_hosts(options: argparse.Namespace) -> str:
+    """Return a list of all hosts, ordered by host number."""
+    _, _, registry = read_configuration(options.dir)
+    records = [(record, False) for record in registry.hosts()] + [(record, True) for record in registry.revoked()]
+    records.sort(key=lambda pair: pair[0].number)
     if options.json:
+        hosts = [
+            {"name": record.name, "number": record.number, "slot": record.slot, "revoked": revoked}
+            for record, revoked in records
+        ]
         return json.dumps(hosts, indent=1)
-    lines = [f"{host['name']:<32} {host['number']:>20}  {'revoked' if host['revoked'] else ''}" for host in hosts]
-    return "\n".join(line.rstrip() for line in lines)
+    rows = [[record.name, record.number, "revoked" if revoked else "enrolled"] for record, revoked in records]
+    return format_table(["host", "number", "state"], rows) or "no hosts"
 
 
-def withdraw(options: argparse.Namespace) -> str:
+def revoke(options: argparse.Namespace) -> str:
     """Revoke a host."""
     name = options.name
 
-    def revoke(station: StoppedStation) -> Json:
+    def revoke_offline(station: StoppedStation) -> Json:
         station.updates.revoke(name)
         return {}
 
-    unknown = f"it is not known whether host {name} is revoked; give the same command again"
-    apply_change(options.dir, {"command": "hosts revoke", "name": name}, revoke, unknown)
+    if_unanswered = f"host {name} may or may not be revoked; run the same command again"
+    apply_change(options.dir, {"command": "hosts revoke", "name": name}, revoke_offline, if_unanswered)
     if options.json:
         return json.dumps({"revoked": name})
-    return f"host {name} is revoked; every station ends its session as soon as it learns of it"
+    return f"host {name} is revoked; each station ends its session when it receives the revocation"

@@ -1,4 +1,4 @@
-"""`mss-station logs ...`: the delivery log of a station, whether it runs or not."""
+"""`mss-station logs`: verify and upload the delivery log of a running or stopped station."""
 
 from __future__ import annotations
 
@@ -6,16 +6,14 @@ import argparse
 import json
 import sys
 from dataclasses import asdict
-from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final, NamedTuple
 
-from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.cli.output import columns
+from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.public_keys import known_keys
-from roamcast.mss_station.log.upload import upload
+from roamcast.mss_station.log.upload import COPIED, NOT_CLOSED, upload
 from roamcast.mss_station.log.verify import verify_log
 from roamcast.mss_station.store import STORE_NAME, read_tail
 from roamcast.mss_station.store.failures import damaged
@@ -24,103 +22,94 @@ from roamcast.mss_station.system.files import write_new
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.tail import decode_tail
 
-FOUND: Final = 1
-"""Exit code: something does not hold."""
 
-
-class Told(NamedTuple):
-    """What a command has to say, and its exit code."""
-
-    text: str
-    code: int
-
-
-def add_parsers(commands: Any) -> None:
-    """Add `logs` to the commands."""
-    logs = commands.add_parser("logs", help="the delivery log of a station")
-    subcommands = logs.add_subparsers(title="commands", required=True)
-    one = subcommands.add_parser(
+def add_parsers(commands: Commands) -> None:
+    """Add the `logs` commands."""
+    group = add_group(commands, "logs", "Verify and upload the delivery log of a station.")
+    add_command(
+        group,
         "verify",
-        help="check segments, chain and signatures",
-        description="Check every segment, that each follows the one before, that this station has signed it, and that "
-        "the newest one that it has told the others is there. Exit code 1: something does not hold.",
-        epilog="example: mss-station logs verify /var/lib/s1",
+        verify,
+        "Check the segments, hash chain and signatures of the delivery log.",
+        "The command also checks that the log reaches the newest segment that the station has announced to the group. "
+        "The exit code is 1 if it finds a problem.",
+        example="/var/lib/s1",
     )
-    one.set_defaults(action=verify)
-    two = subcommands.add_parser(
+    parser = add_command(
+        group,
         "upload",
-        help="copy closed segments to where audits read them",
-        description="Copy closed segments that are not there yet. The segment that is written now comes with a later "
-        "upload. Copies are read back; an upload that was cut short goes on.",
-        epilog="example: mss-station logs upload /var/lib/s1 /mnt/logs (or s3://bucket/logs)",
+        upload_segments,
+        "Copy closed segments and the public keys to a destination for the audit.",
+        "Segments that are already there are skipped, so an interrupted upload resumes. Each copy is read back and "
+        "compared. The open segment is copied by a later upload, once it is closed.",
+        example="/var/lib/s1 s3://bucket/logs",
     )
-    two.set_defaults(action=send)
-    three = subcommands.add_parser(
+    parser.add_argument("dest", metavar="DEST", help="Destination: a directory, or a URL that fsspec supports.")
+    parser = add_command(
+        group,
         "keys",
-        help="the public keys that have signed logs of this group",
-        description="Print, for every station that there is or was, the public keys of its signatures, as `logs "
-        "upload` puts them beside the segments. An audit can be given the file instead of those.",
-        epilog="example: mss-station logs keys /var/lib/s1 --out keys.json",
+        show_keys,
+        "Print the public signing keys of all current and former stations.",
+        "`logs upload` stores the same data beside the segments. Pass a separate copy to `roamcast-audit --keys` to "
+        "pin the keys.",
+        example="/var/lib/s1 --out keys.json",
+        json=None,
     )
-    three.set_defaults(action=show_keys)
-    three.add_argument("--out", type=Path, metavar="FILE", help="write a file, which must not be there yet")
-    for command in (one, two, three):
-        command.add_argument("dir", type=Path, metavar="DIR")
-    for command in (one, two):
-        command.add_argument("--json", action="store_true", help="for a program")
-    two.add_argument("dest", metavar="DEST", help="a folder, or a URL that fsspec knows")
+    parser.add_argument("--out", type=Path, metavar="FILE", help="Write the keys to this file, which must not exist.")
 
 
-def _say(text: str) -> None:
-    if sys.stderr.isatty():
-        sys.stderr.write(f"\r{text} ")
-        sys.stderr.flush()
-
-
-def verify(options: argparse.Namespace) -> Told:
-    """Check the log."""
-    config, image, directory = read_configuration(options.dir)
-    record = directory.own_record()
-    publics = [bytes.fromhex(each) for each in (record.signing if record is not None else (config.info.signing_key,))]
+def verify(options: argparse.Namespace) -> Result:
+    """Check the delivery log and return one report per segment."""
+    config, image, registry = read_configuration(options.dir)
+    record = registry.own_record()
+    signing_keys = record.signing if record is not None else (config.info.signing_key,)
+    public_keys = [bytes.fromhex(key) for key in signing_keys]
     head = read_heads(image.entries).get(config.info.slot)
-    found = list(verify_log(options.dir, config.info, publics, head, _reach(options.dir), _say))
-    rows = [[one.seq, one.status, one.events, _time(one.opened), one.problem or one.note] for one in found]
-    table = "\n".join(columns(["segment", "status", "events", "opened", "remark"], rows)).rstrip() or "no segments"
-    text = json.dumps([asdict(one) for one in found], indent=1) if options.json else table
-    return Told(text, FOUND if any(one.problem for one in found) else 0)
+    reports = list(verify_log(options.dir, config.info, public_keys, head, _required_end(options.dir), _show_progress))
+    code = ExitCode.PROBLEM_FOUND if any(report.problem for report in reports) else ExitCode.OK
+    if options.json:
+        return Result(json.dumps([asdict(report) for report in reports], indent=1), code)
+    rows = [
+        [report.seq, report.status, report.events, format_time(report.opened), report.problem or report.note]
+        for report in reports
+    ]
+    return Result(format_table(["segment", "status", "events", "opened (UTC)", "remark"], rows) or "no segments", code)
 
 
-def _reach(path: Path) -> tuple[int, int]:
-    """How far the log must reach at least: segment, and events in it. Raises StoreError."""
+def _required_end(path: Path) -> tuple[int, int]:
+    """Return the segment number and event count that the store records as written. Raises StoreError."""
+    tail = read_tail(path)
     try:
-        return max((decode_tail(each.events).reach for each in read_tail(path)[:1]), default=(0, 0))
+        return decode_tail(tail[0].events).reach if tail else (0, 0)
     except DecodeError as error:
         raise damaged(path / STORE_NAME, f"the tail of the delivery log: {error.reason}") from None
 
 
-def send(options: argparse.Namespace) -> str:
-    """Copy what is closed."""
-    config, _, directory = read_configuration(options.dir)
-    keys = known_keys(config.info, directory, Clock().wall())
-    done = list(upload(options.dir, config.info, options.dest, keys, _say))
+def upload_segments(options: argparse.Namespace) -> str:
+    """Copy the closed segments that the destination lacks."""
+    config, _, registry = read_configuration(options.dir)
+    keys = known_keys(config.info, registry, Clock().wall())
+    segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress))
     if options.json:
-        return json.dumps([asdict(one) for one in done], indent=1)
-    copied = [one for one in done if one.state == "copied"]
-    left = sum(one.state == "not closed" for one in done)
-    there = len(done) - len(copied) - left
-    told = f"{len(copied)} segments copied ({sum(one.bytes for one in copied):,} bytes), {there} were there"
-    return told + (f", {left} not closed yet" if left else "")
+        return json.dumps([asdict(segment) for segment in segments], indent=1)
+    copied = [segment.bytes for segment in segments if segment.state == COPIED]
+    not_closed = sum(segment.state == NOT_CLOSED for segment in segments)
+    present = len(segments) - len(copied) - not_closed
+    report = f"{counted(len(copied), 'segment')} copied ({sum(copied):,} bytes), {present} already present"
+    return report + (f", {not_closed} not closed yet" if not_closed else "")
 
 
 def show_keys(options: argparse.Namespace) -> str:
-    """Print or write the keys."""
-    config, _, directory = read_configuration(options.dir)
-    text = known_keys(config.info, directory, Clock().wall())
+    """Return the public signing keys, or write them to a file."""
+    config, _, registry = read_configuration(options.dir)
+    text = known_keys(config.info, registry, Clock().wall())
     if options.out is None:
         return text.rstrip()
     write_new(options.out, text)
     return f"{options.out} written"
 
 
-def _time(wall: int) -> str:
-    return datetime.fromtimestamp(wall / SECOND, UTC).strftime("%Y-%m-%d %H:%M:%S") if wall else ""
+def _show_progress(text: str) -> None:
+    if sys.stderr.isatty():
+        sys.stderr.write(f"\r{text} ")
+        sys.stderr.flush()

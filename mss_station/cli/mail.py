@@ -1,4 +1,4 @@
-"""`mss-station message` and `mss-station messages`: station mail by hand and in scripts, at a running station."""
+"""`mss-station message` and `messages`: send and read station mail through a running station's control socket."""
 
 from __future__ import annotations
 
@@ -9,73 +9,71 @@ import math
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from roamcast.middleware.errors import Error
+from roamcast.mss_station.admin.client import check_answer
 from roamcast.mss_station.cli import output
+from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, check_station_directory
+from roamcast.mss_station.cli.output import ExitCode, counted
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlError, Conversation, Json, NotRunning
-from roamcast.mss_station.system.files import STATION_FILE
 from roamcast.transport.limits import BODY_BYTES_MAX
 from roamcast.transport.plain_text import plain
 
-FINE, UNDECIDED = 0, 4
-POLL_S: Final = 0.25
-WAIT_S, WAIT_S_MAX = 10.0, 3_600.0
+SIGNAL_POLL_S: Final = 0.25
+TIMEOUT_S: Final = 10.0
+TIMEOUT_S_MAX: Final = 3_600.0
+LOST_NUMBERS_SHOWN: Final = 20
 STDIN: Final = "-"
 
-MESSAGE: Final = """\
-Send a mail to the program at another station of the group, or at this one. It is given there once, in causal order with
-all other mail between stations; while that station is down it waits here. What takes it there: a program that runs the
-station as a library, or mss-station messages."""
 
-MESSAGE_EPILOG: Final = """\
-exit codes: 0 taken, and durable here; 2 there is no such station, or the text is too large; 3 not taken (the mailbox is
-full, no peer has answered yet, the station does not run, ...); 4 it is not known whether it was taken
-example: mss-station message /var/lib/s1 s2 'backup done'"""
-
-MESSAGES: Final = """\
-Print the mail that waits at this station, a line each: sender, tab, text (backslashes, and signs that would end a line
-or move the cursor, are escaped; --json is exact). What is printed is acknowledged and does not come again. One reads at
-a time: this command, or the program in which the station runs. News of own mail that was given up, since its addressee
-has ended, goes to stderr."""
-
-MESSAGES_EPILOG: Final = """\
-exit codes: 0 fine, also when nothing waits; 2 wrong use; 3 the station does not run (any more), or somebody else reads,
-or the output cannot be written
-example: mss-station messages /var/lib/s1 --follow --json"""
-
-
-def add_parsers(commands: Any) -> None:
-    """Add both to the commands."""
-
-    def add(name: str, action: Callable[[argparse.Namespace], int], about: str, more: str, epilog: str) -> Any:
-        one = commands.add_parser(
-            name,
-            help=about,
-            description=more,
-            epilog=epilog,
-            formatter_class=argparse.RawDescriptionHelpFormatter,
-        )
-        one.add_argument("dir", type=Path, metavar="DIR")
-        one.set_defaults(action=action)
-        return one
-
-    one = add("message", message, "send a mail to the program at another station", MESSAGE, MESSAGE_EPILOG)
-    one.add_argument("to", metavar="TO", help="id of the station")
-    one.add_argument("text", metavar="TEXT", help="the mail; - takes standard input as it is")
-    one.add_argument(
-        "--timeout", type=_seconds, default=WAIT_S, metavar="S", help="seconds to wait for a peer after a start (10)"
+def add_parsers(commands: Commands) -> None:
+    """Add the `message` and `messages` commands."""
+    parser = add_command(
+        commands,
+        "message",
+        message,
+        "Send station mail to a station of the group.",
+        "The message is delivered once, in causal order with all other station mail, and waits here while the "
+        "addressee is down. It is read there by `messages`, or by a program that embeds the station.\n\n"
+        "Exit codes: 0 accepted and durable here; 2 unknown station or message too large; 3 not accepted, for example "
+        "because the queue is full, no peer has answered yet or the station is stopped; 4 unknown whether accepted.",
+        example="/var/lib/s1 s2 'backup done'",
+        directory=RUNNING_STATION,
     )
-    one.add_argument("--json", action="store_true", help="for a program")
+    parser.add_argument("to", metavar="TO", help="Id of the receiving station, which may be this one.")
+    parser.add_argument("text", metavar="TEXT", help="Body of the message, or - to send standard input unchanged.")
+    parser.add_argument(
+        "--timeout",
+        type=_seconds,
+        default=TIMEOUT_S,
+        metavar="S",
+        help="Seconds to wait for the first peer to answer after the station has started (default %(default)g).",
+    )
 
-    one = add("messages", messages, "print the mail that waits at this station", MESSAGES, MESSAGES_EPILOG)
-    one.add_argument("--follow", action="store_true", help="and what comes, until a signal")
-    one.add_argument("--keep", action="store_true", help="acknowledge nothing; somebody else may read at the same time")
-    one.add_argument("--json", action="store_true", help="an object a line, with number and position, for a program")
+    parser = add_command(
+        commands,
+        "messages",
+        messages,
+        "Print and acknowledge the station mail that is waiting at a station.",
+        "Each message is one line: sender, tab, text. Backslashes and control characters are escaped; --json gives the "
+        "exact body. A printed message is not delivered again. A station has one reader at a time: this command, or "
+        "the program that embeds it. Outgoing mail that was lost because its addressee left the group is reported on "
+        "standard error.\n\n"
+        "Exit codes: 0 success, also if nothing is waiting; 2 usage error; 3 the station is stopped, another reader is "
+        "active, or the output cannot be written.",
+        example="/var/lib/s1 --follow --json",
+        directory=RUNNING_STATION,
+        json="Print one JSON object per line, with the message's number and inbox position.",
+    )
+    parser.add_argument("--follow", action="store_true", help="Keep printing new messages until SIGINT or SIGTERM.")
+    parser.add_argument(
+        "--keep", action="store_true", help="Do not acknowledge the messages. Works alongside another reader."
+    )
 
 
 def _seconds(text: str) -> float:
@@ -83,129 +81,132 @@ def _seconds(text: str) -> float:
         value = float(text)
     except ValueError:
         value = math.nan
-    if not 0 <= value <= WAIT_S_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds from 0 to {WAIT_S_MAX:g}")
+    if not 0 <= value <= TIMEOUT_S_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds from 0 to {TIMEOUT_S_MAX:g}")
     return value
 
 
-def _conversation(path: Path, then: str) -> Conversation:
-    """With the station that runs in `path`. Raises WrongUse, Error."""
-    if not (path / STATION_FILE).exists():
-        raise UsageError(f"{path} is not the directory of a station: there is no {STATION_FILE} in it")
+def _connect(path: Path, consequence: str) -> Conversation:
+    """Connect to the station in `path`. If it is stopped, raise an Error that mentions `consequence`."""
+    check_station_directory(path)
     try:
         return Conversation(path)
     except NotRunning as error:
-        raise Error(f"{error}; {then}: mss-station run {path}") from None
+        raise Error(f"{error}; {consequence}; start it with: mss-station run {path}") from None
 
 
 def message(options: argparse.Namespace) -> int:
-    """Send a mail."""
+    """Send one message."""
     body = sys.stdin.buffer.read(BODY_BYTES_MAX + 1) if options.text == STDIN else options.text.encode()
     if len(body) > BODY_BYTES_MAX:
-        raise UsageError(f"a mail has at most {BODY_BYTES_MAX} bytes")
-    request = {"command": "message", "to": options.to, "body": _encoded(body), "wait": options.timeout}
-    with closing(_conversation(options.dir, "nothing is sent without it")) as station:
+        raise UsageError(f"the message is larger than the limit of {BODY_BYTES_MAX} bytes")
+    request = {"command": "message", "to": options.to, "body": _base64(body), "wait": options.timeout}
+    answer = None
+    failure = "the station does not answer"
+    with closing(_connect(options.dir, "nothing was sent")) as station:
         try:
             station.say(request)
-            answer, why = station.hear(options.timeout + ANSWER_TIMEOUT_S), "the station does not answer"
+            answer = station.hear(options.timeout + ANSWER_TIMEOUT_S)
         except ControlError as error:
-            answer, why = None, str(error)
+            failure = str(error)
         except KeyboardInterrupt:
-            answer, why = None, "interrupted"
+            failure = "interrupted"
     if answer is None:
-        _tell(f"{why}: it is not known whether the mail was taken")
-        return UNDECIDED
-    _check(answer)
-    told = f"mail {answer['number']} of this station is on its way to {options.to}"
+        _warn(f"{failure}: the message may or may not have been accepted")
+        return ExitCode.OUTCOME_UNKNOWN
+    check_answer(answer)
+    report = f"message {answer['number']} accepted for delivery to {options.to}"
     try:
-        output.write(json.dumps({"number": answer["number"]}) if options.json else told)
+        output.write(json.dumps({"number": answer["number"]}) if options.json else report)
         output.flush()
     except (output.OutputLost, BrokenPipeError):
-        _tell(f"{told}; the output cannot be written")
-    return FINE
-
-
-def _tell(text: str) -> None:
-    sys.stderr.write(f"mss-station: {text}\n")
-    sys.stderr.flush()
-
-
-def _encoded(body: bytes) -> str:
-    return base64.b64encode(body).decode()
-
-
-def _check(answer: Json) -> None:
-    if not answer["ok"]:
-        raise (UsageError if answer.get("wrong_use") else Error)(answer["error"])
-
-
-@contextmanager
-def _signals() -> Iterator[list[int]]:
-    """The signals that have asked for the end, as they come."""
-    came: list[int] = []
-    numbers = signal.SIGTERM, signal.SIGINT
-    before = [signal.signal(number, lambda received, _: came.append(received)) for number in numbers]
-    try:
-        yield came
-    finally:
-        for number, handler in zip(numbers, before, strict=True):
-            signal.signal(number, handler)
+        _warn(f"{report}; the output cannot be written")
+    return ExitCode.OK
 
 
 def messages(options: argparse.Namespace) -> int:
-    """Print what waits."""
-    with _signals() as came, closing(_conversation(options.dir, "what waits there is kept; start it")) as station:
+    """Print the waiting messages, acknowledging each batch once it has been written."""
+    with _stop_signals() as signals, closing(_connect(options.dir, "its mail is kept")) as station:
         after = 0
-        while not came:
-            request = {"command": "messages", "after": after, "follow": options.follow, "keep": options.keep}
-            answer = _asked(station, {**request, "process": os.getpid()}, came)
+        while not signals:
+            request = {
+                "command": "messages",
+                "after": after,
+                "follow": options.follow,
+                "keep": options.keep,
+                "process": os.getpid(),
+            }
+            answer = _request(station, request, signals)
             if answer is None or not (answer["mails"] or answer["lost"]):
-                return FINE
+                return ExitCode.OK
             lost = [_print_loss(loss, options.json) for loss in answer["lost"]]
-            after = _print_mails(answer["mails"], options.json, came) or after
+            after = _print_messages(answer["mails"], options.json, signals) or after
             if not options.keep:
-                _asked(station, {"command": "messages taken", "upto": after, "lost": lost}, None)
-    return FINE
+                _request(station, {"command": "messages taken", "upto": after, "lost": lost}, signals=None)
+    return ExitCode.OK
 
 
-def _asked(station: Conversation, request: Json, came: list[int] | None) -> Json | None:
-    """The answer; None: a signal came first. Without signals it comes, or the station ends. Raises Error."""
+@contextmanager
+def _stop_signals() -> Iterator[list[int]]:
+    """Catch SIGTERM and SIGINT, and yield the list to which they are appended."""
+    received: list[int] = []
+    numbers = (signal.SIGTERM, signal.SIGINT)
+    previous = [signal.signal(number, lambda caught, _: received.append(caught)) for number in numbers]
+    try:
+        yield received
+    finally:
+        for number, handler in zip(numbers, previous, strict=True):
+            signal.signal(number, handler)
+
+
+def _request(station: Conversation, request: Json, signals: list[int] | None) -> Json | None:
+    """Return the answer to `request`, or None as soon as `signals` is not empty. Raises Error."""
     station.say(request)
-    while not came:
-        answer = station.hear(POLL_S)
+    while not signals:
+        answer = station.hear(SIGNAL_POLL_S)
         if answer is not None:
-            _check(answer)
-            return answer
+            return check_answer(answer)
     return None
 
 
-def _print_mails(mails: list[Json], as_json: bool, came: list[int]) -> int:
-    """Print them, up to a signal; returns the position of the last one, once all is written."""
+def _print_messages(mails: list[Json], as_json: bool, signals: list[int]) -> int:
+    """Print messages until a signal arrives, flush, and return the inbox position of the last one printed."""
     last = 0
     for mail in mails:
         body = base64.b64decode(mail["body"])
-        told = {"sender": mail["sender"], "number": mail["number"], "position": mail["position"]}
-        output.write(json.dumps(told | _content(body)) if as_json else f"{mail['sender']}\t{plain(body)}")
+        header = {"sender": mail["sender"], "number": mail["number"], "position": mail["position"]}
+        output.write(json.dumps(header | _body_json(body)) if as_json else f"{mail['sender']}\t{plain(body)}")
         last = mail["position"]
-        if came:
+        if signals:
             break
     output.flush()
     return last
 
 
-def _content(body: bytes) -> Json:
+def _body_json(body: bytes) -> Json:
     try:
         return {"text": body.decode()}
     except UnicodeDecodeError:
-        return {"base64": _encoded(body)}
+        return {"base64": _base64(body)}
 
 
 def _print_loss(loss: Json, as_json: bool) -> int:
-    """Tell of mail that was given up; returns the slot of its addressee."""
+    """Report outgoing mail that was lost, and return the slot of its addressee."""
+    numbers = loss["numbers"]
     if as_json:
-        output.write(json.dumps({"lost": loss["numbers"], "to": loss["to"]}))
+        output.write(json.dumps({"lost": numbers, "to": loss["to"]}))
         output.flush()
     else:
-        numbers = ", ".join(map(str, loss["numbers"][:20])) + (", ..." if len(loss["numbers"]) > 20 else "")
-        _tell(f"{len(loss['numbers'])} mails to {loss['to']} are lost, for it has ended: numbers {numbers}")
+        listed = ", ".join(map(str, numbers[:LOST_NUMBERS_SHOWN]))
+        more = ", ..." if len(numbers) > LOST_NUMBERS_SHOWN else ""
+        _warn(f"lost {counted(len(numbers), 'message')} to {loss['to']}, which left the group: numbers {listed}{more}")
     return int(loss["slot"])
+
+
+def _warn(text: str) -> None:
+    sys.stderr.write(f"mss-station: {text}\n")
+    sys.stderr.flush()
+
+
+def _base64(body: bytes) -> str:
+    return base64.b64encode(body).decode()

@@ -1,4 +1,4 @@
-"""`mss-station init`, `invite`, `join` and `keys rotate`: a station is made, lets others in, and gets other keys."""
+"""`mss-station init`, `invite`, `join` and `keys rotate`: create stations and replace their keys."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import sys
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
@@ -15,6 +15,7 @@ from roamcast.mss_station.admin.client import apply_change
 from roamcast.mss_station.admin.init import create_first_store, fill
 from roamcast.mss_station.admin.join import NewStation, Rejoin, join
 from roamcast.mss_station.admin.offline import StoppedStation
+from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.stored import read_configuration
@@ -24,85 +25,100 @@ from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json, ask
 from roamcast.mss_station.system.files import create_station, typed_endpoint
 from roamcast.mss_station.system.units import DURATIONS, format_number, read_number
+from roamcast.transport.limits import SLOT_MAX
 
-CODES: Final = "exit codes: 0 done, 2 wrong use (also a token that is none), 3 not counted in: the last line says why"
+NAME_RULE: Final = "up to 64 letters, digits, '.', '_' or '-'"
 
 
-def add_parsers(commands: Any) -> None:
-    """Add `init`, `invite`, `join` and `keys` to the commands."""
-    one = commands.add_parser(
+def add_parsers(commands: Commands) -> None:
+    """Add the `init`, `invite`, `join` and `keys` commands."""
+    parser = add_command(
+        commands,
         "init",
-        help="make the first station of a group: keys, station.toml, store",
-        description="Make the first station of a group: keys, station.toml, and its store. Others join it.",
-        epilog="example: mss-station init /var/lib/s1 --id s1 --group g"
-        " --hosts tcp://10.0.0.1:7001 --stations tcp://10.0.0.1:7002",
+        init,
+        "Create the first station of a new group.",
+        "This writes the station's keys, station.toml and store. Add further stations with `invite` and `join`.",
+        example="/var/lib/s1 --id s1 --group fleet --hosts 10.0.0.1:7001 --stations 10.0.0.1:7002",
+        directory="Directory for the new station. It is created if necessary.",
+        json=None,
     )
-    one.add_argument("dir", type=Path, metavar="DIR")
-    one.add_argument("--id", required=True)
-    one.add_argument("--slot", default=1, type=int, help="small number, given once, never again (1)")
-    one.add_argument("--group", required=True)
-    _add_addresses(one, required=True)
-    one.set_defaults(action=init)
+    parser.add_argument("--id", required=True, help=f"Id of the station: {NAME_RULE}.")
+    parser.add_argument(
+        "--slot",
+        default=1,
+        type=int,
+        help=f"Index of the station in vector timestamps, 1 to {SLOT_MAX} (default 1). A slot is never reused.",
+    )
+    parser.add_argument("--group", required=True, help=f"Name of the group: {NAME_RULE}.")
+    _add_addresses(parser, required=True)
 
-    one = commands.add_parser(
+    parser = add_command(
+        commands,
         "invite",
-        help="a token with which one station may join the group",
-        description="Print a token with which one station may join the group. Whoever has it may use it: pass it on as "
-        "you would a password. The station must run.",
-        epilog="example: mss-station invite /var/lib/s1 --valid 2h",
+        invite,
+        "Print a token that lets one station join the group.",
+        "Anyone who has the token can use it, so treat it like a password.",
+        example="/var/lib/s1 --valid 2h",
+        directory=RUNNING_STATION,
     )
-    one.add_argument("dir", type=Path, metavar="DIR")
-    one.add_argument("--valid", default=format_number(VALID, DURATIONS), metavar="TIME", help="1min to 7d (1h)")
-    one.add_argument("--json", action="store_true", help="for a program")
-    one.set_defaults(action=invite)
+    parser.add_argument(
+        "--valid",
+        default=format_number(VALID, DURATIONS),
+        metavar="TIME",
+        help="Lifetime of the token, a duration from 1min to 7d (default %(default)s).",
+    )
 
-    one = commands.add_parser(
+    parser = add_command(
+        commands,
         "join",
-        help="make a station that belongs to the group of a token",
-        description="Make a station that belongs to the group of a token. Every station of the group must confirm; who "
-        "is waited for is told. If it is interrupted, give the same command again.",
-        epilog="example: mss-station join /var/lib/s2 - --id s2 --hosts tcp://10.0.0.2:7001"
-        f" --stations tcp://10.0.0.2:7002 < token; {CODES}",
+        join_group,
+        "Create a station that joins an existing group.",
+        "Every station of the group must confirm the join; the command reports which ones it is waiting for. If it is "
+        "interrupted, run the same command again.\n\n"
+        "Exit codes: 0 joined; 2 usage error or malformed token; 3 not joined, with the reason on the last line.",
+        example="/var/lib/s2 - --id s2 --hosts 10.0.0.2:7001 --stations 10.0.0.2:7002 < token",
+        directory="Directory for the new station. It is created if necessary.",
+        json=None,
     )
-    one.add_argument("dir", type=Path, metavar="DIR")
-    one.add_argument("token", metavar="TOKEN", help="of mss-station invite; - reads it from standard input")
-    one.add_argument("--id")
-    _add_addresses(one, required=False)
-    one.add_argument(
+    parser.add_argument("token", metavar="TOKEN", help="Token printed by `invite`, or - to read it from standard input.")
+    parser.add_argument("--id", help=f"Id of the station: {NAME_RULE}. Required without --rejoin.")
+    _add_addresses(parser, required=False)
+    parser.add_argument(
         "--rejoin",
         action="store_true",
-        help="DIR is a station that its group has given up (stations retire --lost): make another of it, at the same "
-        "endpoints, under --id or the next id (s2.2 for s2)",
+        help="Reuse the directory and addresses of a station that was declared lost. The new station's id is --id or, "
+        "by default, the next in sequence (s2.2 after s2).",
     )
-    one.set_defaults(action=join_group)
 
-    keys = commands.add_parser("keys", help="the keys of a station")
-    one = keys.add_subparsers(title="commands", required=True).add_parser(
+    parser = add_command(
+        add_group(commands, "keys", "Manage the keys of a station."),
         "rotate",
-        help="other keys, without a break",
-        description="Make other keys for the links between stations and for signatures. They take over when every "
-        "station of the group lets them in; mss-station status names those that are waited for.",
-        epilog="example: mss-station keys rotate /var/lib/s1",
+        rotate,
+        "Replace the station's link and signing keys without interrupting service.",
+        "The new keys take effect once every station of the group accepts them. `status` lists the stations that have "
+        "not yet done so.",
+        example="/var/lib/s1",
     )
-    one.add_argument("dir", type=Path, metavar="DIR")
-    one.add_argument(
+    parser.add_argument(
         "--hosts",
         action="store_true",
-        help="the key for hosts instead, at once: a host that knows only this station needs a new credential",
+        help="Replace the key that the station presents to hosts instead, with immediate effect. A host that knows "
+        "only this station then needs a new credential.",
     )
-    one.add_argument("--json", action="store_true", help="for a program")
-    one.set_defaults(action=rotate)
 
 
 def _add_addresses(parser: argparse.ArgumentParser, *, required: bool) -> None:
-    group = parser.add_argument_group("addresses", "ENDPOINT is HOST:PORT or [IPV6]:PORT, with or without tcp://")
-    group.add_argument("--hosts", required=required, metavar="ENDPOINT", help="where hosts reach it")
-    group.add_argument("--stations", required=required, metavar="ENDPOINT", help="where other stations reach it")
+    group = parser.add_argument_group("addresses", "ENDPOINT is HOST:PORT or [IPV6]:PORT, with or without tcp://.")
+    group.add_argument("--hosts", required=required, metavar="ENDPOINT", help="Address that hosts connect to.")
+    group.add_argument(
+        "--stations", required=required, metavar="ENDPOINT", help="Address that other stations connect to."
+    )
     for role in ("hosts", "stations"):
         group.add_argument(
             f"--bind-{role}",
             metavar="ENDPOINT",
-            help=f"where it listens, if not at --{role} (NAT, container); '*:PORT' means all local addresses",
+            help=f"Address to listen on for {role}, if it differs from --{role} (NAT, container). '*:PORT' means all "
+            "local addresses.",
         )
 
 
@@ -121,7 +137,7 @@ def _addresses(options: argparse.Namespace) -> tuple[str, str, dict[str, str]]:
 
 
 def init(options: argparse.Namespace) -> str:
-    """Make the directory of a group's first station."""
+    """Create the directory of a group's first station."""
     directory: Path = options.dir
     hosts, stations, binds = _addresses(options)
     config = create_station(
@@ -134,11 +150,11 @@ def init(options: argparse.Namespace) -> str:
         binds=binds,
     )
     create_first_store(directory, Clock().wall())
-    return f"station {config.info.id} made in {directory}: the first one of group {config.info.group}"
+    return f"created station {config.info.id} in {directory}, the first station of group {config.info.group}"
 
 
 def invite(options: argparse.Namespace) -> str:
-    """A token, alone on its line."""
+    """Return a new invitation token and nothing else, so that the output can be piped to `join`."""
     valid = read_number(options.valid, DURATIONS)
     if valid is None or options.valid.isdigit() or not 60 * SECOND <= valid <= VALID_MAX:
         raise UsageError(f"--valid must be a duration from 1min to 7d (90min, 2h), not {options.valid!r}")
@@ -151,45 +167,44 @@ def invite(options: argparse.Namespace) -> str:
 
 
 def join_group(options: argparse.Namespace) -> str:
-    """Ask the sponsor to be counted in, until it answers."""
+    """Join the group of an invitation token, reporting progress on standard error."""
     directory: Path = options.dir
-    named = (options.id, options.hosts, options.stations)
     if options.rejoin and (options.hosts or options.stations or options.bind_hosts or options.bind_stations):
         raise UsageError("--rejoin keeps the endpoints; change them in station.toml")
-    if not (options.rejoin or all(named)):
+    if not options.rejoin and not (options.id and options.hosts and options.stations):
         raise UsageError("--id, --hosts and --stations are needed, or --rejoin")
-    who = Rejoin(options.id) if options.rejoin else NewStation(options.id, *_addresses(options))
+    station = Rejoin(options.id) if options.rejoin else NewStation(options.id, *_addresses(options))
     token = sys.stdin.read() if options.token == "-" else options.token
     wall = Clock().wall()
-    config = join(
+    info = join(
         directory,
         token,
-        who,
+        station,
         fill=partial(fill, directory, wall=wall),
         wall=wall,
         tell=lambda text: sys.stderr.write(f"{text}\n"),
-    )
-    card = config.info
-    return f"station {card.id} in {directory} is counted in: slot {card.slot} of group {card.group}; start it: run"
+    ).info
+    return f"station {info.id} joined group {info.group} in slot {info.slot}; start it with: mss-station run {directory}"
 
 
 def rotate(options: argparse.Namespace) -> str:
-    """Begin a rotation, or change the key for hosts."""
+    """Begin a rotation of the link and signing keys, or replace the key for hosts."""
     path: Path = options.dir
 
-    def stopped(station: StoppedStation) -> Json:
+    def rotate_offline(station: StoppedStation) -> Json:
         if options.hosts:
             rotation.rotate_hosts(path)
         else:
-            config, _, known = read_configuration(path)
-            rotation.begin(path, wanted_record(path, config.info, known.own_record()))
+            config, _, registry = read_configuration(path)
+            rotation.begin(path, wanted_record(path, config.info, registry.own_record()))
         return {"waits_for": []}
 
-    unknown = f"it is not known whether there are other keys; look with mss-station config history {path} stations/ID"
-    waits_for = apply_change(path, {"command": "keys rotate", "hosts": options.hosts}, stopped, unknown)["waits_for"]
+    if_unanswered = f"the keys may or may not have changed; check with mss-station config history {path} stations/ID"
+    request = {"command": "keys rotate", "hosts": options.hosts}
+    waits_for = apply_change(path, request, rotate_offline, if_unanswered)["waits_for"]
     if options.json:
         return json.dumps({"waits_for": waits_for})
     if options.hosts:
-        return "hosts that know only the former key of this station cannot attach here without a new credential"
-    named = f"; waiting for {', '.join(waits_for)}" if waits_for else ""
-    return f"new keys are made; they take over when every station lets them in{named}"
+        return "replaced the key for hosts; a host that knows only the old key needs a new credential to attach here"
+    waiting = f"; waiting for {', '.join(waits_for)}" if waits_for else ""
+    return f"created new keys; they take effect when every station accepts them{waiting}"

@@ -1,105 +1,119 @@
-"""`mss-station stations ...`: who belongs to the group, and the end of a membership."""
+"""`mss-station stations`: list the stations of the group, retire one, or declare one lost."""
 
 from __future__ import annotations
 
 import argparse
 import json
-from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.cli.output import columns
+from roamcast.mss_station.admin.client import check_answer
+from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 
-ORDERLY: Final = """\
-Its hosts are sent to the other stations; {heir} takes its place for those that sleep. It must run until that is done:
-then it ends by itself, with exit code 0, and its directory can be removed.
-What it still waits for: mss-station status at {id}. Whether it has ended: mss-station stations list {dir}"""
+# Templates for the output of `retire`, filled in from the station's answer.
+RETIRING: Final = """\
+{id} is being retired; its successor is {heir}.
+Attached hosts move to the other stations, and {heir} takes over the absent ones. Keep {id} running until it exits by
+itself with code 0; then its directory can be removed.
+To see what it is waiting for, run mss-station status at {id}. To see the result: mss-station stations list {dir}"""
+
+NOT_LINKED: Final = """\
+{id} is not linked, so the retirement starts when it runs again. If it never will:
+mss-station stations retire {dir} {id} --lost"""
 
 LOST: Final = """\
-Its hosts are asked what they have when they attach elsewhere: they get the rest once. What {id} alone had is lost: a
-message that it had acknowledged and passed on to nobody (its sender is told), and what waited at {id} for a host that
-was away and was collected elsewhere (the host is told that it has missed messages). Slot {slot} is never used again."""
+{id} is declared lost. Slot {slot} is never reused.
+Its hosts resume at other stations and receive each remaining message once. Messages stored only on {id} are lost.
+Senders get a `lost` receipt; recipients get a `Discontinuity`."""
 
-PARTS: Final = """\
-{id} is the last gateway of two clusters: when it has ended, the group is one flat cluster of all. Set settings/clusters
-anew without it."""
+HOLD_KEPT: Final = """\
+Messages that its hosts may need are kept until they attach elsewhere, or for settings/away-max. To release them now:
+mss-station stations retire {dir} {id} --lost --release"""
 
-WAITED_FOR: Final = """\
-Until its hosts have come, or were away for longer than settings/away-max, messages that they may need are kept. Do not
-wait for them any more: mss-station stations retire {dir} {id} --lost --release"""
+HOLD_RELEASED: Final = "Messages are not kept for its hosts. A host that returns later may get a `Discontinuity`."
 
-RELEASED: Final = "Its hosts are not waited for: those that still come are told that they may have missed messages."
+LAST_GATEWAY: Final = """\
+{id} is the last gateway between two clusters. Once it has left, the group is one flat cluster until you set
+settings/clusters again without it."""
 
 
-def add_parsers(commands: Any) -> None:
-    """Add `stations` to the commands."""
-    stations = commands.add_parser("stations", help="the stations of the group")
-    subcommands = stations.add_subparsers(title="commands", required=True)
-
-    one = subcommands.add_parser(
+def add_parsers(commands: Commands) -> None:
+    """Add the `stations` commands."""
+    group = add_group(commands, "stations", "List and retire the stations of the group.")
+    add_command(
+        group,
         "list",
-        help="all stations that belong to the group, or did",
-        description="All stations that belong to the group, or did. `final`: the end is settled among all others.",
-        epilog="example: mss-station stations list /var/lib/s1 --json",
+        list_stations,
+        "List the current and former stations of the group.",
+        "At a running station the list also shows links and removals. A removal is final once all remaining stations "
+        "agree on the last message of the removed station.",
+        example="/var/lib/s1",
     )
-    one.add_argument("dir", type=Path, metavar="DIR")
-    one.add_argument("--json", action="store_true", help="for a program")
-    one.set_defaults(action=list_stations)
-
-    one = subcommands.add_parser(
+    parser = add_command(
+        group,
         "retire",
-        help="end the membership of a station, in order or because it is lost",
-        description="End the membership of a station: in order, while it runs, or with --lost because it will never "
-        "come back. Say it at any running station of the group.",
-        epilog="example: mss-station stations retire /var/lib/s1 s3 --heir s2",
+        retire,
+        "Remove a station from the group.",
+        "By default the station hands over its hosts and then exits, and nothing is lost. Use --lost for a station "
+        "that will never run again.",
+        example="/var/lib/s1 s3 --heir s2",
+        directory="Directory of any running station of the group.",
     )
-    one.add_argument("dir", type=Path, metavar="DIR", help="of a station that runs")
-    one.add_argument("id", metavar="ID", help="of the station that is to end")
-    one.add_argument("--heir", metavar="ID", help="who takes its place for hosts that sleep (the first one linked)")
-    one.add_argument("--lost", action="store_true", help="it will never come back; what it alone had is gone")
-    one.add_argument("--release", action="store_true", help="with --lost, also later: do not wait for its hosts")
-    one.add_argument("--force", action="store_true", help="with --lost: although it seems to live")
-    one.add_argument("--json", action="store_true", help="for a program")
-    one.set_defaults(action=retire)
+    parser.add_argument("id", metavar="ID", help="Id of the station to remove.")
+    parser.add_argument(
+        "--heir",
+        metavar="ID",
+        help="Successor that takes over the station's absent hosts (default: the first linked station).",
+    )
+    parser.add_argument(
+        "--lost", action="store_true", help="Declare the station lost. Messages stored only on that station are lost."
+    )
+    parser.add_argument(
+        "--release",
+        action="store_true",
+        help="With --lost: stop keeping messages for the station's hosts. Can also be used later, in a second call.",
+    )
+    parser.add_argument("--force", action="store_true", help="With --lost: proceed even if the station is still linked.")
 
 
 # ---- list ----
 
 
 def list_stations(options: argparse.Namespace) -> str:
-    """All stations, with their links and ends as this one sees them if it runs."""
-    config, _, directory = read_configuration(options.dir)
+    """Return a list of all stations, with the state of links and removals if this station is running."""
+    config, _, registry = read_configuration(options.dir)
     try:
         status = ask(options.dir, {"command": "status"})["status"]
     except NotRunning:
         status = None
-    told = [
+    stations = [
         {
-            "id": one.id,
-            "slot": one.slot,
-            "state": one.state,
-            "own": one.id == config.info.id,
-            "heir": one.heir,
-            "hosts": one.hosts,
-            "stations": one.stations,
-            **_seen(one.slot, status),
+            "id": record.id,
+            "slot": record.slot,
+            "state": record.state,
+            "own": record.id == config.info.id,
+            "heir": record.heir,
+            "hosts": record.hosts,
+            "stations": record.stations,
+            **_runtime_fields(record.slot, status),
         }
-        for one in directory.members()
+        for record in registry.members()
     ]
     if options.json:
-        return json.dumps(told, indent=1)
-    rows = [[one["id"], one["slot"], _state(one), _end(one), _link(one), one["hosts"], one["stations"]] for one in told]
-    lines = columns(["station", "slot", "state", "end", "link", "hosts", "stations"], rows)
-    for one in told:
-        lines += [f"{one['id']} waits: {text}" for text in one["obstacles"] or []]
-    return "\n".join(lines).rstrip()
+        return json.dumps(stations, indent=1)
+    headings = ["station", "slot", "state", "removal", "link", "address for hosts", "address for stations"]
+    lines = [format_table(headings, [_row(station) for station in stations])]
+    for station in stations:
+        lines += [f"retirement of {station['id']} waits: {text}" for text in station["obstacles"] or []]
+    return "\n".join(lines)
 
 
-def _seen(slot: int, status: Json | None) -> Json:
-    """What a running station knows of another one; None: it does not run, or that does not apply."""
+def _runtime_fields(slot: int, status: Json | None) -> Json:
+    """Return the fields about `slot` that only a running station knows. Unknown or inapplicable ones are None."""
     if status is None:
         return dict.fromkeys(("linked", "end", "waits_for", "guarded", "obstacles"))
     group = status["group"]
@@ -114,21 +128,23 @@ def _seen(slot: int, status: Json | None) -> Json:
     }
 
 
-def _state(station: Json) -> str:
-    return f"{station['state']}, heir {station['heir']}" if station["heir"] else str(station["state"])
+def _row(station: Json) -> list[object]:
+    state = f"{station['state']}, successor {station['heir']}" if station["heir"] else station["state"]
+    addresses = [station["hosts"], station["stations"]]
+    return [station["id"], station["slot"], state, _removal(station), _link(station), *addresses]
 
 
-def _end(station: Json) -> str:
+def _removal(station: Json) -> str:
     if station["end"] is None:
         return ""
     if station["end"] == "closed":
         return f"not final yet, waits for {', '.join(station['waits_for'])}"
-    return "final, its hosts are waited for" if station["guarded"] else "final"
+    return "final, retention hold for its hosts" if station["guarded"] else "final"
 
 
 def _link(station: Json) -> str:
     if station["own"]:
-        return "this one"
+        return "this station"
     return "" if station["linked"] is None else "linked" if station["linked"] else "not linked"
 
 
@@ -136,11 +152,11 @@ def _link(station: Json) -> str:
 
 
 def retire(options: argparse.Namespace) -> str:
-    """End the membership of a station."""
+    """Start the retirement of a station, or declare it lost."""
     if options.lost and options.heir is not None:
-        raise UsageError("a lost station has no heir: its hosts are asked themselves")
+        raise UsageError("--heir cannot be used with --lost: a lost station has no successor")
     if not options.lost and (options.release or options.force):
-        raise UsageError("--release and --force go with --lost")
+        raise UsageError("--release and --force require --lost")
     request = {
         "command": "stations retire",
         "id": options.id,
@@ -150,26 +166,15 @@ def retire(options: argparse.Namespace) -> str:
         "force": options.force,
     }
     try:
-        answer = ask(options.dir, request)
+        done = check_answer(ask(options.dir, request))["done"]
     except NotRunning as error:
-        raise Error(f"{error}; say it at a station of the group that runs") from None
-    if not answer["ok"]:
-        raise (UsageError if answer.get("wrong_use") else Error)(answer["error"])
-    done = answer["done"]
+        raise Error(f"{error}; run this command at a running station of the group") from None
     if options.json:
         return json.dumps(done)
-    lines = _told_lost(done) if options.lost else _told_orderly(done)
+    if options.lost:
+        templates = [LOST, HOLD_RELEASED if done["released"] else HOLD_KEPT]
+    else:
+        templates = [RETIRING] if done["linked"] else [RETIRING, NOT_LINKED]
     if done["parts"]:
-        lines.append(PARTS)
-    return "\n".join(lines).format(**done, dir=options.dir)
-
-
-def _told_orderly(done: Json) -> list[str]:
-    lines = ["{id} is being retired; its heir is {heir}.", ORDERLY]
-    if not done["linked"]:
-        lines.append("{id} is not linked: it begins when it runs. If it never will: stations retire {dir} {id} --lost")
-    return lines
-
-
-def _told_lost(done: Json) -> list[str]:
-    return ["{id} is given up as lost.", LOST, RELEASED if done["released"] else WAITED_FOR]
+        templates.append(LAST_GATEWAY)
+    return "\n".join(templates).format(**done, dir=options.dir)

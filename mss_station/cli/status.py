@@ -1,207 +1,312 @@
-"""Format the status of a station for a terminal."""
+"""`mss-station status`: fetch the status of a running station and format it for a terminal."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from datetime import UTC, datetime
+import argparse
+import json
+from collections.abc import Iterator
 from typing import Final
 
-from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.cli.output import columns
-from roamcast.mss_station.services import clusters
-from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
+from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
+from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.transport.plain_text import printable
 
 ROWS_SHOWN: Final = 40
+"""The most rows of a table, or lines of a list, in the text form. `--json` is complete."""
 
-
-def table(status: Json) -> str:
-    """The status as a person reads it."""
-    station, store = status["station"], status["store"]
-    names = {one["slot"]: one["id"] for one in (*status["group"]["ended"], *status["links"], station)}
-    failed = {f"{domain}: {why}": n for domain, whys in status["handshakes_failed"].items() for why, n in whys.items()}
-    publishes = f", publishes at port {station['publishes_at']}" if station["publishes_at"] else ""
-    lines = [
-        f"station {station['id']} (slot {station['slot']}) of group {station['group']}, start {station['starts']}, "
-        f"process {station['process']}",
-        printable(f"hosts at {station['hosts']}, stations at {station['stations']}{publishes}"),
-        f"messages of hosts: {'taken' if status['uplinks'] == 'open' else 'not taken: ' + status['uplinks']}",
-        f"position {status['position']}, {status['rows']} rows of {_bytes(status['row_bytes'])} in the log"
-        + _held(status, names),
-        *_lean(status),
-        f"store {store['state']}: {_bytes(store['log_bytes'])}, log {_bytes(store['wal_bytes'])}, "
-        f"{_bytes(store['free_bytes'])} free, commit p99 {store['commit_p99_ms']} ms",
-        *_delivery_log(status["log"]),
-        _oldest(status["oldest_undelivered"], names),
-        *_configuration(status["configuration"]),
-        _topics(status["topics"]),
-        *_live(status),
-        *_mail(status["mail"]),
-        *_group(status["group"]),
-        *clusters.lines(status["clusters"]),
-        *_joins(status),
-        "",
-        *_table(
-            ["link", "state", "heard", "starts", "by PUB/SUB", "remark"],
-            [
-                [
-                    f"{link['id']} ({link['slot']})",
-                    "linked" if link["linked"] else "not linked",
-                    "never" if link["heard_s"] is None else f"{link['heard_s']:.1f} s ago",
-                    link["starts"],
-                    _WAYS[link["published_to"], link["published_from"]],
-                    link["refusal"] or link["reason"],
-                ]
-                for link in status["links"]
-            ],
-        ),
-        *_table(
-            ["origin", "stored", "delivered", "waiting", "stable", "known", "dropped to"],
-            [[names.get(s["origin"], s["origin"]), *(s[key] for key in _STREAM_KEYS)] for s in status["streams"]],
-        ),
-        *_table(
-            ["host", "state", "attached", "acknowledged", "sent", "spooled", "away since"],
-            [
-                [
-                    r["host"],
-                    r["state"],
-                    "yes" if r["attached"] else "",
-                    r["acknowledged"],
-                    r["sent"],
-                    f"{r['spooled']} ({_bytes(r['spool_bytes'])})" if r["spooled"] else "",
-                    _time(r["away_since"]),
-                ]
-                for r in status["records"]
-            ],
-        ),
-        *_table(["refused or failed", "count"], [[*pair] for pair in (status["refused_keys"] | failed).items()]),
-        *_table(["counter", "count"], [[*pair] for pair in status["counters"].items()]),
-    ]
-    return "\n".join(lines)
-
-
-def _table(head: list[str], rows: list[list[object]]) -> list[str]:
-    return columns(head, rows, ROWS_SHOWN)
-
-
-_WAYS: Final = {(True, True): "to and from", (True, False): "to", (False, True): "from", (False, False): ""}
+_PUBSUB_DIRECTIONS: Final = {(True, True): "both ways", (True, False): "out", (False, True): "in", (False, False): ""}
 _STREAM_KEYS: Final = ("stored", "delivered", "waiting", "stable", "known", "floor")
 
+Names = dict[int, str]
+"""Station ids by slot."""
 
-def _delivery_log(told: Json) -> list[str]:
-    """Lines on the delivery log and its uploads."""
-    state = f"delivery log: segment {told['segment']}, {told['events']} events, {told['waiting']} wait for the disk"
-    lines = [state + (f"; it cannot be written: {told['problem']}" if told["problem"] else "")]
-    if (upload := told["upload"]) is not None:
+
+def add_parsers(commands: Commands) -> None:
+    """Add the `status` command."""
+    add_command(
+        commands,
+        "status",
+        show_status,
+        "Show the state of a running station.",
+        "The output covers the store, links to peers, hosts, configuration and counters. It contains no keys and no "
+        "message bodies. The exit code is 3 if the station is stopped.",
+        example="/var/lib/s1 --json",
+        directory="Directory of the station.",
+    )
+
+
+def show_status(options: argparse.Namespace) -> str | Result:
+    """Return the status of the station, or a notice with exit code 3 if it is stopped."""
+    if not options.dir.is_dir():
+        raise UsageError(f"there is no directory {options.dir}")
+    if not options.json:
+        check_station_directory(options.dir)
+    try:
+        status = ask(options.dir, {"command": "status"})["status"]
+    except NotRunning as error:
+        return Result(json.dumps({"running": False}) if options.json else f"{error}: stopped", ExitCode.FAILED)
+    return json.dumps({"running": True, **status}, indent=1) if options.json else format_status(status)
+
+
+def format_status(status: Json) -> str:
+    """Return the summary lines, followed by the tables that have rows."""
+    stations = (*status["group"]["ended"], *status["links"], status["station"])
+    names = {station["slot"]: station["id"] for station in stations}
+    summary = [
+        *_station_lines(status),
+        *_message_log_lines(status, names),
+        *_delivery_log_lines(status["log"]),
+        *_configuration_lines(status["configuration"]),
+        _topics_line(status["topics"]),
+        *_live_lines(status),
+        *_mail_lines(status["mail"]),
+        *_membership_lines(status["group"]),
+        *cluster_lines(status["clusters"]),
+        *_pending_change_lines(status),
+    ]
+    tables = [
+        _links_table(status["links"]),
+        _streams_table(status["streams"], names),
+        _hosts_table(status["records"]),
+        _rejections_table(status),
+        format_table(["counter", "count"], list(status["counters"].items()), ROWS_SHOWN),
+    ]
+    return "\n\n".join(["\n".join(summary), *filter(None, tables)])
+
+
+# ---- summary lines ----
+
+
+def _station_lines(status: Json) -> Iterator[str]:
+    station = status["station"]
+    store = status["store"]
+    yield (
+        f"station {station['id']} (slot {station['slot']}) of group {station['group']}, start {station['starts']}, "
+        f"process {station['process']}"
+    )
+    publishes = f", publishes at port {station['publishes_at']}" if station["publishes_at"] else ""
+    yield printable(f"hosts at {station['hosts']}, stations at {station['stations']}{publishes}")
+    uplinks = status["uplinks"]
+    yield "messages from hosts: " + ("accepted" if uplinks == "open" else f"not accepted: {uplinks}")
+    yield (
+        f"store {store['state']}: database {_bytes(store['log_bytes'])}, write-ahead log {_bytes(store['wal_bytes'])}, "
+        f"{_bytes(store['free_bytes'])} free on disk, commit p99 {store['commit_p99_ms']} ms"
+    )
+
+
+def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
+    entries = counted(status["rows"], "entry", "entries")
+    line = f"message log: position {status['position']}, {entries} ({_bytes(status['row_bytes'])})"
+    holder = status["collection_held_by"]
+    if status["rows"] and holder:
+        line += f"; garbage collection waits for {names.get(holder, holder)}"
+    yield line
+    if status["lean_rows"]:
+        yield f"header-only entries: {status['lean_rows']}, bodies requested from peers: {status['bodies_awaited']}"
+    oldest = status["oldest_undelivered"]
+    if oldest is None:
+        yield "no message waits for a causal predecessor"
+        return
+    slot, number = oldest["message"]
+    awaited = oldest["waits_for"]
+    if isinstance(awaited, list | tuple):
+        awaited = f"message {awaited[1]} of {names.get(awaited[0], awaited[0])}"
+    yield f"the oldest undelivered message is {number} of {names.get(slot, slot)}; it waits for {awaited}"
+
+
+def _delivery_log_lines(log: Json) -> Iterator[str]:
+    line = f"delivery log: segment {log['segment']}, {counted(log['events'], 'event')}, {log['waiting']} not written yet"
+    yield line + (f"; it cannot be written: {log['problem']}" if log["problem"] else "")
+    if (upload := log["upload"]) is not None:
         last = f"last upload {upload['last'][:19]}" if upload["last"] else "no upload yet"
         problem = f"; failed: {upload['problem']}" if upload["problem"] else ""
-        lines.append(f"{last}, {upload['waiting']} segments are only here{problem}")
-    return lines
+        yield f"{last}, {counted(upload['waiting'], 'segment')} not uploaded{problem}"
 
 
-def _configuration(told: Json) -> list[str]:
-    """Lines on the configuration that the stations share."""
-    state = [f"configuration: {told['entries'] - told['tombstones']} entries"]
-    state += [f"{sum(told['unsent'].values())} to be told to {', '.join(told['unsent'])}"] if told["unsent"] else []
-    state += (
-        ["no updates are taken: this station was away too long and has met no other since"] if told["stale"] else []
-    )
-    state += [f"{told['found']} set aside (config list DIR --found)"] if told["found"] else []
-    state += [f"{count} refused ({code})" for code, count in told["dropped"].items()]
-    return ["; ".join(state), *(f"fault: {text}" for text in told["faults"][:ROWS_SHOWN])]
+def _configuration_lines(config: Json) -> Iterator[str]:
+    parts = [f"configuration: {counted(config['entries'] - config['tombstones'], 'entry', 'entries')}"]
+    if config["unsent"]:
+        parts.append(f"{sum(config['unsent'].values())} not yet sent to {', '.join(config['unsent'])}")
+    if config["stale"]:
+        parts.append("stale, changes are refused until this station has synchronised with an up-to-date peer")
+    if config["found"]:
+        parts.append(f"{config['found']} in lost+found (config list DIR --found)")
+    parts += [f"{count} refused ({code})" for code, count in config["dropped"].items()]
+    yield "; ".join(parts)
+    yield from (f"fault: {text}" for text in config["faults"][:ROWS_SHOWN])
 
 
-def _topics(told: Json) -> str:
+def _topics_line(topics: Json) -> str:
     return (
-        f"topics: {told['topics']}, {told['last_values']} last values, {told['subscriptions']} subscriptions of hosts "
-        f"attached here, presence {'on' if told['presence'] else 'off'}"
+        f"topics: {topics['topics']}, {counted(topics['last_values'], 'retained message')}, "
+        f"{counted(topics['subscriptions'], 'subscription')} of attached hosts, "
+        f"presence {'on' if topics['presence'] else 'off'}"
     )
 
 
-def _live(status: Json) -> list[str]:
-    """Lines on live messages, once there were any or none are taken."""
-    counts = {**status["live"], **_named(status["counters"], "live_")}
-    taken, given = counts.pop("taken", 0), counts.pop("given", 0)
-    missed = ", ".join(f"{count} {cause}" for cause, count in counts.items())
-    lines = [f"live messages: {taken} taken, {given} given" + (f"; not: {missed}" if missed else "")]
-    refused = status["live_refused"]
-    return [*(lines if taken or given or missed else []), *([f"none are taken: {refused}"] if refused else [])]
+def _live_lines(status: Json) -> Iterator[str]:
+    """Describe live messages, if there have been any or the station refuses them."""
+    counts = dict(status["live"])
+    for name, count in status["counters"].items():
+        if name.startswith("live_"):
+            counts[name.removeprefix("live_")] = count
+    accepted = counts.pop("taken", 0)
+    delivered = counts.pop("given", 0)
+    dropped = ", ".join(f"{count} {cause}" for cause, count in counts.items())
+    if accepted or delivered or dropped:
+        yield f"live messages: {accepted} accepted, {delivered} delivered" + (f"; dropped: {dropped}" if dropped else "")
+    if status["live_refused"]:
+        yield f"live messages are refused: {status['live_refused']}"
 
 
-def _named(counters: Mapping[str, int], prefix: str) -> dict[str, int]:
-    return {name.removeprefix(prefix): count for name, count in counters.items() if name.startswith(prefix)}
-
-
-def _mail(told: Json) -> list[str]:
-    """Lines on station mail."""
-    inbox, held, limits = told["inbox"], told["held"], told["limits"]
-    read = f"read by {told['reader']}" if told["reader"] else "nobody reads"
-    lines = [
-        f"station mail: {told['sent']} sent, {inbox['delivered']} delivered, {inbox['mails']} "
-        f"({_bytes(inbox['bytes'])} of {_bytes(limits['inbox_bytes'])}) not taken yet, {read}"
-    ]
+def _mail_lines(mail: Json) -> Iterator[str]:
+    inbox = mail["inbox"]
+    held = mail["held"]
+    limits = mail["limits"]
+    reader = f"read by {mail['reader']}" if mail["reader"] else "no reader"
+    yield (
+        f"station mail: {mail['sent']} sent, {inbox['delivered']} delivered, {inbox['mails']} unread "
+        f"({_bytes(inbox['bytes'])} of {_bytes(limits['inbox_bytes'])}), {reader}"
+    )
     if held["mails"]:
-        lines.append(f"{held['mails']} mails ({_bytes(held['bytes'])}) wait here for others that come before them")
-    if told["postponed"]:
-        lines.append(f"{told['postponed']} times a mail was left with its sender for want of room")
-    for one in told["waiting"]:
-        size = f"{_bytes(one['bytes'])} of {_bytes(limits['mail_bytes'])}"
-        lines.append(f"{one['mails']} mails ({size}) wait for {one['station']}, the oldest since {_time(one['since'])}")
-    lines += [f"{count} mails to {station} are lost, for it has ended" for station, count in told["lost"].items()]
+        yield f"station mail waiting for causal predecessors: {held['mails']} ({_bytes(held['bytes'])})"
+    if mail["postponed"]:
+        yield f"station mail postponed because the inbox was full: {counted(mail['postponed'], 'time')}"
+    for queue in mail["waiting"]:
+        size = f"{_bytes(queue['bytes'])} of {_bytes(limits['mail_bytes'])}"
+        since = format_time(queue["since"])
+        yield f"station mail pending for {queue['station']}: {queue['mails']} ({size}), the oldest since {since}"
+    for station, count in mail["lost"].items():
+        yield f"station mail lost because {station} left the group: {count}"
+
+
+def _membership_lines(group: Json) -> Iterator[str]:
+    if joining := group["joining"]:
+        copied = counted(joining["rows"], "log entry", "log entries")
+        yield f"joining: {copied} copied from {joining['sponsor']} so far; hosts cannot attach yet"
+    elif retiring := group["retiring"]:
+        stage = "handing over the records of absent hosts" if retiring["handing"] else "moving hosts to other stations"
+        yield f"retiring, successor {retiring['heir']}: {stage}"
+        yield from (f"retirement waits: {text}" for text in retiring["obstacles"][:ROWS_SHOWN])
+    elif not group["serving"]:
+        yield "hosts cannot attach yet: not every station has confirmed this station as a member"
+    for station, count in group["held"].items():
+        yield f"holding {counted(count, 'host')} as the successor of {station}"
+    yield from map(_former_member_line, group["ended"])
+
+
+def _former_member_line(ended: Json) -> str:
+    state = f"retired, successor {ended['heir']}" if ended["heir"] else "lost"
+    line = f"{ended['id']} (slot {ended['slot']}): {state}"
+    if ended["cut"] is None:
+        return f"{line}, not final yet, waits for {', '.join(ended['waits_for'])}"
+    line += f", final: its last message is number {ended['cut']}"
+    if ended["guarded"]:
+        line += "; retention hold for its hosts" + (", being released" if ended["released"] else "")
+    return line
+
+
+def _pending_change_lines(status: Json) -> Iterator[str]:
+    """Describe invitations, joins and a key rotation that are in progress."""
+    for invitation in status["invitations"]:
+        yield f"invitation {'used' if invitation['used'] else 'open'}, until {invitation['until']}"
+    for joining in status["newcomers"]:
+        yield f"{joining['id']} is joining, waits for {', '.join(joining['waits_for'])}"
+    if (awaited := status["rotation_waits_for"]) is not None:
+        yield f"key rotation waits for {', '.join(awaited) or 'no station'}"
+
+
+# ---- clusters ----
+
+
+def cluster_lines(clusters: Json | None) -> list[str]:
+    """Describe the station's role, each cluster, its gateways, and alarms. A flat group (None) has no lines."""
+    if clusters is None:
+        return []
+    role = "" if clusters["role"] == "station" else f"a {clusters['role']} "
+    active = ", and has taken over" if clusters["role"] == "standby" and clusters["forwards"] else ""
+    unused = "not in use, see the alarm; by the setting " if clusters["parted"] else ""
+    lines = [f"clusters: {unused}this station is {role}in {' and '.join(clusters['own'])}{active}"]
+    for cluster in clusters["clusters"]:
+        members = f"cluster {cluster['name']}: {', '.join(cluster['stations'])}"
+        lines.append("; ".join([members, *map(_lag, cluster["behind"])]))
+    lines += [_gateways_line(joint) for joint in clusters["joints"] if joint["gateways"]]
+    lines += [_beyond_line(report) for report in clusters["beyond"] if report["rows"] or report["silent"]]
+    lines += [
+        f"alarm: {' and '.join(pair)} have no gateway left: the group is one flat cluster until settings/clusters is "
+        "set again"
+        for pair in clusters["parted"]
+    ]
     return lines
 
 
-def _group(told: Json) -> list[str]:
-    """Lines on stations that come and go."""
-    lines = []
-    if told["joining"]:
-        lines.append(f"joining from {told['joining']['sponsor']}: {told['joining']['rows']} rows so far; no hosts yet")
-    elif told["retiring"]:
-        what = "all is with the heir" if told["retiring"]["handing"] else "its hosts move"
-        lines.append(f"retiring, heir {told['retiring']['heir']}: {what}")
-        lines += [f"it waits: {text}" for text in told["retiring"]["obstacles"][:ROWS_SHOWN]]
-    elif not told["serving"]:
-        lines.append("no hosts are taken yet: not every station has said that it counts this one")
-    lines += [f"{count} hosts are held for {id}, whose heir this station is" for id, count in told["held"].items()]
-    return [*lines, *map(_end, told["ended"])]
+def _lag(station: Json) -> str:
+    behind = f"{counted(station['rows'], 'message')} behind" if station["rows"] else ""
+    silent = "" if station["live"] else "silent"
+    return f"{station['station']} is {', '.join(filter(None, [behind, silent]))}"
 
 
-def _joins(status: Json) -> list[str]:
-    """Lines on invitations, on newcomers that are not counted yet, and on new keys that are not in use yet."""
-    invitations, waited_for = status["invitations"], status["rotation_waits_for"]
-    lines = [f"invitation {'used' if one['used'] else 'open'}, until {one['until']}" for one in invitations]
-    lines += [
-        f"{one['id']} asks to be counted in, waits for {', '.join(one['waits_for'])}" for one in status["newcomers"]
+def _gateways_line(joint: Json) -> str:
+    gateways = ", ".join(f"{id} (standby)" if id in joint["standbys"] else id for id in joint["gateways"])
+    state = "all are silent, so stations send to each other directly"
+    if joint["forwards"]:
+        state = f"{joint['forwards']} forwards"
+    return f"between {' and '.join(joint['clusters'])}: {gateways}; {state}"
+
+
+def _beyond_line(report: Json) -> str:
+    behind = f"some stations lack messages, {report['rows']} at most" if report["rows"] else ""
+    silent = f"{', '.join(report['silent'])} silent" if report["silent"] else ""
+    return f"beyond {report['gateway']}: {'; '.join(filter(None, [behind, silent]))}"
+
+
+# ---- tables ----
+
+
+def _links_table(links: list[Json]) -> str:
+    rows = [
+        [
+            f"{link['id']} ({link['slot']})",
+            "linked" if link["linked"] else "not linked",
+            "never" if link["heard_s"] is None else f"{link['heard_s']:.1f} s ago",
+            link["starts"],
+            _PUBSUB_DIRECTIONS[link["published_to"], link["published_from"]],
+            link["refusal"] or link["reason"],
+        ]
+        for link in links
     ]
-    return lines if waited_for is None else [*lines, f"new keys wait for {', '.join(waited_for) or 'nobody'}"]
+    return format_table(["peer", "state", "last frame", "starts", "PUB/SUB", "problem"], rows, ROWS_SHOWN)
 
 
-def _end(ended: Json) -> str:
-    how = f"retired, heir {ended['heir']}" if ended["heir"] else "lost"
-    if ended["cut"] is None:
-        return f"{ended['id']} (slot {ended['slot']}): {how}, not final yet, waits for {', '.join(ended['waits_for'])}"
-    guard = "; what its hosts may need is kept" + (", and is about to go" if ended["released"] else "")
-    kept = guard if ended["guarded"] else ""
-    return f"{ended['id']} (slot {ended['slot']}): {how}, final: its messages end with {ended['cut']}{kept}"
+def _streams_table(streams: list[Json], names: Names) -> str:
+    rows = [[names.get(stream["origin"], stream["origin"]), *(stream[key] for key in _STREAM_KEYS)] for stream in streams]
+    return format_table(["origin", "stored", "delivered", "waiting", "stable", "known", "collected"], rows, ROWS_SHOWN)
 
 
-def _lean(status: Json) -> list[str]:
-    lean, awaited = status["lean_rows"], status["bodies_awaited"]
-    return [f"{lean} of them without their body, which is elsewhere; {awaited} bodies are waited for"] if lean else []
+def _hosts_table(records: list[Json]) -> str:
+    rows = [
+        [
+            record["host"],
+            record["state"],
+            "yes" if record["attached"] else "",
+            record["acknowledged"],
+            record["sent"],
+            f"{record['spooled']} ({_bytes(record['spool_bytes'])})" if record["spooled"] else "",
+            format_time(record["away_since"]),
+        ]
+        for record in records
+    ]
+    headings = ["host", "custody", "attached", "acknowledged", "sent", "spooled", "away since (UTC)"]
+    return format_table(headings, rows, ROWS_SHOWN)
 
 
-def _held(status: Json, names: dict[int, str]) -> str:
-    held_by = status["collection_held_by"]
-    return f"; collection is held back by {names.get(held_by, held_by)}" if status["rows"] and held_by else ""
-
-
-def _oldest(oldest: Json | None, names: dict[int, str]) -> str:
-    if oldest is None:
-        return "no message waits for another"
-    slot, n = oldest["message"]
-    waits = oldest["waits_for"]
-    what = f"message {waits[1]} of {names.get(waits[0], waits[0])}" if isinstance(waits, (list, tuple)) else str(waits)
-    return f"the oldest undelivered message is {n} of {names.get(slot, slot)}; it waits for {what}"
+def _rejections_table(status: Json) -> str:
+    counts = dict(status["refused_keys"])
+    for domain, reasons in status["handshakes_failed"].items():
+        counts |= {f"{domain}: {reason}": count for reason, count in reasons.items()}
+    return format_table(["refused keys and failed handshakes", "count"], list(counts.items()), ROWS_SHOWN)
 
 
 def _bytes(count: int | None) -> str:
@@ -212,7 +317,3 @@ def _bytes(count: int | None) -> str:
             return f"{count} {unit}"
         count //= 1_024
     return f"{count} GiB"
-
-
-def _time(wall: int) -> str:
-    return datetime.fromtimestamp(wall / SECOND, UTC).strftime("%Y-%m-%d %H:%M:%S") if wall else ""

@@ -1,237 +1,259 @@
-"""`mss-station topics ...` and `mss-station groups ...`: what hosts may talk on, who may send, and who may receive."""
+"""`mss-station topics` and `groups`: manage topics, their permissions, and groups of hosts."""
 
 from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.admin.client import apply_change
-from roamcast.mss_station.cli.config import ARRIVES
-from roamcast.mss_station.cli.output import columns
+from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config import topic_schema
+from roamcast.mss_station.config.settings import AT_ONCE
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.text import shown
 from roamcast.mss_station.config.topic_schema import PERMISSIONS, RECEIVE, SEND, format_names, split_names
-from roamcast.mss_station.config.topics import TopicRegistry
-from roamcast.mss_station.config.updates import WriteOutcome, describe_overridden, read_outcome
+from roamcast.mss_station.config.updates import describe_overridden, read_outcome
 from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
 
-RIGHTS_EXPLAINED: Final = (
-    "A right without a list is everybody's: '*'. A list says who may, never who may not; it holds names of hosts, '@' "
-    "and the name of a group, or '*' for every host, also those enrolled later. A name that nobody has yet counts once "
-    "somebody has it."
+LISTS_EXPLAINED: Final = (
+    "A permission list contains host names, groups (@NAME), or '*' for all current and future hosts. Lists only allow; "
+    "there are no deny lists. Without a list, every host has the permission. An unknown name takes effect once a host "
+    "or group has that name."
 )
-GRANT: Final = (
-    "More hosts or groups may. As long as everybody may, this is refused, for nothing would change: with --only "
-    "nobody may but those named, whoever could before. '*' gives the right back to everybody."
-)
-REVOKE: Final = (
-    "Hosts or groups may not any more. What they are subscribed to ends at every station as soon as it learns of it; "
-    "what has been given cannot be taken back. Who has the right through a group keeps it, so that is refused: see "
-    "groups drop. So is taking it from one while everybody has it: first say who may, with topics grant --only. '*' "
-    "leaves nobody."
-)
-Add = Callable[..., Any]
 
 
-def add_parsers(commands: Any) -> None:
-    """Add `topics` and `groups` to the commands."""
-    _add_topics(_adder(commands, "topics", "what hosts may talk on, and who may"))
-    _add_groups(_adder(commands, "groups", "hosts that lists of rights name together"))
+def add_parsers(commands: Commands) -> None:
+    """Add the `topics` and `groups` commands."""
+    _add_topic_commands(add_group(commands, "topics", "Manage topics and their permissions."))
+    _add_group_commands(add_group(commands, "groups", "Manage groups of hosts for permission lists."))
 
 
-def _adder(commands: Any, group: str, about: str) -> Add:
-    parsers = commands.add_parser(group, help=about).add_subparsers(title="commands", required=True)
-
-    def add(name: str, action: Callable[[argparse.Namespace], str], about: str, example: str, more: str = "") -> Any:
-        one = parsers.add_parser(
-            name,
-            help=about,
-            description=f"{about[:1].upper()}{about[1:]}. {more}",
-            epilog=f"example: mss-station {group} {name} /var/lib/s1 {example}",
+def _add_topic_commands(commands: Commands) -> None:
+    parser = add_command(
+        commands, "add", add_topic, "Create a topic.", LISTS_EXPLAINED, example="/var/lib/s1 weather --send @crew,ann"
+    )
+    parser.add_argument("name", metavar="TOPIC", help="Name of the topic: up to 64 letters, digits, '.', '_' or '-'.")
+    for permission in PERMISSIONS:
+        parser.add_argument(
+            f"--{permission}",
+            metavar="LIST",
+            help=f"Comma-separated hosts and groups that may {permission}, or '' for none (default '*').",
         )
-        one.add_argument("dir", type=Path, metavar="DIR")
-        one.add_argument("--json", action="store_true", help="for a program")
-        one.set_defaults(action=action)
-        return one
 
-    return add
+    add_command(
+        commands,
+        "list",
+        list_topics,
+        "List the topics and their permissions.",
+        "At a running station the list also shows retained messages and local subscribers.",
+        example="/var/lib/s1",
+    )
+
+    parser = add_command(
+        commands,
+        "grant",
+        grant,
+        "Grant a permission on a topic.",
+        "While every host has the permission, a grant would change nothing and is refused; use --only to restrict the "
+        f"topic. Granting '*' opens it to every host again.\n\n{LISTS_EXPLAINED}",
+        example="/var/lib/s1 weather receive ann @crew",
+    )
+    _add_permission_arguments(parser)
+    parser.add_argument("--only", action="store_true", help="Replace the list instead of extending it.")
+
+    parser = add_command(
+        commands,
+        "revoke",
+        revoke,
+        "Revoke a permission on a topic.",
+        "Affected subscriptions end at each station when it receives the change. Delivered messages are not recalled. "
+        "Revoking '*' empties the list.\n\n"
+        "The command is refused for a host that has the permission through a group (use `groups drop`), and while "
+        f"every host has it (use `topics grant --only` first).\n\n{LISTS_EXPLAINED}",
+        example="/var/lib/s1 weather receive ann @crew",
+    )
+    _add_permission_arguments(parser)
+
+    parser = add_command(
+        commands,
+        "remove",
+        remove,
+        "Delete a topic with its permissions and its retained message.",
+        "All subscriptions end. A topic that is later created under the same name is a new topic.",
+        example="/var/lib/s1 weather",
+    )
+    parser.add_argument("name", metavar="TOPIC", help="Name of the topic.")
 
 
-def _add_topics(add: Add) -> None:
-    one = add("add", add_topic, "make a topic", "weather --send @stations,ann", RIGHTS_EXPLAINED)
-    one.add_argument("name", metavar="TOPIC", help="letters, digits, '.', '_', '-'; at most 64")
-    for right in PERMISSIONS:
-        one.add_argument(
-            f"--{right}", metavar="LIST", help="names with commas between them; '': nobody; not given: '*'"
-        )
-    add("list", list_topics, "all topics, who may, and what the station knows of them if it runs", "--json")
-    for name, action, about, more in (
-        ("grant", grant, "give a right on a topic", GRANT),
-        ("revoke", revoke, "take a right on a topic back", REVOKE),
+def _add_permission_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="TOPIC", help="Name of the topic.")
+    parser.add_argument("permission", choices=PERMISSIONS, help="Permission to change.")
+    parser.add_argument("names", metavar="WHO", nargs="+", help="Host names, groups (@NAME), or '*' for every host.")
+
+
+def _add_group_commands(commands: Commands) -> None:
+    for name, summary, details in (
+        ("set", "Replace the hosts of a group, or create the group.", "Without hosts, the group is empty."),
+        ("add", "Add hosts to a group.", "The group is created if it does not exist."),
+        ("drop", "Remove hosts from a group.", "They lose the permissions that they had only through the group."),
     ):
-        one = add(name, action, about, f"weather {RECEIVE} ann @crew", f"{more} {RIGHTS_EXPLAINED}")
-        one.add_argument("name", metavar="TOPIC")
-        one.add_argument("right", choices=PERMISSIONS)
-        one.add_argument("who", metavar="WHO", nargs="+", help="a host, '@' and a group, or '*'")
-        if action is grant:
-            one.add_argument("--only", action="store_true", help="these and nobody else")
-    more = "A topic of that name that is added later is another one: nobody is subscribed to it, it has no last value."
-    one = add("remove", remove, "delete a topic, its rights and its last value", "weather", more)
-    one.add_argument("name", metavar="TOPIC")
+        action = partial(change_group, f"groups {name}")
+        parser = add_command(commands, name, action, summary, details, example="/var/lib/s1 crew ann bob")
+        parser.add_argument("name", metavar="GROUP", help="Name of the group.")
+        parser.add_argument("hosts", metavar="HOST", nargs="*" if name == "set" else "+", help="Names of hosts.")
 
+    parser = add_command(
+        commands,
+        "delete",
+        delete_group,
+        "Delete a group.",
+        "In permission lists that name it, the group then matches no host.",
+        example="/var/lib/s1 crew",
+    )
+    parser.add_argument("name", metavar="GROUP", help="Name of the group.")
 
-def _add_groups(add: Add) -> None:
-    for name, about, example, more in (
-        ("set", "a group has these hosts, and no others", "crew ann bob", "Without a host it has none."),
-        ("add", "a group has these hosts, too", "crew ann", "It is made if there is none of that name."),
-        ("drop", "a group has these hosts no more", "crew ann", "They lose at once what they may only as its hosts."),
-    ):
-        one = add(name, _group_action(f"groups {name}"), about, example, more)
-        one.add_argument("name", metavar="GROUP")
-        one.add_argument("hosts", metavar="HOST", nargs="*" if name == "set" else "+")
-    more = "Where a list names it, it stands for nobody."
-    add("delete", _group_action("groups delete"), "delete a group", "crew", more).add_argument("name", metavar="GROUP")
-    add("list", list_groups, "all groups with their hosts", "--json")
+    add_command(commands, "list", list_groups, "List the groups and their hosts.", example="/var/lib/s1")
 
 
 # ---- reading ----
 
 
 def list_topics(options: argparse.Namespace) -> str:
-    """All topics."""
-    _, _, directory = read_configuration(options.dir)
-    book, live = directory.topic_registry, _live(options.dir)
-    topics = []
-    for name in book.names():
-        who = {right: book.permitted(name, right) for right in PERMISSIONS}
-        lists = {right: None if names is None else list(names) for right, names in who.items()}
-        topics.append({"name": name, **lists, **(live or {}).get(name, {})})
+    """Return a list of all topics."""
+    _, _, registry = read_configuration(options.dir)
+    activity = _topic_activity(options.dir)
+    topics: list[Json] = []
+    for name in registry.topic_registry.names():
+        lists = {permission: registry.topic_registry.permitted(name, permission) for permission in PERMISSIONS}
+        topics.append({"name": name, **lists, **(activity or {}).get(name, {})})
     if options.json:
         return json.dumps(topics, indent=1)
-    head = ["topic", "may send", "may receive"]
+    headings = ["topic", "may send", "may receive"]
     rows = [[topic["name"], format_names(topic[SEND]), format_names(topic[RECEIVE])] for topic in topics]
-    if live is not None:
-        head += ["last value of (UTC)", "subscribed here"]
+    if activity is not None:
+        headings += ["retained message (UTC)", "subscribers here"]
         for topic, row in zip(topics, rows, strict=True):
             row += [topic.get("last_value") or "", topic.get("subscribers", "")]
-    presence = "on: topics $presence/<host>" if directory.topics().presence else "off (settings/presence)"
-    stopped = [] if live is not None else ["the station does not run: last values and subscriptions are not shown"]
-    return "\n".join([*(columns(head, rows) or ["no topics", ""]), f"presence is {presence}", *stopped])
+    presence = "on: topics $presence/<host>" if registry.topics().presence else "off (settings/presence)"
+    lines = [format_table(headings, rows) or "no topics", "", f"presence is {presence}"]
+    if activity is None:
+        lines.append("the station is stopped: retained messages and subscribers are not shown")
+    return "\n".join(lines)
 
 
-def _live(path: Path) -> Json | None:
-    """What the running station says of its topics; None: it does not run."""
+def _topic_activity(path: Path) -> Json | None:
+    """Return the retained message time and subscriber count by topic, or None if the station is stopped."""
     try:
         answer = ask(path, {"command": "topics"})
     except NotRunning:
         return None
     if not answer["ok"]:
         raise ControlError(answer["error"])
-    found: Json = answer["topics"]
-    return found
+    activity: Json = answer["topics"]
+    return activity
 
 
 def list_groups(options: argparse.Namespace) -> str:
-    """All groups."""
-    groups = read_configuration(options.dir)[2].topic_registry.groups()
+    """Return a list of all groups."""
+    _, _, registry = read_configuration(options.dir)
+    groups = registry.topic_registry.groups()
     if options.json:
-        return json.dumps({name: list(hosts) for name, hosts in groups.items()}, indent=1)
+        return json.dumps(groups, indent=1)
     rows = [[name, format_names(hosts)] for name, hosts in groups.items()]
-    return "\n".join(columns(["group", "hosts"], rows)).rstrip() or "no groups"
+    return format_table(["group", "hosts"], rows) or "no groups"
 
 
 # ---- writing ----
 
 
 def add_topic(options: argparse.Namespace) -> str:
-    """Make a topic."""
-    given = {right: getattr(options, right) for right in PERMISSIONS}
-    lists = {right: None if text is None else split_names(text) for right, text in given.items()}
-    return _change(options, {"command": "topics add", "name": options.name, **lists}, f"topic {options.name} is made")
+    """Create a topic."""
+    request: Json = {"command": "topics add", "name": options.name}
+    for permission in PERMISSIONS:
+        text = getattr(options, permission)
+        request[permission] = None if text is None else split_names(text)
+    return _apply(options, request, f"topic {options.name} is created")
 
 
 def grant(options: argparse.Namespace) -> str:
-    """Give a right."""
-    asked = {"right": options.right, "who": _names(options.permitted), "only": options.only}
-    return _change(options, {"command": "topics grant", "name": options.name, **asked}, "")
+    """Grant a permission."""
+    return _apply(options, {"command": "topics grant", **_permission_fields(options), "only": options.only})
 
 
 def revoke(options: argparse.Namespace) -> str:
-    """Take a right back."""
-    asked = {"right": options.right, "who": _names(options.permitted)}
-    return _change(options, {"command": "topics revoke", "name": options.name, **asked}, "")
+    """Revoke a permission."""
+    return _apply(options, {"command": "topics revoke", **_permission_fields(options)})
 
 
 def remove(options: argparse.Namespace) -> str:
     """Delete a topic."""
-    asked = {"command": "topics remove", "name": options.name}
-    return _change(options, asked, f"topic {options.name} is deleted: every subscription to it ends")
+    request = {"command": "topics remove", "name": options.name}
+    return _apply(options, request, f"topic {options.name} is deleted: every subscription to it ends")
 
 
-def _group_action(command: str) -> Callable[[argparse.Namespace], str]:
-    def act(options: argparse.Namespace) -> str:
-        name = options.name.removeprefix(topic_schema.GROUP_PREFIX)
-        hosts = {"hosts": _names(options.hosts)} if "hosts" in options else {}
-        done = "" if hosts else f"group {name} is deleted: where a list names it, it stands for nobody"
-        return _change(options, {"command": command, "name": name, **hosts}, done)
-
-    return act
+def change_group(command: str, options: argparse.Namespace) -> str:
+    """Set, extend or reduce the hosts of a group, depending on the control request `command`."""
+    name = options.name.removeprefix(topic_schema.GROUP_PREFIX)
+    return _apply(options, {"command": command, "name": name, "hosts": _split_all(options.hosts)})
 
 
-def _names(words: Iterable[str]) -> list[str]:
+def delete_group(options: argparse.Namespace) -> str:
+    """Delete a group."""
+    name = options.name.removeprefix(topic_schema.GROUP_PREFIX)
+    headline = f"group {name} is deleted: in permission lists it matches no host"
+    return _apply(options, {"command": "groups delete", "name": name}, headline)
+
+
+def _permission_fields(options: argparse.Namespace) -> Json:
+    return {"name": options.name, "right": options.permission, "who": _split_all(options.names)}
+
+
+def _split_all(words: Iterable[str]) -> list[str]:
     return [name for word in words for name in split_names(word)]
 
 
-def _change(options: argparse.Namespace, request: Json, done: str) -> str:
-    """Have it done, and tell what that has made, replaced and overruled."""
-    group = request["command"].split()[0]
-    unknown = f"it is not known whether it was taken; look with mss-station {group} list {options.dir}"
-    answer = apply_change(options.dir, request, lambda station: station.updates.topics.perform(request), unknown)
-    written = {key: read_outcome(options.dir, key, Version(*version)) for key, version in answer["versions"].items()}
-    book = read_configuration(options.dir)[2].topic_registry
+def _apply(options: argparse.Namespace, request: Json, headline: str = "") -> str:
+    """Carry out a request, and describe the entries that it wrote, replaced and overrode.
+
+    Without a `headline`, the description shows the new content of each list that was written.
+    """
+    family = request["command"].split()[0]
+    name = request["name"]
+    if_unanswered = f"the change may or may not have been made; check with mss-station {family} list {options.dir}"
+    answer = apply_change(options.dir, request, lambda station: station.updates.topics.perform(request), if_unanswered)
+    outcomes = {key: read_outcome(options.dir, key, Version(*version)) for key, version in answer["versions"].items()}
+    _, _, registry = read_configuration(options.dir)
+    unknown = {key: names for key, names in registry.topic_registry.unknown_names().items() if key in outcomes}
     if options.json:
-        return json.dumps(_described(request["name"], book, written), indent=1)
-    if not written:
-        return "nothing has changed: it was so before"
-    lines = [done] if done else []
+        overridden = {key: list(map(shown, outcome.unseen)) for key, outcome in outcomes.items() if outcome.unseen}
+        report = {"name": name, "written": sorted(outcomes), "unseen": overridden, "lacking": unknown}
+        return json.dumps(report, indent=1)
+    if not outcomes:
+        return "nothing to change"
+    lines = [headline] if headline else []
     if request["command"] == "topics add":
-        lines += [f"{_sentence(key)}: {format_names(who)}" for key, who in _rights(book, request["name"])]
-    for key, one in written.items():
-        is_list = group == "groups" or key.count("/") > 1
-        if is_list and not done:
-            lines += [f"{_sentence(key)}: {shown(one.entry)}", *one.remarks()]
+        for permission in PERMISSIONS:
+            label = _label(topic_schema.permission_key(name, permission))
+            lines.append(f"{label}: {format_names(registry.topic_registry.permitted(name, permission))}")
+    for key, outcome in outcomes.items():
+        is_list = family == "groups" or key.count("/") > 1
+        if is_list and not headline:
+            lines += [f"{_label(key)}: {shown(outcome.entry)}", *outcome.remarks()]
         else:
-            lines += map(describe_overridden, one.unseen)
-    return "\n".join([*lines, *_lacking(book, written), ARRIVES])
+            lines += map(describe_overridden, outcome.unseen)
+    # An unknown name is allowed, but is often a typing error.
+    lines += [f"no such host or group yet: {', '.join(unknown[key])}" for key in outcomes if key in unknown]
+    return "\n".join([*lines, AT_ONCE])
 
 
-def _rights(book: TopicRegistry, name: str) -> Iterator[tuple[str, tuple[str, ...] | None]]:
-    for right in PERMISSIONS:
-        yield topic_schema.permission_key(name, right), book.permitted(name, right)
-
-
-def _sentence(key: str) -> str:
+def _label(key: str) -> str:
     if key.startswith(topic_schema.GROUPS):
         return f"hosts of group {key.removeprefix(topic_schema.GROUPS)}"
-    name, right = topic_schema.split_topic(key)
-    return f"who may {right} on {name}"
-
-
-def _lacking(book: TopicRegistry, written: Iterable[str]) -> list[str]:
-    """Lines on names in the lists just written for which there is nobody; a typing error looks like that."""
-    lacking = book.unknown_names()
-    return [f"nobody has that name yet: {', '.join(lacking[key])}" for key in written if key in lacking]
-
-
-def _described(name: str, book: TopicRegistry, written: dict[str, WriteOutcome]) -> Json:
-    return {
-        "name": name,
-        "written": sorted(written),
-        "unseen": {key: [shown(entry) for entry in one.unseen] for key, one in written.items() if one.unseen},
-        "lacking": {key: list(names) for key, names in book.unknown_names().items() if key in written},
-    }
+    name, permission = topic_schema.split_topic(key)
+    return f"may {permission} on {name}"

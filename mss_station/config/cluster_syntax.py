@@ -1,9 +1,9 @@
-"""The setting `clusters` as people write it.
+"""The syntax of the setting `clusters`.
 
     north: s1 s2 s3 / south: s3 s4 s5 s2 / standbys: s2
 
-One part for each cluster, with the ids of its stations; a station in several is their gateway, unless it stands in the
-part `standbys` too. "" or the word `flat`: one cluster of all.
+Each part names a cluster and the ids of its stations. A station in several clusters is their gateway, or a standby if
+it is also listed in the part `standbys`. An empty text or the word `flat` means one cluster of all stations.
 """
 
 from __future__ import annotations
@@ -21,29 +21,29 @@ STANDBYS: Final = "standbys"
 FLAT: Final = "flat"
 FORM: Final = "north: s1 s2 s3 / south: s2 s3 s4 / standbys: s3"
 CLUSTERS_MAX: Final = 64
-"""What follows from a layout takes time that grows with every two of them: as many as this take some milliseconds."""
+"""Evaluating a layout takes time quadratic in the number of clusters: a few milliseconds at this limit."""
 
 TEXT_BYTES_MAX: Final = LAN_VALUE_BYTES_MAX - 64
 
 
 @dataclass(frozen=True, slots=True)
 class Clusters:
-    """Ids of stations by the name of their cluster, in the order written; none: flat."""
+    """Station ids by cluster name, in the order in which they were written. No parts means a flat group."""
 
     parts: tuple[tuple[str, tuple[str, ...]], ...] = ()
     standbys: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        """As a person writes it; "" for a flat cluster."""
+        """Return the canonical text of the setting, or "" for a flat group."""
         parts = [*self.parts, *([(STANDBYS, self.standbys)] if self.standbys else [])]
         return " / ".join(f"{name}: {' '.join(ids)}" for name, ids in parts)
 
     def ids(self) -> list[str]:
-        """All stations that are named, each once, in the order of the alphabet."""
+        """Return the ids of all named stations, sorted and without duplicates."""
         return sorted({id for _, ids in self.parts for id in ids} | {*self.standbys})
 
     def layout(self, slot_of: Callable[[str], int | None]) -> Layout:
-        """The layout for the cores; a station of which `slot_of` knows no slot is left out."""
+        """Return the layout for the protocol cores, omitting stations for which `slot_of` returns None."""
 
         def slots(ids: Iterable[str]) -> tuple[int, ...]:
             return tuple(slot for slot in map(slot_of, ids) if slot is not None)
@@ -51,12 +51,12 @@ class Clusters:
         return Layout(tuple(slots(ids) for _, ids in self.parts), frozenset(slots(self.standbys)))
 
     def name(self, cluster: int) -> str:
-        """Name of the cluster of this number."""
+        """Return the name of the cluster with this index."""
         return self.parts[cluster][0]
 
 
 def read_clusters(text: str) -> Clusters:
-    """What a person or a station wrote. Raises SchemaError, with what to do about it."""
+    """Parse and validate the setting. Raises SchemaError."""
     if not text.strip() or text.strip() == FLAT:
         return Clusters()
     if len(text.encode()) > TEXT_BYTES_MAX:
@@ -65,38 +65,39 @@ def read_clusters(text: str) -> Clusters:
     for part in text.split("/"):
         name, colon, rest = part.partition(":")
         if not colon:
-            raise SchemaError(f"clusters: {part.strip()!r} names no cluster; write it as {FORM!r}, or {FLAT}")
-        name, ids = name.strip(), tuple(rest.replace(",", " ").split())
+            raise SchemaError(f"clusters: {part.strip()!r} has no cluster name; write it as {FORM!r}, or {FLAT}")
+        name = name.strip()
+        ids = tuple(rest.replace(",", " ").split())
         _check_part(name, ids, parts)
         parts[name] = ids
     standbys = parts.pop(STANDBYS, ())
     clusters = Clusters(tuple(parts.items()), standbys)
-    _check_whole(clusters)
+    _check_layout(clusters)
     return clusters
 
 
-def _check_part(name: str, ids: tuple[str, ...], before: Iterable[str]) -> None:
-    for one in (name, *ids):
-        if not NAME.fullmatch(one):
-            raise SchemaError(f"clusters: {one!r} is no name of a cluster or a station; it must be {NAME_WANTED}")
-    if name in before:
-        raise SchemaError(f"clusters: {name} stands there twice; write its stations in one part")
+def _check_part(name: str, ids: tuple[str, ...], earlier_names: Iterable[str]) -> None:
+    for word in (name, *ids):
+        if not NAME.fullmatch(word):
+            raise SchemaError(f"clusters: {word!r} is not a valid cluster name or station id; it must be {NAME_WANTED}")
+    if name in earlier_names:
+        raise SchemaError(f"clusters: {name} appears twice; list its stations in one part")
     if not ids:
-        raise SchemaError(f"clusters: {name} has no station; name some, or leave it out")
-    for one in ids:
-        if ids.count(one) > 1:
-            raise SchemaError(f"clusters: {one} stands twice in {name}; name it once")
+        raise SchemaError(f"clusters: {name} has no station; add stations or remove the cluster")
+    for word in ids:
+        if ids.count(word) > 1:
+            raise SchemaError(f"clusters: {word} appears twice in {name}; list it once")
 
 
-def _check_whole(clusters: Clusters) -> None:
+def _check_layout(clusters: Clusters) -> None:
     if len(clusters.parts) > CLUSTERS_MAX:
-        raise SchemaError(f"clusters: there are more than {CLUSTERS_MAX}; make fewer and larger ones")
+        raise SchemaError(f"clusters: there are more than {CLUSTERS_MAX} clusters; use fewer and larger ones")
     numbers = {id: number for number, id in enumerate(clusters.ids(), 1)}
     names = {number: id for id, number in numbers.items()}
     named = {id for _, ids in clusters.parts for id in ids}
     for id in clusters.standbys:
         if id not in named:
-            raise SchemaError(f"clusters: {id} is a standby and in no cluster; put it into those of its gateway too")
+            raise SchemaError(f"clusters: {id} is a standby but in no cluster; add it to the clusters of its gateway")
     fault = clusters.layout(numbers.get).fault(names.__getitem__, clusters.name)
     if fault is not None:
         raise SchemaError(f"clusters: {fault}; {_advice(len(clusters.parts))}")
@@ -104,5 +105,5 @@ def _check_whole(clusters: Clusters) -> None:
 
 def _advice(count: int) -> str:
     if count < 2:
-        return f"write it as {FORM!r}, or {FLAT} for one cluster of all"
-    return f"a station in both is their gateway, and stands in {STANDBYS!r} too if it is to take over only"
+        return f"write it as {FORM!r}, or {FLAT} for a single cluster"
+    return f"a station listed in both clusters is their gateway; also list it in {STANDBYS!r} to make it a standby"

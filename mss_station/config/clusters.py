@@ -1,4 +1,4 @@
-"""The clusters of the group as its configuration says them: names of stations become slots as their records arrive."""
+"""The cluster layout: the setting `clusters` with station ids resolved to slots."""
 
 from __future__ import annotations
 
@@ -12,70 +12,71 @@ from roamcast.mss_station.errors import SchemaError
 
 
 class ClusterRegistry:
-    """What the setting `clusters` means now, worked out when it is asked for: stations come entry by entry.
+    """The current meaning of the setting `clusters`, computed lazily because station records arrive one by one.
 
-    A station that has ended keeps its slot, so its name is harmless. One that has no record yet is left out. A layout
-    that cannot be used then is no layout: the group is flat until its record is here or the setting is put right.
+    A station that has left the group keeps its slot, so naming it is harmless. A station without a record is omitted. If
+    that makes the layout invalid, the group is flat until the record arrives or the setting is corrected.
 
     Args:
-        slot_of: slot of a station by its id; None: it is not known.
+        slot_of: Returns the slot for a station id, or None if the station is unknown.
     """
 
     def __init__(self, slot_of: Callable[[str], int | None]) -> None:
         self._slot_of = slot_of
         self._text = ""
-        self._is_due = False
+        self._outdated = False
         self._clusters = Clusters()
         self._layout = Layout()
         self._faults: list[str] = []
 
     def write(self, text: str) -> None:
-        """The setting is this now, which is one that it may have."""
-        self._text, self._is_due = text, True
+        """Set the text of the setting, which must be valid."""
+        self._text = text
+        self._outdated = True
 
     def stations_changed(self) -> bool:
-        """`slot_of` may say something else. Returns whether that matters."""
-        self._is_due = bool(self._text)
-        return self._is_due
+        """Note that `slot_of` may give different results. Return whether the layout may change."""
+        self._outdated = bool(self._text)
+        return self._outdated
 
     @property
     def clusters(self) -> Clusters:
-        """As it was written."""
-        self._work_out()
+        """The parsed setting."""
+        self._refresh()
         return self._clusters
 
     @property
     def layout(self) -> Layout:
-        """As the core is told."""
-        self._work_out()
+        """The layout for the protocol cores."""
+        self._refresh()
         return self._layout
 
     @property
     def faults(self) -> list[str]:
-        """A sentence for each thing that is wrong."""
-        self._work_out()
+        """One message for each problem of the setting."""
+        self._refresh()
         return self._faults
 
-    def _work_out(self) -> None:
-        if not self._is_due:
+    def _refresh(self) -> None:
+        if not self._outdated:
             return
-        self._is_due = False
+        self._outdated = False
         self._clusters = clusters = read_clusters(self._text)
         slots = {id: self._slot_of(id) for id in clusters.ids()}
         names = {slot: id for id, slot in slots.items() if slot is not None}
         unknown = [id for id, slot in slots.items() if slot is None]
-        self._faults = [f"settings/clusters names {id}, of which this station knows nothing yet" for id in unknown]
+        self._faults = [f"settings/clusters names {id}, which this station does not know yet" for id in unknown]
         self._layout = clusters.layout(slots.get)
         if (fault := self._layout.fault(names.__getitem__, clusters.name)) is not None:
             self._layout = Layout()
-            self._faults.append(f"settings/clusters: {fault}; until that is put right there are no clusters")
+            self._faults.append(f"settings/clusters: {fault}; the group is flat until this is corrected")
 
 
 def check_members(text: str, record: Callable[[str], StationRecord | None]) -> None:
-    """Raise SchemaError if a station is named that is no member of the group; `record` finds that of an id."""
+    """Raise SchemaError if the setting names a station that is not a member. `record` looks up a station id."""
     for id in read_clusters(text).ids():
         known = record(id)
         if known is None:
             raise SchemaError(f"clusters: there is no station {id!r}; `mss-station stations list` shows all")
         if known.state in schema.ENDED:
-            raise SchemaError(f"clusters: {id} is {known.state} and no member any more; leave it out")
+            raise SchemaError(f"clusters: {id} is {known.state} and not a member; remove it from the setting")

@@ -1,28 +1,28 @@
-"""`mss-station keys rotate`: new keys for a station that its group and its hosts know by the old ones.
+"""Key rotation for a station that peers and hosts know by its current keys.
 
-A station has a CURVE pair for the links between stations (curve.key), an Ed25519 pair (signing.key), and a CURVE pair
-for hosts (hosts.key; there is no such file until the first rotation: the pair of curve.key serves both).
+A station has a CURVE pair for links between stations (curve.key), an Ed25519 pair (signing.key), and a CURVE pair for
+hosts (hosts.key). Until the first rotation there is no hosts.key, and curve.key serves both purposes.
 
-Between stations. A socket that is bound serves under one key, and peers connect to a key that they know: so they have
-to know the new one before it is used. What is durable when:
+**Link and signing keys.** A listening socket has one key, and peers connect to a key that they know, so every peer must
+learn the new key before it is used. Each step is durable before the next:
 
-1. `begin`: hosts.key keeps the pair that hosts know, next.key holds the new pairs. Nothing has been said yet.
-2. The station's record in the group is put with the keys [new, old], signed with the old one (`announced`). A member
-   that has the record lets both in, and takes signatures by both.
-3. The station waits until every active member lets the new CURVE key in, which it asks them by connecting under it
-   (`key_probes`). It need not remember the answers: after a restart it asks again. A member that is down is waited for
-   until it comes or is retired; until then the old keys are in use, and nobody notices anything.
-4. `switch`: next.key becomes curve.key and signing.key, the secrets of the old ones are gone. If the process ends half
-   way, the next start finishes it (`recover`). Then the sockets take the new key, and the record is put with the new
-   CURVE key alone, signed with the new key; old signing keys stay in it for ever, since what they signed stays good.
-   A peer that was connected under the old key takes the other one that its record of this station had.
+1. `begin` saves the pair that hosts know in hosts.key, and the new pairs in next.key.
+2. The station publishes its record with the keys [new, old], signed with the old key (`announced`). A peer that has
+   this record accepts connections and signatures under both.
+3. The station waits until every active member accepts the new CURVE key, which it tests by connecting with that key
+   (`mss_station/services/key_rotation.py`). After a restart it tests again. It waits for a member that is down until
+   that member returns or is retired; the old keys stay in use meanwhile.
+4. `switch` moves next.key into curve.key and signing.key, which destroys the old secrets. After a crash halfway,
+   `recover` completes the step. The sockets then use the new key, and the record is published with only the new CURVE
+   key, signed with the new signing key. Old signing keys stay in the record so that old signatures remain valid. A peer
+   that was connected under the old key reconnects with the other key in its copy of the record.
 
-Tokens that were given out before step 4 name the old key: who holds one cannot join with it any more.
+Invitation tokens issued before step 4 contain the old key and stop working.
 
-For hosts. The key is in every credential, and a host that knows only this station has no other way to learn a new one:
-so this key stays, unless another one is asked for (`--hosts`, `rotate_hosts`), which is in use at once. From then on a
-host whose credential names the old key cannot attach here until it has a new credential; one that attaches at another
-station is told the new key there, and keeps it while it runs.
+**The key for hosts** is in every credential, and a host that knows only this station cannot learn a new one. It
+therefore changes only on request (`keys rotate --hosts`, `rotate_hosts`), with immediate effect. A host whose
+credential has the old key then needs a new credential to attach here. A host that attaches to another station learns
+the new key there and keeps it while it runs.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from roamcast.mss_station.system.files import (
     pair_text,
     replace_file,
     signing_text,
-    toml_text,
+    dump_toml,
     write_new,
 )
 from roamcast.transport.durable_files import sync_folder
@@ -57,7 +57,7 @@ NEXT_FILE: Final = "next.key"
 
 @dataclass(frozen=True, slots=True)
 class NextKeys:
-    """The pairs that are to take over."""
+    """The key pairs that replace the current ones at the end of a rotation."""
 
     curve: CurveKeys
     signing: Ed25519PrivateKey
@@ -68,36 +68,38 @@ class NextKeys:
         return self.signing.public_key().public_bytes_raw().hex()
 
 
-# ---- between stations ----
+# ---- link and signing keys ----
 
 
 def begin(directory: Path, record: StationRecord) -> NextKeys:
-    """Make the next pairs.
+    """Start a rotation by creating next.key.
 
     Args:
-        record: what the group knows of this station.
+        directory: The station's directory.
+        record: This station's record in the group.
 
     Raises:
-        KeyFileError: a rotation is under way, or the record has no room for another key.
+        KeyFileError: A rotation is in progress, or the record cannot hold another signing key.
     """
     if pending(directory) is not None:
         raise KeyFileError(
-            f"{directory / NEXT_FILE} is there: a rotation is under way; mss-station status names who is waited for"
+            f"{directory / NEXT_FILE} exists: a rotation is in progress; mss-station status shows what it waits for"
         )
     if len(record.signing) >= KEYS_MAX:
         raise KeyFileError(
-            f"{record.id} has had {KEYS_MAX} signing keys, and what they signed must stay good; join the group under a "
-            "new id, then retire this station"
+            f"{record.id} has had {KEYS_MAX} signing keys, which is the limit; add a station with a new id, then "
+            "retire this one"
         )
     keep_host_keys(directory)
-    curve, signing = generate(), Ed25519PrivateKey.generate()
+    curve = generate()
+    signing = Ed25519PrivateKey.generate()
     secrets = {"secret": curve.secret, "signing": signing.private_bytes_raw().hex()}
-    write_new(directory / NEXT_FILE, toml_text({"public": curve.public, **secrets}), 0o600)
+    write_new(directory / NEXT_FILE, dump_toml({"public": curve.public, **secrets}), 0o600)
     return NextKeys(curve, signing)
 
 
 def pending(directory: Path) -> NextKeys | None:
-    """The next pairs, while a rotation is under way. Raises KeyFileError."""
+    """Return the next key pairs, or None if no rotation is in progress. Raises KeyFileError."""
     if not (directory / NEXT_FILE).exists():
         return None
     table = read_table(directory / NEXT_FILE, private=True)
@@ -105,55 +107,57 @@ def pending(directory: Path) -> NextKeys | None:
     return NextKeys(read_keys(table), Ed25519PrivateKey.from_private_bytes(bytes.fromhex(secret)))
 
 
-def announced(record: StationRecord, card: StationInfo, coming: NextKeys | None) -> StationRecord:
-    """What the record of a station must say of its keys, whatever point a rotation is at: compare, and put it.
+def announced(record: StationRecord, info: StationInfo, upcoming: NextKeys | None) -> StationRecord:
+    """Return `record` with the keys that the station must publish at the current step of a rotation.
 
     Args:
-        record: what the group knows of this station.
-        card: with the keys in use.
-        coming: the next pairs, if a rotation is under way.
+        record: This station's record in the group.
+        info: This station, with the keys that are in use.
+        upcoming: The next key pairs, if a rotation is in progress.
     """
-    keys, signing = [card.key], [card.signing_key, *record.signing]
-    if coming is not None:
-        keys, signing = [coming.curve.public, *keys], [coming.signing_key, *signing]
+    keys = [info.key]
+    signing = [info.signing_key, *record.signing]
+    if upcoming is not None:
+        keys.insert(0, upcoming.curve.public)
+        signing.insert(0, upcoming.signing_key)
     return replace(record, keys=tuple(keys), signing=tuple(dict.fromkeys(signing)))
 
 
 def switch(directory: Path) -> None:
-    """Let the next pairs take over, on the disk. Does nothing if there are none. Raises KeyFileError."""
-    coming = pending(directory)
-    if coming is None:
+    """Replace the key files with the next key pairs, if there are any. Raises KeyFileError."""
+    upcoming = pending(directory)
+    if upcoming is None:
         return
-    replace_file(directory / CURVE_FILE, pair_text(coming.curve), 0o600)
-    replace_file(directory / SIGNING_FILE, signing_text(coming.signing), 0o600)
+    replace_file(directory / CURVE_FILE, pair_text(upcoming.curve), 0o600)
+    replace_file(directory / SIGNING_FILE, signing_text(upcoming.signing), 0o600)
     (directory / NEXT_FILE).unlink()
     sync_folder(directory)
 
 
 def recover(directory: Path) -> None:
-    """At every start, before the keys are read: finish a switch that was cut short. Raises KeyFileError."""
-    coming = pending(directory)
-    if coming is not None and _read_pair(directory / CURVE_FILE) == coming.curve:
+    """Complete an interrupted `switch`. Call this at every start, before reading the keys. Raises KeyFileError."""
+    upcoming = pending(directory)
+    if upcoming is not None and _read_pair(directory / CURVE_FILE) == upcoming.curve:
         switch(directory)
 
 
-# ---- for hosts ----
+# ---- the key for hosts ----
 
 
 def read_host_keys(directory: Path) -> CurveKeys:
-    """The pair under which this station serves hosts. Raises KeyFileError."""
+    """Return the key pair that this station presents to hosts. Raises KeyFileError."""
     path = directory / HOSTS_FILE
     return _read_pair(path if path.exists() else directory / CURVE_FILE)
 
 
 def keep_host_keys(directory: Path) -> None:
-    """The pair that hosts know stays theirs, whatever becomes of curve.key. Raises KeyFileError."""
+    """Save the pair that hosts know in hosts.key, so that curve.key can change. Raises KeyFileError."""
     if not (directory / HOSTS_FILE).exists():
         write_new(directory / HOSTS_FILE, pair_text(read_host_keys(directory)), 0o600)
 
 
 def rotate_hosts(directory: Path) -> CurveKeys:
-    """Make a new pair for hosts and return it. Raises KeyFileError."""
+    """Create and return a new key pair for hosts. Raises KeyFileError."""
     keys = generate()
     replace_file(directory / HOSTS_FILE, pair_text(keys), 0o600)
     return keys

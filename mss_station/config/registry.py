@@ -1,11 +1,11 @@
-"""Stations, hosts, topics, settings: what the replicated configuration says, as the station asks it.
+"""The registry of stations, hosts, topics and settings, built from the entries of the replicated configuration.
 
-Every station comes to the same answers, in whatever order the entries arrive: they depend on the entries alone. Where
-two claim what only one may have (two hosts a number or a key, two stations a slot or a key) the one whose name comes
-first in the alphabet has it, and the other one is told as a fault. An entry whose value cannot be read counts as not
-there, one that says who may do something as saying nobody; it is kept, relayed, and told once.
+Its answers depend only on the set of entries, not on their order of arrival, so all stations reach the same answers.
+If two hosts claim the same number or key, or two stations the same slot or key, the name that sorts first wins and the
+other is reported as a fault. An undecodable entry counts as absent, except that an undecodable permission list allows
+no host. Such an entry is still stored and relayed, and is reported once.
 
-What the directory tells the running station: the configuration has changed, and in what.
+Each update returns `Change` objects, on which the running station acts.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from roamcast.mss_station.system.files import StationInfo
 
 @dataclass(frozen=True, slots=True)
 class StationsChanged:
-    """Other peers are active members, or one of them has another key or endpoint. By slot, without this station."""
+    """The active peers, or one of their keys or endpoints, changed. Both tuples are sorted by slot."""
 
     before: tuple[StationInfo, ...]
     after: tuple[StationInfo, ...]
@@ -38,21 +38,21 @@ class StationsChanged:
 
 @dataclass(frozen=True, slots=True)
 class MembersChanged:
-    """The record of some station is another one."""
+    """The record of a station changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnChanged:
-    """The group's record of this station is another one."""
+    """The group's record of this station changed."""
 
     record: StationRecord
     by: str
-    """Id of the station where it was made."""
+    """Id of the station that wrote the record."""
 
 
 @dataclass(frozen=True, slots=True)
 class SettingsChanged:
-    """Other settings hold from now on, since the one of this name is another one."""
+    """The setting `name` changed. `settings` are the new settings of the protocol cores."""
 
     settings: Settings
     name: str
@@ -60,12 +60,12 @@ class SettingsChanged:
 
 @dataclass(frozen=True, slots=True)
 class TopicsChanged:
-    """Topics, permissions, host groups or the presence setting have changed."""
+    """Topics, permissions, host groups or the presence setting changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class LayoutChanged:
-    """`ConfigRegistry.layout` may say something else than before: of clusters, or of which slot a station has."""
+    """`ConfigRegistry.layout` may have changed, because the clusters or the slot of a station did."""
 
 
 Change = HostChange | StationsChanged | MembersChanged | OwnChanged | SettingsChanged | TopicsChanged | LayoutChanged
@@ -75,114 +75,116 @@ T = TypeVar("T")
 
 
 class Directory(Protocol):
-    """What a station asks about its group. Keys are CURVE public keys in Z85."""
+    """The queries that a station makes about its group. Keys are CURVE public keys in Z85."""
 
     def stations(self) -> list[StationInfo]:
-        """All active stations but this one, by slot."""
+        """Return the active peers, sorted by slot."""
 
     def station(self, key: str) -> StationInfo | None:
-        """The active peer that has this key, its newest or an older one."""
+        """Return the active peer whose current or previous key is `key`, or None."""
 
     def peer(self, id: str) -> StationInfo | None:
-        """The active peer of this id."""
+        """Return the active peer with this id, or None."""
 
     def former(self, key: str) -> StationRecord | None:
-        """The station with this key that was retired or is lost."""
+        """Return the retired or lost station with this key, or None."""
 
     def members(self) -> list[StationRecord]:
-        """All stations that there are or were, by slot."""
+        """Return all current and former stations, sorted by slot."""
 
     def hosts(self) -> list[HostRecord]:
-        """All hosts that are not revoked, by number."""
+        """Return the hosts that are not revoked, sorted by number."""
 
     def host(self, key: str) -> HostRecord | None:
-        """The host with this key; None: unknown or revoked."""
+        """Return the host with this key, or None if it is unknown or revoked."""
 
     def named(self, name: str) -> HostRecord | None:
-        """The host of this name; None: unknown or revoked."""
+        """Return the host with this name, or None if it is unknown or revoked."""
 
     def revoked(self) -> list[HostRecord]:
-        """All known hosts that are revoked, by number."""
+        """Return the revoked hosts, sorted by number."""
 
     def settings(self) -> Settings:
-        """The settings of the cores that hold now."""
+        """Return the current settings of the protocol cores."""
 
     def topics(self) -> Topics:
-        """The topics and the rights on them that hold now."""
+        """Return the current topics and their permissions."""
 
     def layout(self) -> Layout:
-        """How the stations are split into clusters now."""
+        """Return the current cluster layout."""
 
 
 class ConfigRegistry:
-    """The directory that the LAN update layer feeds, one entry after the other.
+    """The `Directory` that the LAN update layer updates, one entry at a time.
 
     Args:
-        own: the station that asks; it is not its own peer.
-        entries: what its store holds.
-        former: names of topics, by number, that its store knows to be or have been.
+        own: This station, which is never listed among its peers.
+        entries: The entries in its store, by key.
+        former: The names of current and deleted topics in the store's history, by number.
     """
 
     def __init__(self, own: StationInfo, entries: Mapping[str, Entry], former: Mapping[int, str] | None = None) -> None:
         self._own = own
-        self._seen: dict[str, bytes] = {}
+        self._encoded: dict[str, bytes] = {}
         self._records: dict[str, StationRecord] = {}
         self._peers: tuple[StationInfo, ...] = ()
         self._peers_by_key: dict[str, StationInfo] = {}
         self._former_by_key: dict[str, StationRecord] = {}
         self._shadowed: dict[str, str] = {}
-        """By station id: why its record does not hold."""
-        self._cards = HostRegistry()
-        self.topic_registry = TopicRegistry(self._cards)
-        """Topics, rights and groups as they were written."""
+        """The fault text of each station whose slot or key conflicts, by id."""
+        self._hosts = HostRegistry()
+        self.topic_registry = TopicRegistry(self._hosts)
+        """Topics, permissions and groups by name, as they were written."""
+        self.book = self.topic_registry  # released name
         self._topics = Topics(former=former)
-        self._topics_due = False
+        self._topics_outdated = False
         self.clusters = ClusterRegistry(self._slot_of)
         self._values: dict[str, Plain] = {}
         self._settings = core_settings({})
         self._faults: dict[str, str] = {}
         self._own_by = own.id
-        """Who has written the record of this station."""
+        """Id of the station that wrote this station's record."""
         self.reload(entries)
 
-    # ---- in ----
+    # ---- updates ----
 
     def reload(self, entries: Mapping[str, Entry]) -> list[Change]:
-        """The configuration is `entries` and nothing else."""
+        """Replace the whole configuration with `entries`, and return the changes."""
         changes: list[Change] = []
-        for key in [key for key in self._seen if key not in entries]:
+        for key in [key for key in self._encoded if key not in entries]:
             changes += self.drop(key)
         for entry in entries.values():
             changes += self.apply(entry)
         return changes
 
     def apply(self, entry: Entry) -> list[Change]:
-        """The entry of its key is now this one."""
-        key, value = entry.key, entry.value
+        """Apply the new entry of a key, and return the changes."""
+        key = entry.key
+        value = entry.value
         if value is None:
             return self.drop(key)
-        if self._seen.get(key) == value:
+        if self._encoded.get(key) == value:
             return []
-        self._seen[key] = value
+        self._encoded[key] = value
         if key == schema.station_key(self._own.id):
             self._own_by = entry.version.node
-        return self._take(key, value)
+        return self._dispatch(key, value)
 
     def drop(self, key: str) -> list[Change]:
-        """There is no entry of this key any more, or it is deleted."""
-        return [] if self._seen.pop(key, None) is None else self._take(key, None)
+        """Remove the entry of a key that was deleted or purged, and return the changes."""
+        return [] if self._encoded.pop(key, None) is None else self._dispatch(key, None)
 
-    def _take(self, key: str, value: bytes | None) -> list[Change]:
-        takers = {
-            schema.STATIONS: self._take_station,
-            schema.HOSTS: self._take_host,
-            schema.REVOKED: self._take_revocation,
-            schema.SETTINGS: self._take_setting,
-            topic_schema.TOPICS: self._take_topic,
-            topic_schema.GROUPS: self._take_group,
+    def _dispatch(self, key: str, value: bytes | None) -> list[Change]:
+        handlers = {
+            schema.STATIONS: self._apply_station,
+            schema.HOSTS: self._apply_host,
+            schema.REVOKED: self._apply_revocation,
+            schema.SETTINGS: self._apply_setting,
+            topic_schema.TOPICS: self._apply_topic,
+            topic_schema.GROUPS: self._apply_group,
         }
-        take = takers.get(key[: key.find("/") + 1])
-        return [] if take is None else take(key, value)
+        handler = handlers.get(key[: key.find("/") + 1])
+        return [] if handler is None else handler(key, value)
 
     def _read(
         self,
@@ -192,15 +194,16 @@ class ConfigRegistry:
         changes: list[Change],
         otherwise: str = "the entry is ignored",
     ) -> T | None:
-        """What `read` makes of the value; a fault that is new joins the changes."""
+        """Decode `value` with `read`. On failure return None, and append the fault to `changes` if it is new."""
         try:
-            result, text = None if value is None else read(key, value), None
+            result = None if value is None else read(key, value)
         except SchemaError as error:
-            result, text = None, f"{error}; {otherwise}"
-        self._tell(key, text, changes)
+            self._set_fault(key, f"{error}; {otherwise}", changes)
+            return None
+        self._set_fault(key, None, changes)
         return result
 
-    def _tell(self, key: str, text: str | None, changes: list[Change]) -> None:
+    def _set_fault(self, key: str, text: str | None, changes: list[Change]) -> None:
         before = self._faults.pop(key, None)
         if text is not None:
             self._faults[key] = text
@@ -209,41 +212,41 @@ class ConfigRegistry:
 
     # ---- hosts ----
 
-    def _take_host(self, key: str, value: bytes | None) -> list[Change]:
+    def _apply_host(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
-        card = self._read(key, value, schema.read_host, changes)
-        return changes + self._with_topics(self._cards.put(key.removeprefix(schema.HOSTS), card))
+        record = self._read(key, value, schema.read_host, changes)
+        return changes + self._with_topics(self._hosts.put(key.removeprefix(schema.HOSTS), record))
 
-    def _take_revocation(self, key: str, value: bytes | None) -> list[Change]:
+    def _apply_revocation(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
         named = self._read(key, b"", lambda key, _: schema.revocation(key), changes)
-        return changes if named is None else changes + self._with_topics(self._cards.revoke(*named, value is not None))
+        return changes if named is None else changes + self._with_topics(self._hosts.revoke(*named, value is not None))
 
     def _with_topics(self, changes: Iterable[HostChange]) -> list[Change]:
-        """These changes of hosts, and what they change of topics."""
+        """Return the host changes, followed by TopicsChanged if a list names one of the hosts."""
         names = {change.card.name for change in changes if not isinstance(change, Fault)}
         listed = [name for name in names if self.topic_registry.host_changed(name)]
         return [*changes, *(self._topics_changed() if listed else ())]
 
     def hosts(self) -> list[HostRecord]:
-        """All hosts that are not revoked, by number."""
-        return sorted(self._cards.live.values(), key=lambda card: card.number)
+        """Return the hosts that are not revoked, sorted by number."""
+        return sorted(self._hosts.live.values(), key=lambda host: host.number)
 
     def host(self, key: str) -> HostRecord | None:
-        """The host with this key; None: unknown or revoked."""
-        return self._cards.by_key.get(key)
+        """Return the host with this key, or None if it is unknown or revoked."""
+        return self._hosts.by_key.get(key)
 
     def named(self, name: str) -> HostRecord | None:
-        """The host of this name; None: unknown or revoked."""
-        return self._cards.live.get(name)
+        """Return the host with this name, or None if it is unknown or revoked."""
+        return self._hosts.live.get(name)
 
     def revoked(self) -> list[HostRecord]:
-        """All known hosts that are revoked, by number."""
-        return sorted(self._cards.out.values(), key=lambda card: card.number)
+        """Return the revoked hosts, sorted by number."""
+        return sorted(self._hosts.out.values(), key=lambda host: host.number)
 
     # ---- stations ----
 
-    def _take_station(self, key: str, value: bytes | None) -> list[Change]:
+    def _apply_station(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
         record = self._read(key, value, schema.read_station, changes)
         known = self._records.pop(key.removeprefix(schema.STATIONS), None)
@@ -251,7 +254,8 @@ class ConfigRegistry:
             self._records[record.id] = record
         if record != known:
             changes.append(MembersChanged())
-        before, self._peers = self._peers, self._hold_slots(changes)
+        before = self._peers
+        self._peers = self._index_stations(changes)
         if record is not None and record.id == self._own.id:
             changes.append(OwnChanged(record, self._own_by))
         if before != self._peers:
@@ -260,14 +264,15 @@ class ConfigRegistry:
             changes.append(LayoutChanged())
         return changes
 
-    def _hold_slots(self, changes: list[Change]) -> tuple[StationInfo, ...]:
-        """The active peers, and who is found by which key. The first id that claims a slot or a key has it."""
+    def _index_stations(self, changes: list[Change]) -> tuple[StationInfo, ...]:
+        """Rebuild the indexes by key and return the active peers. The first id that claims a slot or key wins."""
         holders: dict[int | str, str] = {}
         shadowed: dict[str, str] = {}
         peers: list[StationInfo] = []
-        self._peers_by_key, self._former_by_key = {}, {}
+        self._peers_by_key = {}
+        self._former_by_key = {}
         own = self._own
-        claims: dict[str, set[int | str]] = {one.id: {one.slot, *one.keys} for one in self._records.values()}
+        claims: dict[str, set[int | str]] = {id: {record.slot, *record.keys} for id, record in self._records.items()}
         claims[own.id] = claims.get(own.id, set()) | {own.slot, own.key}
         for id in sorted(claims):
             rivals = {holders[claim] for claim in claims[id] if claim in holders}
@@ -280,15 +285,15 @@ class ConfigRegistry:
                 continue
             record = self._records[id]
             if record.state not in schema.ENDED:
-                peers.append(self._card(record))
+                peers.append(self._station_info(record))
                 self._peers_by_key |= dict.fromkeys(record.keys, peers[-1])
             else:
                 self._former_by_key |= dict.fromkeys(record.keys, record)
         changes += [Fault(text) for id, text in shadowed.items() if self._shadowed.get(id) != text]
         self._shadowed = shadowed
-        return tuple(sorted(peers, key=lambda card: card.slot))
+        return tuple(sorted(peers, key=lambda peer: peer.slot))
 
-    def _card(self, record: StationRecord) -> StationInfo:
+    def _station_info(self, record: StationRecord) -> StationInfo:
         return StationInfo(
             record.id,
             record.slot,
@@ -301,63 +306,63 @@ class ConfigRegistry:
         )
 
     def stations(self) -> list[StationInfo]:
-        """All active stations but this one, by slot."""
+        """Return the active peers, sorted by slot."""
         return list(self._peers)
 
     def station(self, key: str) -> StationInfo | None:
-        """The active peer that has this key, its newest or an older one."""
+        """Return the active peer whose current or previous key is `key`, or None."""
         return self._peers_by_key.get(key)
 
     def peer(self, id: str) -> StationInfo | None:
-        """The active peer of this id."""
-        return next((card for card in self._peers if card.id == id), None)
+        """Return the active peer with this id, or None."""
+        return next((peer for peer in self._peers if peer.id == id), None)
 
     def former(self, key: str) -> StationRecord | None:
-        """The station with this key that was retired or is lost."""
+        """Return the retired or lost station with this key, or None."""
         return self._former_by_key.get(key)
 
     def ended(self) -> list[StationRecord]:
-        """All stations that were retired or are lost, by slot, without this one."""
+        """Return the retired and lost stations other than this one, sorted by slot."""
         former = {record.id: record for record in self._former_by_key.values()}
         return sorted(former.values(), key=lambda record: record.slot)
 
     def members(self) -> list[StationRecord]:
-        """All stations that there are or were, by slot; this one is among them once its record is there."""
+        """Return all current and former stations, sorted by slot, including this one once it has a record."""
         return sorted(self._records.values(), key=lambda record: (record.slot, record.id))
 
     def record(self, id: str) -> StationRecord | None:
-        """What the group knows of the station `id`."""
+        """Return the record of the station `id`, or None."""
         return self._records.get(id)
 
     def peer_keys(self) -> frozenset[str]:
-        """CURVE public keys of all active peers, newest and older ones."""
+        """Return the current and previous CURVE public keys of all active peers."""
         return frozenset(self._peers_by_key)
 
     def keys(self, id: str) -> tuple[str, ...]:
-        """CURVE public keys of the station `id`, newest first; none of one that is not known."""
+        """Return the CURVE public keys of the station `id`, newest first; empty if it is unknown."""
         record = self._records.get(id)
         return () if record is None else record.keys
 
     def own_record(self) -> StationRecord | None:
-        """What the group knows of this station."""
+        """Return the group's record of this station, or None."""
         return self._records.get(self._own.id)
 
     def own_value(self) -> tuple[bytes | None, StationRecord | None]:
-        """The same, with the value as it stands."""
-        return self._seen.get(schema.station_key(self._own.id)), self.own_record()
+        """Return this station's record, both encoded and decoded."""
+        return self._encoded.get(schema.station_key(self._own.id)), self.own_record()
 
     # ---- settings ----
 
-    def _take_setting(self, key: str, value: bytes | None) -> list[Change]:
+    def _apply_setting(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
         name = key.removeprefix(schema.SETTINGS)
         before = self._values.pop(name, None)
         if name in SETTINGS and (read := self._read(key, value, schema.read_setting, changes)) is not None:
             self._values[name] = read
-        wrong = contradictions(self._values)
+        conflicts = contradictions(self._values)
         for low, high in ORDERED_PAIRS:
-            text = f"settings/{low} is above settings/{high}: both are at their defaults until one is set again"
-            self._tell(f"{low} {high}", text if (low, high) in wrong else None, changes)
+            text = f"settings/{low} is above settings/{high}: both use their defaults until one is set again"
+            self._set_fault(f"{low} {high}", text if (low, high) in conflicts else None, changes)
         if before != self._values.get(name):
             self._settings = core_settings(self._values)
             changes.append(SettingsChanged(self._settings, name))
@@ -368,11 +373,11 @@ class ConfigRegistry:
         return changes
 
     def settings(self) -> Settings:
-        """The settings of the cores that hold now."""
+        """Return the current settings of the protocol cores."""
         return self._settings
 
     def value(self, name: str) -> Plain | None:
-        """What the group has set `name` to; None: nothing, the default holds."""
+        """Return the value of the setting `name`, or None if it is not set and its default applies."""
         return self._values.get(name)
 
     def _slot_of(self, id: str) -> int | None:
@@ -381,39 +386,39 @@ class ConfigRegistry:
         return self._records[id].slot if id in self._records and id not in self._shadowed else None
 
     def layout(self) -> Layout:
-        """How the stations are split into clusters now."""
+        """Return the current cluster layout."""
         return self.clusters.layout
 
     # ---- topics ----
 
-    def _take_topic(self, key: str, value: bytes | None) -> list[Change]:
+    def _apply_topic(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
-        name, slash, right = key.removeprefix(topic_schema.TOPICS).partition("/")
+        name, slash, permission = key.removeprefix(topic_schema.TOPICS).partition("/")
         if not slash:
             self.topic_registry.put_topic(name, self._read(key, value, topic_schema.read_topic, changes))
-        elif right in topic_schema.PERMISSIONS:
-            self._take_list(key, value, changes)
+        elif permission in topic_schema.PERMISSIONS:
+            self._apply_list(key, value, changes)
         else:
             return changes
         return changes + self._topics_changed()
 
-    def _take_group(self, key: str, value: bytes | None) -> list[Change]:
+    def _apply_group(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
-        self._take_list(key, value, changes)
+        self._apply_list(key, value, changes)
         return changes + self._topics_changed()
 
-    def _take_list(self, key: str, value: bytes | None, changes: list[Change]) -> None:
-        who = self._read(key, value, topic_schema.read_names, changes, "nobody stands in it until it is put right")
-        self.topic_registry.put_list(key, () if who is None and value is not None else who)
+    def _apply_list(self, key: str, value: bytes | None, changes: list[Change]) -> None:
+        names = self._read(key, value, topic_schema.read_names, changes, "the list counts as empty until it is corrected")
+        self.topic_registry.put_list(key, () if names is None and value is not None else names)
 
     def _topics_changed(self) -> list[Change]:
-        self._topics_due = True
+        self._topics_outdated = True
         return [TopicsChanged()]
 
     def topics(self) -> Topics:
-        """The topics and the rights on them that hold now."""
-        if self._topics_due:
-            self._topics_due = False
+        """Return the current topics and their permissions."""
+        if self._topics_outdated:
+            self._topics_outdated = False
             self._topics = Topics(
                 self.topic_registry.topics(), presence=self.value("presence") == "on", before=self._topics
             )
@@ -423,11 +428,11 @@ class ConfigRegistry:
 
     @property
     def faults(self) -> list[str]:
-        """What is wrong with the configuration now, a sentence for each entry."""
+        """One message for each current problem of the configuration."""
         return sorted(
-            [*self._faults.values(), *self._shadowed.values(), *self._cards.shadowed.values(), *self.early_faults()]
+            [*self._faults.values(), *self._shadowed.values(), *self._hosts.shadowed.values(), *self.early_faults()]
         )
 
     def early_faults(self) -> list[str]:
-        """Those of them that may be gone when more entries have arrived."""
+        """Return the faults that may disappear when more entries arrive."""
         return [*self.topic_registry.faults(), *self.clusters.faults]

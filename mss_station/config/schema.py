@@ -1,14 +1,14 @@
-"""Keys and values of the replicated configuration. A value is one small CBOR map.
+"""Keys and values of the replicated configuration. Each value is one small CBOR map.
 
     stations/<id>                 slot, generation, hosts, stations, keys, signing, state, heir, released, host-key
     hosts/<name>                  number, key, slot
-    revoked/<name>/<key hash>     nothing: that it is there says all; only ever added
-    settings/<name>               value (group_settings.py)
-    topics/<t>[/...], groups/<g>  topic_schema.py
-    logs/<id>                     slot, generation, seq, end: its newest closed log segment, and the end of its chain
+    revoked/<name>/<key hash>     empty; the key itself is the revocation, and is never deleted
+    settings/<name>               value (see settings.py)
+    topics/<t>[/...], groups/<g>  see topic_schema.py
+    logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash
 
-A key with another beginning belongs to another release or part: it is kept and relayed, and not written by hand. Fields
-of a station's map that are not known here (clusters, ...) are kept too, whoever changes the rest.
+A key with any other prefix may belong to another release: it is stored and relayed, but cannot be written by hand.
+Unknown fields of a station's map are preserved when other fields change.
 """
 
 from __future__ import annotations
@@ -29,19 +29,28 @@ from roamcast.transport.identity.toml_files import ENDPOINT, ENDPOINT_WANTED, NA
 from roamcast.transport.limits import INT64_MAX, SLOT_MAX
 from roamcast.transport.wire.config_value import decode_map, encode_map
 
-STATIONS, HOSTS, REVOKED, SETTINGS, LOGS = "stations/", "hosts/", "revoked/", "settings/", "logs/"
-ACTIVE, RETIRING, RETIRED, LOST = STATES = ("active", "retiring", "retired", "lost")
+STATIONS: Final = "stations/"
+HOSTS: Final = "hosts/"
+REVOKED: Final = "revoked/"
+SETTINGS: Final = "settings/"
+LOGS: Final = "logs/"
+
+ACTIVE: Final = "active"
+RETIRING: Final = "retiring"
+RETIRED: Final = "retired"
+LOST: Final = "lost"
+STATES: Final = (ACTIVE, RETIRING, RETIRED, LOST)
 ENDED: Final = (RETIRED, LOST)
-"""The station is no member any more. One that is retiring is, until nothing is left that anybody needs of it."""
+"""States of a former member. A retiring station is a member until its handover is complete."""
 KEYS_MAX: Final = 16
-"""Of a station, with those that it had before: what they signed stays good."""
+"""The most keys in a station's record. Former signing keys count, because they verify old signatures."""
 
 HASH: Final = re.compile(r"[0-9a-f]{16}")
 
 
 @dataclass(frozen=True, slots=True)
 class StationRecord:
-    """The value of `stations/<id>`; never deleted."""
+    """The value of `stations/<id>`, which is never deleted. The field names are the stored names."""
 
     id: str
     slot: int
@@ -56,21 +65,21 @@ class StationRecord:
     """Ed25519 public keys, hexadecimal, newest first."""
     state: str = ACTIVE
     heir: str | None = None
-    """Station that takes the place of one that is retiring, or has taken that of a retired one."""
+    """Id of the successor of a retiring or retired station."""
     released: bool | None = None
-    """True: the hosts of this lost station are not waited for any more."""
+    """True if messages are not kept for the hosts of this lost station."""
     host_key: str | None = None
-    """CURVE public key under which it serves hosts; None: the newest of `keys`."""
+    """CURVE public key that the station presents to hosts, or None if that is the newest of `keys`."""
 
     @property
     def key_for_hosts(self) -> str:
-        """CURVE public key that hosts must know of it."""
+        """The CURVE public key that hosts need in order to connect."""
         return self.host_key or self.keys[0]
 
 
 @dataclass(frozen=True, slots=True)
 class HostRecord:
-    """The value of `hosts/<name>`: what every station knows of a host."""
+    """The value of `hosts/<name>`."""
 
     name: str
     number: int
@@ -78,56 +87,56 @@ class HostRecord:
     key: str
     """CURVE public key, Z85."""
     slot: int
-    """Station that enrolled it."""
+    """Slot of the station that enrolled the host."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogHead:
-    """The value of `logs/<id>`, put by that station itself."""
+    """The value of `logs/<id>`, which only that station writes."""
 
     slot: int
     generation: int
     seq: int
-    """Number of its newest closed segment."""
+    """Number of the newest closed segment."""
     end: bytes
-    """Chain end of that, 32 bytes."""
+    """Last hash of that segment's chain, 32 bytes."""
 
 
 # ---- keys ----
 
 
 def station_key(id: str) -> str:
-    """Key of a station's record."""
+    """Return the key of a station's record."""
     return STATIONS + id
 
 
 def host_key(name: str) -> str:
-    """Key of a host's card."""
+    """Return the key of a host's record."""
     return HOSTS + name
 
 
 def setting_key(name: str) -> str:
-    """Key of a setting."""
+    """Return the key of a setting."""
     return SETTINGS + name
 
 
 def log_key(id: str) -> str:
-    """Key of the head of a station's log."""
+    """Return the key of a station's log head."""
     return LOGS + id
 
 
 def revocation_key(name: str, key: str) -> str:
-    """Key that says: host `name` may not come with this CURVE key any more."""
+    """Return the key that revokes the CURVE key `key` of host `name`."""
     return f"{REVOKED}{name}/{key_hash(key)}"
 
 
 def key_hash(key: str) -> str:
-    """Names a CURVE public key (Z85) in a revocation."""
+    """Return the hash that identifies a CURVE public key (Z85) in a revocation."""
     return hashlib.blake2b(key.encode()).hexdigest()[:16]
 
 
 def revocation(key: str) -> tuple[str, str]:
-    """(name, key hash) of a revocation's key. Raises SchemaError."""
+    """Split the key of a revocation into host name and key hash. Raises SchemaError."""
     name, _, digest = key.removeprefix(REVOKED).partition("/")
     if not NAME.fullmatch(name) or not HASH.fullmatch(digest):
         raise SchemaError(f"{key!r} must be {REVOKED}<name>/<16 hexadecimal digits>")
@@ -138,39 +147,40 @@ def revocation(key: str) -> tuple[str, str]:
 
 
 def log_value(head: LogHead) -> bytes:
-    """What `logs/<id>` holds."""
+    """Encode a log head."""
     return encode_map(asdict(head))
 
 
 def read_log(key: str, value: bytes) -> LogHead:
-    """The head of a station's log. Raises SchemaError."""
+    """Decode a log head. Raises SchemaError."""
     values = read_map(key, value)
     end = values.get("end")
     if not isinstance(end, bytes) or len(end) != 32:
         raise SchemaError(f"{key}: end must be 32 bytes")
-    slot, seq = _integer(key, values, "slot", 1, SLOT_MAX), _integer(key, values, "seq", 1, INT64_MAX)
+    slot = _integer(key, values, "slot", 1, SLOT_MAX)
+    seq = _integer(key, values, "seq", 1, INT64_MAX)
     return LogHead(slot, _integer(key, values, "generation", 0, INT64_MAX), seq, end)
 
 
 def read_map(key: str, value: bytes) -> dict[str, Any]:
-    """The map of an entry. Raises SchemaError."""
+    """Decode the map of an entry. Raises SchemaError."""
     try:
         return decode_map(value)
     except DecodeError as error:
-        raise SchemaError(f"{key}: the value is no map ({error.text})") from None
+        raise SchemaError(f"{key}: the value is not a map ({error.text})") from None
 
 
 def _name(key: str, prefix: str) -> str:
     name = key.removeprefix(prefix)
     if not NAME.fullmatch(name):
-        raise SchemaError(f"{key!r}: behind {prefix} there must be {NAME_WANTED}")
+        raise SchemaError(f"{key!r}: {prefix} must be followed by {NAME_WANTED}")
     return name
 
 
-def _integer(key: str, values: Mapping[str, Any], field: str, least: int, most: int) -> int:
+def _integer(key: str, values: Mapping[str, Any], field: str, minimum: int, maximum: int) -> int:
     value = values.get(field)
-    if type(value) is not int or not least <= value <= most:
-        raise SchemaError(f"{key}: {field} must be an integer from {least} to {most}")
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise SchemaError(f"{key}: {field} must be an integer from {minimum} to {maximum}")
     return value
 
 
@@ -184,14 +194,14 @@ def _text(key: str, values: Mapping[str, Any], field: str, pattern: re.Pattern[s
 def _curve_key(key: str, values: Mapping[str, Any], field: str) -> str:
     value = values.get(field)
     if not isinstance(value, str) or not is_key(value):
-        raise SchemaError(f"{key}: {field} must be a CURVE public key of 40 signs (Z85)")
+        raise SchemaError(f"{key}: {field} must be a CURVE public key of 40 characters (Z85)")
     return value
 
 
 def _curve_keys(key: str, values: Mapping[str, Any], field: str) -> tuple[str, ...]:
     found = _list(values, field)
-    if not 1 <= len(found) <= KEYS_MAX or not all(isinstance(each, str) and is_key(each) for each in found):
-        raise SchemaError(f"{key}: {field} must be 1 to {KEYS_MAX} CURVE public keys of 40 signs (Z85)")
+    if not 1 <= len(found) <= KEYS_MAX or not all(isinstance(element, str) and is_key(element) for element in found):
+        raise SchemaError(f"{key}: {field} must be 1 to {KEYS_MAX} CURVE public keys of 40 characters (Z85)")
     return tuple(found)
 
 
@@ -201,11 +211,12 @@ def _list(values: Mapping[str, Any], field: str) -> list[Any]:
 
 
 def read_station(key: str, value: bytes) -> StationRecord:
-    """The record of a station. Raises SchemaError."""
-    id, values = _name(key, STATIONS), read_map(key, value)
+    """Decode a station record. Raises SchemaError."""
+    id = _name(key, STATIONS)
+    values = read_map(key, value)
     signing = _list(values, "signing")
     if not 1 <= len(signing) <= KEYS_MAX or not all(
-        isinstance(each, str) and HEX32.fullmatch(each) for each in signing
+        isinstance(element, str) and HEX32.fullmatch(element) for element in signing
     ):
         raise SchemaError(f"{key}: signing must be 1 to {KEYS_MAX} Ed25519 public keys of 64 hexadecimal digits")
     if values.get("state") not in STATES:
@@ -226,7 +237,7 @@ def read_station(key: str, value: bytes) -> StationRecord:
 
 
 def station_value(record: StationRecord, before: bytes | None = None) -> bytes:
-    """The value of a record; fields that `before` has and a record has not are kept."""
+    """Encode a station record, preserving the unknown fields of its previous value `before`."""
     kept = read_map(station_key(record.id), before) if before is not None else {}
     own = {name.replace("_", "-"): getattr(record, name) for name in record.__slots__ if name != "id"}
     values = {name: value for name, value in (kept | own).items() if value is not None}
@@ -234,39 +245,44 @@ def station_value(record: StationRecord, before: bytes | None = None) -> bytes:
 
 
 def read_host(key: str, value: bytes) -> HostRecord:
-    """The card of a host. Raises SchemaError."""
-    name, values = _name(key, HOSTS), read_map(key, value)
-    number, slot = _integer(key, values, "number", 1, INT64_MAX), _integer(key, values, "slot", 1, SLOT_MAX)
+    """Decode a host record. Raises SchemaError."""
+    name = _name(key, HOSTS)
+    values = read_map(key, value)
+    number = _integer(key, values, "number", 1, INT64_MAX)
+    slot = _integer(key, values, "slot", 1, SLOT_MAX)
     if number >> 32 != slot or not number & 0xFFFF_FFFF:
         raise SchemaError(f"{key}: number must be slot << 32 plus a counter from 1")
     return HostRecord(name, number, _curve_key(key, values, "key"), slot)
 
 
-def host_value(card: HostRecord) -> bytes:
-    """The value of a host's card."""
-    return encode_map({"number": card.number, "key": card.key, "slot": card.slot})
+def host_value(record: HostRecord) -> bytes:
+    """Encode a host record."""
+    return encode_map({"number": record.number, "key": record.key, "slot": record.slot})
 
 
 def read_setting(key: str, value: bytes) -> Plain:
-    """The value of a setting. Raises SchemaError."""
+    """Decode and validate the value of a setting. Raises SchemaError."""
     return setting(key.removeprefix(SETTINGS)).check(read_map(key, value).get("value"))
 
 
 def setting_value(value: Plain) -> bytes:
-    """The value of a setting's entry."""
+    """Encode the value of a setting."""
     return encode_map({"value": value})
 
 
 def revocation_value() -> bytes:
-    """The value of a revocation."""
+    """Return the value of a revocation."""
     return encode_map({})
 
 
-# ---- what the LAN update layer asks ----
+# ---- callbacks for the LAN update layer ----
 
 
 def role(key: str, value: bytes | None) -> tuple[str, bool] | None:
-    """(id, is an active member) if `key` is that of a station, else None. Only a readable word ends a membership."""
+    """Return (station id, is a member) for the key of a station, or None for any other key.
+
+    An undecodable value does not end a membership.
+    """
     if not key.startswith(STATIONS):
         return None
     if value is None:
@@ -279,10 +295,10 @@ def role(key: str, value: bytes | None) -> tuple[str, bool] | None:
 
 
 def author_keys(entry: Entry, entries: Mapping[str, Entry]) -> tuple[bytes, ...]:
-    """Signing keys (32 bytes) by which the author of `entry` may have signed it, as `entries` know them.
+    """Return the public keys (32 bytes each) with which the author of `entry` may have signed it.
 
-    Of an author that is not known yet, its own record speaks for itself: the station from which it came is a member,
-    and there is nobody yet whom it could pass for.
+    The first record of an unknown station is verified with the keys that it contains. That is safe because it was received
+    from a member, and there is no existing station of that id to impersonate.
     """
     known = entries.get(station_key(entry.version.node))
     if known is None and entry.key == station_key(entry.version.node):
@@ -290,6 +306,6 @@ def author_keys(entry: Entry, entries: Mapping[str, Entry]) -> tuple[bytes, ...]
     if known is None or known.value is None:
         return ()
     try:
-        return tuple(bytes.fromhex(each) for each in read_station(known.key, known.value).signing)
+        return tuple(bytes.fromhex(element) for element in read_station(known.key, known.value).signing)
     except SchemaError:
         return ()

@@ -1,7 +1,8 @@
-"""The settings of the group, keys `settings/<name>`: the same at every station, set at any of them.
+"""The settings of the group, stored as `settings/<name>`. They can be set at any station and apply at all.
 
-Those of the protocol cores stand here as far as an operator has business with them; the other timers of
-`middleware.settings.Settings` must agree with each other and keep their defaults.
+To add a setting, add an entry to `SETTINGS`; commands, validation and the manual follow from it. Use `_core` for a
+field of `middleware.model.settings.Settings`, which then reaches the protocol cores through `core_settings`. Read any
+other setting with `ConfigRegistry.value`. The cores' remaining timers depend on each other and keep their defaults.
 """
 
 from __future__ import annotations
@@ -20,15 +21,17 @@ from roamcast.mss_station.system.units import DURATIONS, SIZES, format_number, r
 from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX, SLOT_MAX
 
 Plain = int | str
-"""The value of a setting: whole microseconds, bytes or a count; one of a few words; or how stations are clustered."""
+"""The value of a setting: integer microseconds, bytes or a count; a keyword; or the text of a cluster layout."""
 
+KIB: Final = 1 << 10
+GIB: Final = 1 << 30
 YEAR: Final = 366 * DAY
-AT_ONCE: Final = "takes effect at every station as soon as it has arrived there"
-AT_START: Final = "takes effect at the next start of each station whose station.toml does not say otherwise"
+AT_ONCE: Final = "takes effect at each station as soon as it arrives there"
+AT_START: Final = "takes effect at the next start of each station, unless its station.toml overrides it"
 
 
 class Kind(Enum):
-    """How a setting is written."""
+    """The type of a setting's value."""
 
     DURATION = "duration"
     BYTES = "bytes"
@@ -42,50 +45,52 @@ UNITS: Final = {Kind.DURATION: DURATIONS, Kind.BYTES: SIZES}
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One setting: what it means, what it may be, and when a change takes effect."""
+    """The definition of one setting. `about`, `wanted` and `effect` are also keys of `config list --settings --json`."""
 
     name: str
     kind: Kind
     about: str
+    """Description for operators, in complete sentences."""
     default: Plain
     least: int = 1
     most: int = INT64_MAX
     words: tuple[str, ...] = ()
     effect: str = AT_ONCE
-    """When and where a change takes effect, for a person."""
+    """Text that explains when a change takes effect."""
     field: str = ""
-    """Its name in `Settings`; "": it is not one of the cores."""
+    """Name of the corresponding field of `Settings`, or "" if the protocol cores do not use the setting."""
 
     @property
     def wanted(self) -> str:
-        """What a value must be, for a person."""
+        """A description of the valid values, which completes "must be ..."."""
         if self.kind is Kind.WORD:
             return "one of " + ", ".join(self.words)
         if self.kind is Kind.CLUSTERS:
             return f"{FLAT}, or NAME: STATIONS / NAME: STATIONS / standbys: STATIONS (such as {FORM})"
-        least, most = self.show(self.least), self.show(self.most)
+        least = self.show(self.least)
+        most = self.show(self.most)
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
         bounds = f"of at least {least}" if self.most == INT64_MAX else f"from {least} to {most}"
         example = {Kind.DURATION: " (30d, 10s, 250ms)", Kind.BYTES: " (64KiB, 8GiB)", Kind.COUNT: ""}[self.kind]
         return f"{what} {bounds}{example}"
 
     def check(self, value: Any) -> Plain:
-        """`value`, if this setting may have it. Raises SchemaError."""
+        """Return `value` if it is valid for this setting. Raises SchemaError."""
         if self.kind is Kind.WORD:
-            good = value in self.words
+            valid = value in self.words
         elif self.kind is Kind.CLUSTERS:
-            good = isinstance(value, str)
-            if good:
+            valid = isinstance(value, str)
+            if valid:
                 read_clusters(value)
         else:
-            good = type(value) is int and self.least <= value <= self.most
-        if not good:
+            valid = type(value) is int and self.least <= value <= self.most
+        if not valid:
             shown = self.show(value) if type(value) is int and self.kind is not Kind.WORD else repr(value)
             raise SchemaError(f"{self.name} must be {self.wanted}, not {shown}")
         return value  # type: ignore[no-any-return]
 
     def read(self, text: str) -> Plain:
-        """The value that a person wrote. Raises SchemaError."""
+        """Parse and validate a value that was entered as text. Raises SchemaError."""
         if self.kind is Kind.WORD:
             return self.check(text)
         if self.kind is Kind.CLUSTERS:
@@ -94,112 +99,234 @@ class Setting:
         if number is None:
             raise SchemaError(f"{self.name} must be {self.wanted}, not {text!r}")
         if text.strip().isdigit() and self.kind is Kind.DURATION and not self.least <= number <= self.most:
-            raise SchemaError(f"{self.name} must be {self.wanted}; {text} without a unit counts microseconds")
+            raise SchemaError(f"{self.name} must be {self.wanted}; {text} without a unit means microseconds")
         return self.check(number)
 
     def show(self, value: Plain) -> str:
-        """`value` as a person writes it."""
+        """Format `value` in the form that `read` accepts."""
         units = UNITS.get(self.kind)
         if self.kind is Kind.CLUSTERS:
             return str(value) or FLAT
         return str(value) if units is None or isinstance(value, str) else format_number(value, units)
 
 
-def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_MAX) -> Setting:
-    field_name = name.replace("-", "_")
-    return Setting(name, kind, about, getattr(Settings(), field_name), least, most, field=field_name)
+def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_MAX, *, field: str = "") -> Setting:
+    """Define a setting of the protocol cores, with the default of its field in `Settings`."""
+    field = field or name.replace("-", "_")
+    return Setting(name, kind, about, getattr(Settings(), field), least, most, field=field)
 
 
-LEAN: Final = (
-    "mail from this size on is stored only where its addressee probably is, which saves traffic and disk; a host that"
-    " has moved gets it a round trip later, and it is lost with the stations that have it. 0, or copies 2: everywhere"
-)
-LIVE_DELTA: Final = "a live message that is older is given to nobody; a change stops live messages for that long"
-LIVE_SKEW: Final = "clocks of stations may differ by this; one whose clock is further off has no live service"
-LIVE_ENTRIES: Final = (
-    "live messages that one names as coming before it (MAX_CB); fewer: shorter messages, longer waits; 0: each "
-    "waits until all before it is over, so that hardly any is in time"
-)
-CLUSTERS: Final = (
-    "how stations are split into clusters: a station in several is their gateway and passes messages on, a standby"
-    " takes over when it is silent; a station that is named nowhere is in the first one. See `mss-station plan`"
-)
 PUBLISH_PEERS: Final = 8
-"""Measured: docs/reference/station-link.md, 'Cost'."""
-PUBLISH: Final = "stations with more peers than this publish what is for all by PUB/SUB, on a port of its own"
+"""Measured; see docs/reference/station-link.md."""
+
 SETTINGS: Final = {
     setting.name: setting
     for setting in (
-        _core("message-bytes-max", Kind.BYTES, "largest message body that a host may send", 1, BODY_BYTES_MAX),
-        _core("copies", Kind.COUNT, "stations that have a message before its sender is told that it is stored", 1, 2),
-        Setting("lean-bodies", Kind.BYTES, LEAN, Settings().lean_bytes, 0, BODY_BYTES_MAX, field="lean_bytes"),
-        _core("window-entries", Kind.COUNT, "messages sent to a host that it has not acknowledged", 1, 1 << 16),
-        _core("window-bytes", Kind.BYTES, "the same, in bytes", 1 << 10, 1 << 30),
-        _core("spool-grace", Kind.DURATION, "how long a host is away until its messages are spooled", MS, DAY),
-        _core("spool-bytes-max", Kind.BYTES, "spool of one absent host; beyond it its messages are given up", 1 << 10),
-        _core("away-max", Kind.DURATION, "how long a host may be away until its messages are given up", SECOND, YEAR),
-        _core("ephemeral-away-max", Kind.DURATION, "the same for a host that keeps no state", SECOND, YEAR),
-        _core("retain-bytes", Kind.BYTES, "log of a station, then hosts wait; 10 % of the disk stay free too", MIB),
-        _core("retain-rows", Kind.COUNT, "the same, in messages", 1_000),
-        _core("attach-interval", Kind.DURATION, "a host may attach once in this time", MS, DAY),
-        _core("attach-burst", Kind.COUNT, "and so often at once", 1, 10_000),
-        _core("silence-slack", Kind.DURATION, "a host is hung up after two ping intervals and this", SECOND, DAY),
-        _core("heartbeat", Kind.DURATION, "a station that has nothing to say says so this often", 100 * MS, DAY),
-        _core("down-after", Kind.DURATION, "a station that is silent for this long counts as down", 200 * MS, DAY),
-        _core("clock-settle", Kind.DURATION, "uptime since the clock jumped until time may expire hosts", SECOND, YEAR),
-        Setting(
-            "presence", Kind.WORD, "stations say on topics $presence/<host> who is attached; costs a row an attachment",
-            "off", words=("off", "on"),
+        _core("message-bytes-max", Kind.BYTES, "Largest message body that a host may send.", 1, BODY_BYTES_MAX),
+        _core(
+            "copies",
+            Kind.COUNT,
+            "Number of stations that must store a message before it is acknowledged to its sender or delivered.",
+            1,
+            2,
         ),
-        _core("presence-grace", Kind.DURATION, "how long without a connection until a host counts as away", MS, DAY),
-        Setting(
-            "topics-per-host", Kind.COUNT, "subscriptions of one host; the presence of hosts counts too",
-            Settings().topics_max, 1, ENDED_MAX, field="topics_max",
+        _core(
+            "lean-bodies",
+            Kind.BYTES,
+            "Size from which a direct message's body is stored only at its origin and where its recipient is expected, "
+            "which saves traffic and disk space. A recipient that has moved gets it one round trip later, and it is "
+            "lost if those stations are lost. With 0, or with copies set to 2, every station stores every body.",
+            0,
+            BODY_BYTES_MAX,
+            field="lean_bytes",
+        ),
+        _core("window-entries", Kind.COUNT, "Maximum number of unacknowledged messages sent to one host.", 1, 1 << 16),
+        _core("window-bytes", Kind.BYTES, "Maximum size of unacknowledged messages sent to one host.", KIB, GIB),
+        _core("spool-grace", Kind.DURATION, "Time that a host is absent before its messages move to a spool.", MS, DAY),
+        _core(
+            "spool-bytes-max",
+            Kind.BYTES,
+            "Maximum size of the spool of one absent host. Beyond it, the host's messages are discarded and it gets a "
+            "Discontinuity.",
+            KIB,
+        ),
+        _core(
+            "away-max",
+            Kind.DURATION,
+            "Time that a host may be absent before its messages are discarded and it gets a Discontinuity.",
+            SECOND,
+            YEAR,
+        ),
+        _core(
+            "ephemeral-away-max",
+            Kind.DURATION,
+            "Time that a host without a state file may be absent before its messages are discarded. At most away-max.",
+            SECOND,
+            YEAR,
+        ),
+        _core(
+            "retain-bytes",
+            Kind.BYTES,
+            "Size of a station's message log at which senders must wait. They also wait when less than a tenth of the "
+            "disk is free.",
+            MIB,
+        ),
+        _core("retain-rows", Kind.COUNT, "Number of entries in a station's message log at which senders must wait.", 1_000),
+        _core(
+            "attach-interval",
+            Kind.DURATION,
+            "Rate limit for one host: the average time between its attempts to attach.",
+            MS,
+            DAY,
+        ),
+        _core(
+            "attach-burst",
+            Kind.COUNT,
+            "Number of attempts to attach that a host may make in a burst before attach-interval applies.",
+            1,
+            10_000,
+        ),
+        _core(
+            "silence-slack",
+            Kind.DURATION,
+            "Time added to two ping intervals, after which a silent host is disconnected.",
+            SECOND,
+            DAY,
+        ),
+        _core(
+            "heartbeat",
+            Kind.DURATION,
+            "Interval at which an idle station sends a heartbeat to its peers. At most down-after.",
+            100 * MS,
+            DAY,
+        ),
+        _core("down-after", Kind.DURATION, "Time after which a silent station is considered down.", 200 * MS, DAY),
+        _core(
+            "clock-settle",
+            Kind.DURATION,
+            "Uptime that must pass after a jump of the wall clock before absent hosts can expire.",
+            SECOND,
+            YEAR,
         ),
         Setting(
-            "mail-bytes", Kind.BYTES, "station mail to one station that it has not acknowledged; then `send` refuses",
-            64 * MIB, MIB, 1 << 30,
+            "presence",
+            Kind.WORD,
+            "Whether stations publish on the topics $presence/<host> which hosts are attached. Each attachment then "
+            "costs one log entry.",
+            "off",
+            words=("off", "on"),
+        ),
+        _core("presence-grace", Kind.DURATION, "Time without a connection before a host is reported as away.", MS, DAY),
+        _core(
+            "topics-per-host",
+            Kind.COUNT,
+            "Maximum number of subscriptions of one host, including those to presence topics.",
+            1,
+            ENDED_MAX,
+            field="topics_max",
         ),
         Setting(
-            "mail-inbox-bytes", Kind.BYTES, "station mail that was not taken at a station; then it takes in no more",
-            64 * MIB, MIB, 1 << 30,
+            "mail-bytes",
+            Kind.BYTES,
+            "Maximum size of unacknowledged station mail to one station. Beyond it, further mail to it is refused.",
+            64 * MIB,
+            MIB,
+            GIB,
         ),
         Setting(
-            "logs-keep", Kind.DURATION, "how long closed segments of a station's delivery log are kept", 30 * DAY,
-            3_600 * SECOND, YEAR,
+            "mail-inbox-bytes",
+            Kind.BYTES,
+            "Maximum size of unread station mail at a station. Beyond it, further mail waits at its sender.",
+            64 * MIB,
+            MIB,
+            GIB,
         ),
         Setting(
-            "log-level", Kind.WORD, "least level of what stations log", "info",
-            words=("debug", "info", "warning", "error"), effect=f"{AT_ONCE}, unless `run --log-level` says otherwise",
-        ),
-        Setting("clusters", Kind.CLUSTERS, CLUSTERS, ""),
-        _core("live-delta", Kind.DURATION, LIVE_DELTA, 10 * MS, 60 * SECOND),
-        _core("live-skew", Kind.DURATION, LIVE_SKEW, MS, 10 * SECOND),
-        _core("live-entries", Kind.COUNT, LIVE_ENTRIES, 0, LIVE_ENTRIES_MAX),
-        Setting("publish-peers", Kind.COUNT, PUBLISH, PUBLISH_PEERS, 1, SLOT_MAX),
-        Setting(
-            "spacing-us", Kind.COUNT, "microseconds between two ticks for each attached host; 0: least latency", 20,
-            0, SECOND, effect=AT_START,
+            "logs-keep",
+            Kind.DURATION,
+            "Time for which a station keeps the closed segments of its delivery log.",
+            30 * DAY,
+            3_600 * SECOND,
+            YEAR,
         ),
         Setting(
-            "durability", Kind.WORD, "what a commit survives: loss of power, or the end of the process", "power",
-            words=("power", "process"), effect=AT_START,
+            "log-level",
+            Kind.WORD,
+            "Lowest level of the messages that stations log.",
+            "info",
+            words=("debug", "info", "warning", "error"),
+            effect=f"{AT_ONCE}, unless `run --log-level` overrides it",
+        ),
+        Setting(
+            "clusters",
+            Kind.CLUSTERS,
+            "Division of the stations into clusters. A station in several clusters is their gateway and forwards "
+            "messages; a standby takes over while the gateway is silent. An unlisted station belongs to the first "
+            "cluster. See `mss-station plan`.",
+            "",
+        ),
+        _core(
+            "live-delta",
+            Kind.DURATION,
+            "Maximum age of a live message; older ones are dropped. A change suspends live messages for this time.",
+            10 * MS,
+            60 * SECOND,
+        ),
+        _core(
+            "live-skew",
+            Kind.DURATION,
+            "Maximum difference between station clocks. A station whose clock is further off refuses live messages.",
+            MS,
+            10 * SECOND,
+        ),
+        _core(
+            "live-entries",
+            Kind.COUNT,
+            "Maximum number of causal predecessors listed in a live message (MAX_CB). Fewer give shorter headers and "
+            "longer waits. With 0, each message waits until all earlier ones have expired, so few arrive in time.",
+            0,
+            LIVE_ENTRIES_MAX,
+        ),
+        Setting(
+            "publish-peers",
+            Kind.COUNT,
+            "Number of peers above which a station sends frames for all peers by PUB/SUB, on a separate port.",
+            PUBLISH_PEERS,
+            1,
+            SLOT_MAX,
+        ),
+        Setting(
+            "spacing-us",
+            Kind.COUNT,
+            "Microseconds between ticks per attached host. Larger values batch more work; 0 gives the lowest latency.",
+            20,
+            0,
+            SECOND,
+            effect=AT_START,
+        ),
+        Setting(
+            "durability",
+            Kind.WORD,
+            "Failure that a commit survives: a power loss (power), or only a crash of the process (process).",
+            "power",
+            words=("power", "process"),
+            effect=AT_START,
         ),
     )
-}  # fmt: skip
+}
 
 ORDERED_PAIRS: Final = (("heartbeat", "down-after"), ("ephemeral-away-max", "away-max"))
-"""The first must not be above the second."""
+"""Pairs of settings in which the first must not exceed the second."""
 
 LOG_LEVELS: Final = {word: getattr(logging, word.upper()) for word in SETTINGS["log-level"].words}
 
 
 def setting(name: str) -> Setting:
-    """The setting of this name. Raises SchemaError, which says what there is."""
+    """Return the setting with this name. Raises SchemaError with a suggestion."""
     if name in SETTINGS:
         return SETTINGS[name]
-    near = difflib.get_close_matches(name.lower().replace("_", "-"), SETTINGS, 3, 0.5) or _sharing_words(name)
-    hint = f"did you mean {', '.join(near)}?" if near else "`mss-station config list DIR --settings` shows all"
+    similar = difflib.get_close_matches(name.lower().replace("_", "-"), SETTINGS, 3, 0.5) or _sharing_words(name)
+    hint = f"did you mean {', '.join(similar)}?" if similar else "`mss-station config list DIR --settings` shows all"
     raise SchemaError(f"unknown setting {name!r}; {hint}")
 
 
@@ -209,9 +336,9 @@ def _sharing_words(name: str) -> list[str]:
 
 
 def contradictions(values: Mapping[str, Plain]) -> list[tuple[str, str]]:
-    """The pairs of PAIRS that are the wrong way round, where a setting without a value has its default."""
-    held = {name: values.get(name, one.default) for name, one in SETTINGS.items()}
-    return [(low, high) for low, high in ORDERED_PAIRS if held[low] > held[high]]  # type: ignore[operator]
+    """Return the ORDERED_PAIRS that `values` violate, using the default for a setting without a value."""
+    effective = {name: values.get(name, definition.default) for name, definition in SETTINGS.items()}
+    return [(low, high) for low, high in ORDERED_PAIRS if effective[low] > effective[high]]  # type: ignore[operator]
 
 
 def check_pairs(values: Mapping[str, Plain], changed: str) -> None:
@@ -222,9 +349,12 @@ def check_pairs(values: Mapping[str, Plain], changed: str) -> None:
 
 
 def core_settings(values: Mapping[str, Plain]) -> Settings:
-    """What the cores are given. Of a pair that contradicts itself (two stations wrote at once) both have defaults."""
-    void = {name for pair in contradictions(values) for name in pair}
+    """Return the settings of the protocol cores.
+
+    If concurrent writes have made a pair contradictory, both of its settings use their defaults.
+    """
+    ignored = {name for pair in contradictions(values) for name in pair}
     chosen: dict[str, Any] = {
-        SETTINGS[name].field: value for name, value in values.items() if SETTINGS[name].field and name not in void
+        SETTINGS[name].field: value for name, value in values.items() if SETTINGS[name].field and name not in ignored
     }
     return Settings(**chosen)

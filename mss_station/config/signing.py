@@ -1,7 +1,7 @@
-"""Signatures of configuration entries: Ed25519, by the station where the entry was made, bound to the group.
+"""Ed25519 signatures (RFC 8032) of configuration entries, made by the writing station and bound to the group.
 
-What is signed is in wire.cddl (`lan-signed`). The same key signs log segments; the domain at its start tells the two
-apart. Sources: security.md, RFC 8032.
+The signed bytes are defined as `lan-signed` in the CDDL under `transport/`. The same key signs log segments; a domain
+prefix keeps the two uses apart.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from roamcast.transport.wire.config import signed_bytes
 
 
 class Signer:
-    """Signs the entries that this station makes. Its text form shows no secret."""
+    """The holder of this station's signing key. Its text form does not show the key."""
 
     def __init__(self, secret: Ed25519PrivateKey, group: str) -> None:
-        """Args: secret: of signing.key, see `read_signing_key`. group: the station's."""
+        """Sign with `secret`, as returned by `read_signing_key`, for the group named `group`."""
         self._secret = secret
         self._group = group
 
     def renew(self, secret: Ed25519PrivateKey) -> None:
-        """Sign with another key from now on."""
+        """Replace the signing key."""
         self._secret = secret
 
     @property
@@ -33,16 +33,16 @@ class Signer:
         return self._secret.public_key().public_bytes_raw()
 
     def sign_segment(self, message: bytes) -> bytes:
-        """The signature of what the trailer of a log segment names, 64 bytes."""
+        """Return the 64-byte signature for the trailer of a log segment."""
         return self._secret.sign(message)
 
     def sign(self, entry: Entry) -> bytes:
-        """The signature of an entry, 64 bytes; the one it has, if any, and its holders do not count."""
+        """Return the 64-byte signature of an entry. Its fields `signature` and `holders` are not covered."""
         return self._secret.sign(signed_bytes(self._group, entry))
 
 
 def verify(entry: Entry, group: str, public_keys: Sequence[bytes]) -> bool:
-    """Whether the entry's signature is by one of the keys (32 bytes each; what is no key has signed nothing)."""
+    """Return whether one of `public_keys` (32 bytes each) signed the entry. Malformed keys are skipped."""
     message = signed_bytes(group, entry)
     for public in public_keys:
         try:

@@ -1,4 +1,4 @@
-"""Values of the configuration as people write and read them: 30d for a setting, one JSON object for a map."""
+"""Conversion between configuration values and text: 30d for a setting, one JSON object for a map."""
 
 from __future__ import annotations
 
@@ -16,14 +16,16 @@ from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
 from roamcast.transport.wire.config_value import decode_map, encode_map
 
 JSON_CHARS_MAX: Final = LAN_VALUE_BYTES_MAX // 4
-"""Whatever stands in it, no value made of it is too large."""
+"""Longest JSON input. Any text of this length encodes to a value within the size limit."""
 
-KNOWN: Final = "settings/<name>, stations/<id>, hosts/<name>, topics/<t>, topics/<t>/send|receive, groups/<g>"
-FIXED_OF_STATION: Final = {
-    "slot": "it is given once and for ever",
+KEY_FORMS: Final = "settings/<name>, stations/<id>, hosts/<name>, topics/<t>, topics/<t>/send|receive, groups/<g>"
+
+# Fields that `config set` must not change, each with the reason for the error message.
+STATION_FIXED_FIELDS: Final = {
+    "slot": "it is assigned permanently",
     "generation": "it belongs to the station's directory",
-    "hosts": "the station puts what its station.toml says",
-    "stations": "the station puts what its station.toml says",
+    "hosts": "the station publishes it from its station.toml",
+    "stations": "the station publishes it from its station.toml",
     "state": "see `mss-station stations`",
     "heir": "see `mss-station stations`",
     "released": "see `mss-station stations`",
@@ -31,47 +33,47 @@ FIXED_OF_STATION: Final = {
     "signing": "see `mss-station keys`",
     "host-key": "see `mss-station keys`",
 }
-FIXED_OF_HOST: Final = {
-    "number": "it is given once and for ever",
+HOST_FIXED_FIELDS: Final = {
+    "number": "it is assigned permanently",
     "slot": "it names the station that has enrolled the host",
 }
-FIXED_OF_TOPIC: Final = {
-    "number": "it is drawn when the topic is added",
+TOPIC_FIXED_FIELDS: Final = {
+    "number": "it is chosen at random when the topic is created",
     "lists": "it follows topics/<t>/send and topics/<t>/receive",
 }
 
 
 def read_value(key: str, text: str, before: bytes | None) -> bytes:
-    """The value that `text` makes of the entry `key`, which is `before` now. Raises SchemaError."""
+    """Parse `text` as the new value of `key`, whose current value is `before`. Raises SchemaError."""
     if key.startswith(schema.SETTINGS):
         return schema.setting_value(setting(key.removeprefix(schema.SETTINGS)).read(text))
     if key.startswith(schema.STATIONS):
-        value = _changed(key, text, before, FIXED_OF_STATION, "a station gets its entry when it joins")
+        value = _edit_map(key, text, before, STATION_FIXED_FIELDS, "a station gets its entry when it joins")
         schema.read_station(key, value)
         return value
     if key.startswith(schema.HOSTS):
-        value = _changed(key, text, before, FIXED_OF_HOST, "a host gets its entry by `mss-station hosts enrol`")
+        value = _edit_map(key, text, before, HOST_FIXED_FIELDS, "a host gets its entry by `mss-station hosts enrol`")
         schema.read_host(key, value)
         return value
     if key.startswith(schema.REVOKED):
-        raise SchemaError(f"{key!r}: a revocation is made by `mss-station hosts revoke`")
+        raise SchemaError(f"{key!r}: a revocation is created by `mss-station hosts revoke`")
     if key in SETTINGS:
-        raise SchemaError(f"{key!r} is no key; did you mean settings/{key}?")
-    raise SchemaError(f"{key!r}: this release has no schema for such a key; it knows {KNOWN}")
+        raise SchemaError(f"{key!r} is not a key; did you mean settings/{key}?")
+    raise SchemaError(f"{key!r}: this release has no schema for such a key; keys have the form {KEY_FORMS}")
 
 
 def read_topic_map(key: str, text: str, before: bytes | None) -> bytes:
-    """The value that `text` makes of a topic's own entry. Raises SchemaError."""
-    value = _changed(key, text, before, FIXED_OF_TOPIC, "a topic gets its entry by `mss-station topics add`")
+    """Parse `text` as the new value of `topics/<t>`. Raises SchemaError."""
+    value = _edit_map(key, text, before, TOPIC_FIXED_FIELDS, "a topic gets its entry by `mss-station topics add`")
     topic_schema.read_topic(key, value)
     return value
 
 
-def _changed(key: str, text: str, before: bytes | None, fixed: dict[str, str], how: str) -> bytes:
+def _edit_map(key: str, text: str, before: bytes | None, fixed: dict[str, str], if_missing: str) -> bytes:
     if before is None:
-        raise SchemaError(f"there is no entry {key!r}: {how}")
+        raise SchemaError(f"there is no entry {key!r}: {if_missing}")
     if len(text) > JSON_CHARS_MAX:
-        raise SchemaError(f"{key}: the value must not be longer than {JSON_CHARS_MAX} signs")
+        raise SchemaError(f"{key}: the value must not be longer than {JSON_CHARS_MAX} characters")
     try:
         new = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -79,19 +81,19 @@ def _changed(key: str, text: str, before: bytes | None, fixed: dict[str, str], h
     if not isinstance(new, dict):
         raise SchemaError(f"{key}: the value must be one JSON object")
     old = schema.read_map(key, before)
-    for field, why in fixed.items():
+    for field, reason in fixed.items():
         if new.get(field) != old.get(field):
-            raise SchemaError(f"{key}: {field} cannot be changed by hand: {why}")
+            raise SchemaError(f"{key}: {field} cannot be changed by hand: {reason}")
     try:
         value = encode_map(new)
     except UnicodeEncodeError:
-        raise SchemaError(f"{key}: a text in the value cannot be written as UTF-8") from None
+        raise SchemaError(f"{key}: a string in the value is not valid UTF-8") from None
     schema.read_map(key, value)
     return value
 
 
 def plain(entry: Entry) -> Any:
-    """The value for a program: that of a setting, or the map; bytes as hexadecimal text. None: deleted."""
+    """Return an entry's value as JSON data, with bytes in hexadecimal, or None for a tombstone."""
     if entry.value is None:
         return None
     try:
@@ -109,18 +111,18 @@ def _plain(value: Any) -> Any:
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, list):
-        return [_plain(each) for each in value]
-    return {name: _plain(each) for name, each in value.items()} if isinstance(value, dict) else value
+        return [_plain(element) for element in value]
+    return {name: _plain(element) for name, element in value.items()} if isinstance(value, dict) else value
 
 
 def shown(entry: Entry) -> str:
-    """The value for a person."""
+    """Return an entry's value as one line of printable text."""
     value = plain(entry)
     if value is None:
         return "(deleted)"
-    one = SETTINGS.get(entry.key.removeprefix(schema.SETTINGS))
-    if one is not None and isinstance(value, int | str):
-        return one.show(value)
+    known = SETTINGS.get(entry.key.removeprefix(schema.SETTINGS))
+    if known is not None and isinstance(value, int | str):
+        return known.show(value)
     if isinstance(value, list) and all(isinstance(name, str) for name in value):
         return topic_schema.format_names(value)
     text = json.dumps(value, ensure_ascii=False)
@@ -128,12 +130,12 @@ def shown(entry: Entry) -> str:
 
 
 def time_of(version: Version) -> str:
-    """When an entry was written, UTC, as its author's clock said (or later, if the entry before said so)."""
+    """Return the UTC time of a write: the author's clock, or the previous version's time if that is later."""
     return utc_text(version.time)
 
 
 def utc_text(wall: int) -> str:
-    """A time in microseconds as a person reads it."""
+    """Format a time given in UTC microseconds."""
     try:
         return datetime.fromtimestamp(wall / SECOND, UTC).strftime("%Y-%m-%d %H:%M:%S")
     except (OverflowError, ValueError, OSError):
@@ -141,7 +143,7 @@ def utc_text(wall: int) -> str:
 
 
 def describe(entry: Entry) -> dict[str, Any]:
-    """An entry for a program."""
+    """Return an entry with its author and version as JSON data."""
     return {
         "key": entry.key,
         "value": plain(entry),

@@ -1,4 +1,4 @@
-"""Local updates of topics, rights and groups, checked: by a running station for a command, or at a stopped one."""
+"""Validated changes to topics, permissions and host groups, at a running or stopped station."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ from roamcast.mss_station.store import read_past
 from roamcast.transport.limits import UINT32_MAX
 
 TOPICS_MAX: Final = 10_000
-"""Of a group: every change of one, or of who stands for a name in a list, costs every station a look at all of them."""
+"""The most topics in a group. Any change to a topic or a listed host makes every station scan all topics."""
 
 NewVersions = dict[str, Version]
-"""Key -> version of its new entry; nothing where all was so before."""
+"""The version of each written entry, by key. Empty if nothing had to change."""
 
 
 def past_topics(path: Path) -> dict[int, str]:
-    """Names of topics, by number, in the history of the configuration of the station in `path`. Raises StoreError."""
+    """Return the topic names by number in the configuration history of the station in `path`. Raises StoreError."""
     found = {}
     for line in read_past(path, TOPICS):
         try:
@@ -56,132 +56,136 @@ def past_topics(path: Path) -> dict[int, str]:
 
 
 class TopicUpdates:
-    """What an operator may change of topics and groups.
+    """The changes that an operator can make to topics and groups.
 
-    Every method raises SchemaError or LanRefused with nothing changed: why a node takes no updates does not depend on
-    the entry, so of a change of several entries the first one is refused, or none.
+    A method that raises SchemaError or LanRefused has changed nothing. This also holds for a change of several entries:
+    LanRefused does not depend on the entry, so either the first write is refused or none is.
 
     Args:
-        entries: what is held, by key.
-        put: writes an entry, None deletes.
-        past: topic numbers that are in the history; asked for once.
+        registry: The current configuration.
+        entries: Returns the stored entries by key.
+        put: Writes an entry, or deletes it if the value is None.
+        past: Returns the topic numbers in the history. It is called at most once.
     """
 
     def __init__(
         self,
-        directory: ConfigRegistry,
+        registry: ConfigRegistry,
         entries: Callable[[], Mapping[str, Entry]],
         put: Callable[[str, bytes | None], Version],
         past: Callable[[], Iterable[int]],
     ) -> None:
-        self._book = directory.topic_registry
+        self._topics = registry.topic_registry
         self._entries = entries
         self._put = put
         self._past = past
         self._numbers: set[int] | None = None
         self.commands: dict[str, Callable[[Mapping[str, Any]], NewVersions]] = {
-            "topics add": lambda asked: self.add(asked["name"], asked["send"], asked["receive"]),
-            "topics grant": lambda asked: self.grant(asked["name"], asked["right"], asked["who"], asked["only"]),
-            "topics revoke": lambda asked: self.revoke(asked["name"], asked["right"], asked["who"]),
-            "topics remove": lambda asked: self.remove(asked["name"]),
-            "groups set": lambda asked: self.set_group(asked["name"], asked["hosts"]),
-            "groups add": lambda asked: self.add_to_group(asked["name"], asked["hosts"]),
-            "groups drop": lambda asked: self.drop_from_group(asked["name"], asked["hosts"]),
-            "groups delete": lambda asked: self.delete_group(asked["name"]),
+            "topics add": lambda request: self.add(request["name"], request["send"], request["receive"]),
+            "topics grant": lambda request: self.grant(request["name"], request["right"], request["who"], request["only"]),
+            "topics revoke": lambda request: self.revoke(request["name"], request["right"], request["who"]),
+            "topics remove": lambda request: self.remove(request["name"]),
+            "groups set": lambda request: self.set_group(request["name"], request["hosts"]),
+            "groups add": lambda request: self.add_to_group(request["name"], request["hosts"]),
+            "groups drop": lambda request: self.drop_from_group(request["name"], request["hosts"]),
+            "groups delete": lambda request: self.delete_group(request["name"]),
         }
 
-    def perform(self, asked: Mapping[str, Any]) -> dict[str, Any]:
-        """Do what a command asks for; the answer for it."""
-        return {"versions": {key: list(version) for key, version in self.commands[asked["command"]](asked).items()}}
+    def perform(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Carry out a control request and return its answer."""
+        return {"versions": {key: list(version) for key, version in self.commands[request["command"]](request).items()}}
 
     # ---- topics ----
 
     def add(self, name: str, send: Iterable[str] | None, receive: Iterable[str] | None) -> NewVersions:
-        """A new topic, with these lists; None: everybody has the right."""
+        """Create a topic. A list of None gives that permission to every host."""
         check_topic(name)
         if self._value(topic_key(name)) is not None:
-            raise SchemaError(f"there is a topic {name!r} already; `mss-station topics list` shows all")
-        if len(self._book.names()) >= TOPICS_MAX:
-            raise SchemaError(f"there are {TOPICS_MAX} topics, which is the limit: remove some, or use one for more")
-        given = dict(zip(PERMISSIONS, (send, receive), strict=True))
+            raise SchemaError(f"topic {name!r} already exists; `mss-station topics list` shows all")
+        if len(self._topics.names()) >= TOPICS_MAX:
+            raise SchemaError(f"there are {TOPICS_MAX} topics, which is the limit: remove or combine topics")
+        arguments = dict(zip(PERMISSIONS, (send, receive), strict=True))
         lists = {
-            right: check_names(permission_key(name, right), who) for right, who in given.items() if who is not None
+            permission: check_names(permission_key(name, permission), members) for permission, members in arguments.items() if members is not None
         }
-        card = TopicRecord(name, self._draw(), tuple(lists))
-        written = {topic_key(name): self._put(topic_key(name), topic_value(card))}
-        for right in PERMISSIONS:
-            key = permission_key(name, right)
-            if right in lists:
-                written[key] = self._put(key, names_value(lists[right]))
-            elif self._value(key) is not None:  # left by one that was removed at another station meanwhile
+        record = TopicRecord(name, self._new_number(), tuple(lists))
+        written = {topic_key(name): self._put(topic_key(name), topic_value(record))}
+        for permission in PERMISSIONS:
+            key = permission_key(name, permission)
+            if permission in lists:
+                written[key] = self._put(key, names_value(lists[permission]))
+            elif self._value(key) is not None:  # left over from a topic of this name that was removed concurrently
                 written[key] = self._put(key, None)
         return written
 
-    def _draw(self) -> int:
-        """A number that no topic has, or had."""
+    def _new_number(self) -> int:
+        """Return a random number that no current or former topic has."""
         if self._numbers is None:
             self._numbers = set(self._past())
         while True:
             number = secrets.randbelow(UINT32_MAX) + 1
-            if number not in self._numbers and number not in self._book.numbers:
+            if number not in self._numbers and number not in self._topics.numbers:
                 self._numbers.add(number)
                 return number
 
-    def grant(self, name: str, right: str, who: Iterable[str], only: bool) -> NewVersions:
-        """These may, too; only: these and nobody else."""
-        card, held = self._card(name), self._who(name, right)
-        asked = check_names(permission_key(name, right), who)
-        if held is None and asked == (EVERYBODY,):
+    def grant(self, name: str, permission: str, members: Iterable[str], only: bool) -> NewVersions:
+        """Add names to a permission list, or replace the list if `only` is true."""
+        record = self._record(name)
+        current = self._permitted(name, permission)
+        requested = check_names(permission_key(name, permission), members)
+        if current is None and requested == (EVERYBODY,):
             return {}
-        if only or asked == (EVERYBODY,):
-            return self._put_list(card, right, asked)
-        if held is None:
+        if only or requested == (EVERYBODY,):
+            return self._put_list(record, permission, requested)
+        if current is None:
             raise SchemaError(
-                f"every host may {right} on {name!r} as it is; with --only nobody may but {', '.join(asked)}"
+                f"every host may already {permission} on {name!r}; use --only to restrict this to {', '.join(requested)}"
             )
-        return self._put_list(card, right, {*held, *asked})
+        return self._put_list(record, permission, {*current, *requested})
 
-    def revoke(self, name: str, right: str, who: Iterable[str]) -> NewVersions:
-        """These may not, any more."""
-        card, held = self._card(name), self._who(name, right)
-        asked = check_names(permission_key(name, right), who)
-        if asked == (EVERYBODY,):
-            return self._put_list(card, right, ())
-        if held is None:
+    def revoke(self, name: str, permission: str, members: Iterable[str]) -> NewVersions:
+        """Remove names from a permission list."""
+        record = self._record(name)
+        current = self._permitted(name, permission)
+        requested = check_names(permission_key(name, permission), members)
+        if requested == (EVERYBODY,):
+            return self._put_list(record, permission, ())
+        if current is None:
             raise SchemaError(
-                f"every host may {right} on {name!r}, so that nobody can be left out of it: first say who may, with "
-                f"`mss-station topics grant DIR {name} {right} --only WHO...`"
+                f"every host may {permission} on {name!r}, so there is no list to revoke from: first create one with "
+                f"`mss-station topics grant DIR {name} {permission} --only WHO...`"
             )
-        for one in asked:
-            if one not in held and (group := self._group_with(one, held)) is not None:
+        for member in requested:
+            if member not in current and (group := self._group_with(member, current)) is not None:
                 raise SchemaError(
-                    f"{one} may {right} on {name!r} as one of {GROUP_PREFIX}{group}: take it out of that group, with "
-                    f"`mss-station groups drop DIR {group} {one}`, or the right from the whole group"
+                    f"{member} may {permission} on {name!r} as a member of {GROUP_PREFIX}{group}: remove it with "
+                    f"`mss-station groups drop DIR {group} {member}`, or revoke the group's permission"
                 )
-        return self._put_list(card, right, {*held} - {*asked})
+        return self._put_list(record, permission, {*current} - {*requested})
 
-    def _group_with(self, host: str, who: Iterable[str]) -> str | None:
-        groups = self._book.groups()
-        names = [name.removeprefix(GROUP_PREFIX) for name in who if name.startswith(GROUP_PREFIX)]
+    def _group_with(self, host: str, members: Iterable[str]) -> str | None:
+        groups = self._topics.groups()
+        names = [name.removeprefix(GROUP_PREFIX) for name in members if name.startswith(GROUP_PREFIX)]
         return next((name for name in names if host in groups.get(name, ())), None)
 
     def remove(self, name: str) -> NewVersions:
-        """The topic and its lists go."""
+        """Delete a topic and its permission lists."""
         check_topic(name)
-        keys = [topic_key(name), *(permission_key(name, right) for right in PERMISSIONS)]
-        there = [key for key in keys if self._value(key) is not None]
-        if not there:
+        keys = [topic_key(name), *(permission_key(name, permission) for permission in PERMISSIONS)]
+        existing = [key for key in keys if self._value(key) is not None]
+        if not existing:
             raise _no_topic(name)
-        return {key: self._put(key, None) for key in there}
+        return {key: self._put(key, None) for key in existing}
 
-    def _put_list(self, card: TopicRecord, right: str, who: Iterable[str]) -> NewVersions:
-        """The list, and in the topic's own entry that there is one."""
-        key = permission_key(card.name, right)
-        value, written = names_value(check_names(key, who)), {}
-        if right not in card.lists:
-            told = TopicRecord(card.name, card.number, (*card.lists, right))
-            own = topic_key(card.name)
-            written[own] = self._put(own, topic_value(told, self._value(own)))
+    def _put_list(self, record: TopicRecord, permission: str, members: Iterable[str]) -> NewVersions:
+        """Write a permission list, and add the permission to the topic's `lists` if it is missing there."""
+        key = permission_key(record.name, permission)
+        value = names_value(check_names(key, members))
+        written = {}
+        if permission not in record.lists:
+            updated = TopicRecord(record.name, record.number, (*record.lists, permission))
+            own = topic_key(record.name)
+            written[own] = self._put(own, topic_value(updated, self._value(own)))
         if value != self._value(key):
             written[key] = self._put(key, value)
         return written
@@ -189,82 +193,83 @@ class TopicUpdates:
     # ---- groups ----
 
     def set_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
-        """The group has these hosts and no others."""
+        """Replace the hosts of a group, creating it if necessary."""
         check_group(name)
         key = group_key(name)
         value = names_value(check_names(key, hosts))
         return {} if value == self._value(key) else {key: self._put(key, value)}
 
     def add_to_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
-        """The group has these hosts, too."""
+        """Add hosts to a group, creating it if necessary."""
         check_group(name)
-        held = self._value(group_key(name))
-        return self.set_group(name, [*(() if held is None else read_names(group_key(name), held)), *hosts])
+        current = self._value(group_key(name))
+        return self.set_group(name, [*(() if current is None else read_names(group_key(name), current)), *hosts])
 
     def drop_from_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
-        """The group has these hosts no more."""
-        held, gone = self._group(name), check_names(group_key(name), hosts)
-        return self.set_group(name, [host for host in held if host not in gone])
+        """Remove hosts from a group."""
+        current = self._group(name)
+        removed = check_names(group_key(name), hosts)
+        return self.set_group(name, [host for host in current if host not in removed])
 
     def delete_group(self, name: str) -> NewVersions:
-        """There is no group of this name any more; where it stands in a list it stands for nobody."""
+        """Delete a group. In lists that name it, it then matches no host."""
         self._group(name)
         return {group_key(name): self._put(group_key(name), None)}
 
-    # ---- any entry, by its key ----
+    # ---- `config set` and `config delete` ----
 
     def set(self, key: str, text: str) -> Version:
-        """`config set` of a topic, right or group."""
+        """Parse `text` and write it as the value of a topic, permission list or group."""
         if key.startswith(GROUPS):
             check_group(key.removeprefix(GROUPS))
             return self._put(key, names_value(check_names(key, _names(key, text))))
-        name, right = split_topic(key)
-        card = self._card(name)
-        if not right:
+        name, permission = split_topic(key)
+        record = self._record(name)
+        if not permission:
             return self._put(key, config_text.read_topic_map(key, text, self._value(key)))
-        written = self._put_list(card, right, _names(key, text))
+        written = self._put_list(record, permission, _names(key, text))
         return written.get(key) or self._put(key, self._value(key))
 
     def delete(self, key: str) -> Version:
-        """`config delete` of a topic, right or group."""
+        """Delete the entry of a topic, permission list or group."""
         if self._value(key) is None:
             raise SchemaError(f"there is no entry {key!r}: nothing to delete")
         if key.startswith(TOPICS):
-            name, right = split_topic(key)
-            if right:
-                self._forget_list(name, right)
-            elif any(self._value(permission_key(name, each)) is not None for each in PERMISSIONS):
-                raise SchemaError(f"{key} has lists of rights: `mss-station topics remove DIR {name}` deletes all")
+            name, permission = split_topic(key)
+            if permission:
+                self._forget_list(name, permission)
+            elif any(self._value(permission_key(name, other)) is not None for other in PERMISSIONS):
+                raise SchemaError(f"{key} has permission lists; use `mss-station topics remove DIR {name}`")
         return self._put(key, None)
 
-    def _forget_list(self, name: str, right: str) -> None:
+    def _forget_list(self, name: str, permission: str) -> None:
         own = topic_key(name)
         before = self._value(own)
-        if before is not None and right in (card := read_topic(own, before)).lists:
-            left = tuple(each for each in card.lists if each != right)
-            self._put(own, topic_value(TopicRecord(name, card.number, left), before))
+        if before is not None and permission in (record := read_topic(own, before)).lists:
+            remaining = tuple(other for other in record.lists if other != permission)
+            self._put(own, topic_value(TopicRecord(name, record.number, remaining), before))
 
-    # ---- what is held ----
+    # ---- current values ----
 
     def _value(self, key: str) -> bytes | None:
         return value_in(self._entries().get(key))
 
-    def _card(self, name: str) -> TopicRecord:
+    def _record(self, name: str) -> TopicRecord:
         check_topic(name)
         value = self._value(topic_key(name))
         if value is None:
             raise _no_topic(name)
         return read_topic(topic_key(name), value)
 
-    def _who(self, name: str, right: str) -> tuple[str, ...] | None:
-        """Who has the right; None: everybody."""
-        if right not in PERMISSIONS:
-            raise SchemaError(f"the right must be {' or '.join(PERMISSIONS)}, not {right!r}")
-        value = self._value(permission_key(name, right))
+    def _permitted(self, name: str, permission: str) -> tuple[str, ...] | None:
+        """Return the names that have a permission, or None if every host has it."""
+        if permission not in PERMISSIONS:
+            raise SchemaError(f"the permission must be {' or '.join(PERMISSIONS)}, not {permission!r}")
+        value = self._value(permission_key(name, permission))
         if value is None:
-            return () if right in self._card(name).lists else None
-        who = read_names(permission_key(name, right), value)
-        return None if EVERYBODY in who else who
+            return () if permission in self._record(name).lists else None
+        members = read_names(permission_key(name, permission), value)
+        return None if EVERYBODY in members else members
 
     def _group(self, name: str) -> tuple[str, ...]:
         check_group(name)
@@ -275,17 +280,17 @@ class TopicUpdates:
 
 
 def _no_topic(name: str) -> SchemaError:
-    return SchemaError(f"there is no topic {name!r}; `mss-station topics add` makes one")
+    return SchemaError(f"there is no topic {name!r}; `mss-station topics add` creates one")
 
 
 def _names(key: str, text: str) -> list[str]:
-    """Names as a person writes them: with commas between them, or as a JSON list."""
+    """Parse names that are separated by commas or written as a JSON list."""
     if not text.lstrip().startswith("["):
         return split_names(text)
     try:
         found = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise SchemaError(f"{key}: this is no JSON list ({error})") from None
+        raise SchemaError(f"{key}: this is not a JSON list ({error})") from None
     if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
-        raise SchemaError(f"{key}: the list must hold names only")
+        raise SchemaError(f"{key}: the list must contain only names")
     return [str(name) for name in found]

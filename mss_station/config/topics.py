@@ -1,7 +1,7 @@
-"""The topics of the group with the rights on them, as host numbers: kept so that one change costs what it touches.
+"""The topics of the group, with their permissions resolved to host numbers.
 
-A group of thousands of topics comes entry by entry, and every host that comes or goes may stand in many lists. So what
-changes is noted, and worked out when the topics are asked for, once for all changes of a tick.
+Thousands of topics arrive entry by entry, and one host may appear in many lists. The registry therefore only marks what
+an update affects, and recomputes the marked parts when the topics are requested, once per tick.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from roamcast.mss_station.config.topic_schema import (
 
 @dataclass(frozen=True, slots=True)
 class AnyOf:
-    """Hosts of a list and of the groups in it. They are not put together: thousands of lists may share a group."""
+    """The union of a list and its groups. The sets are not merged, because thousands of lists may share a group."""
 
     parts: tuple[frozenset[int], ...]
 
@@ -41,69 +41,69 @@ NOBODY: Hosts = frozenset()
 
 
 class TopicRegistry:
-    """Topics, lists and groups.
+    """Topics, permission lists and host groups.
 
-    Of topics with one number (two stations drew it at once) the one whose name comes first in the alphabet holds.
+    If two stations choose the same topic number concurrently, the topic whose name sorts first keeps it.
 
     Args:
-        hosts: who is known by which name; whoever changes it says so by `host_changed`.
+        hosts: The registry that resolves host names. Call `host_changed` after changing it.
     """
 
     def __init__(self, hosts: HostRegistry) -> None:
         self._hosts = hosts
-        self._cards: dict[str, TopicRecord] = {}
+        self._records: dict[str, TopicRecord] = {}
         self._claims: dict[int, set[str]] = {}
-        """Topic number -> names of the topics that claim it."""
+        """The names of the topics that claim each number."""
         self._lists: dict[str, tuple[str, ...]] = {}
-        """Who stands in it, by key."""
+        """The names in each list, by key."""
         self._named: dict[str, set[str]] = {}
-        """Host, or '@' and group -> keys of the lists in which it stands."""
+        """The keys of the lists that contain each host name or @group."""
         self._members: dict[str, frozenset[int]] = {}
-        """Host numbers of a list without those of its groups, by key."""
+        """The numbers of the hosts that each list names directly, by key."""
         self._changed_lists: set[str] = set()
         self._changed_topics: set[str] = set()
-        self._made: dict[str, Topic] = {}
+        self._resolved: dict[str, Topic] = {}
         self.numbers: set[int] = set()
-        """All topic numbers that were ever seen here."""
+        """Every topic number that this registry has seen."""
 
-    # ---- in ----
+    # ---- updates ----
 
-    def put_topic(self, name: str, card: TopicRecord | None) -> None:
-        """The topic of this name is now this one; None: there is none."""
-        before = self._cards.pop(name, None)
+    def put_topic(self, name: str, record: TopicRecord | None) -> None:
+        """Set the record of a topic, or remove it if `record` is None."""
+        before = self._records.pop(name, None)
         if before is not None:
             rivals = self._claims[before.number]
             rivals.discard(name)
             self._changed_topics |= rivals
             if not rivals:
                 del self._claims[before.number]
-        if card is not None:
-            self._cards[name] = card
-            self.numbers.add(card.number)
-            self._claims.setdefault(card.number, set()).add(name)
-            self._changed_topics |= self._claims[card.number]
+        if record is not None:
+            self._records[name] = record
+            self.numbers.add(record.number)
+            self._claims.setdefault(record.number, set()).add(name)
+            self._changed_topics |= self._claims[record.number]
         self._changed_topics.add(name)
 
-    def put_list(self, key: str, who: tuple[str, ...] | None) -> None:
-        """This list, of a right or a group, holds these names; None: there is none."""
+    def put_list(self, key: str, members: tuple[str, ...] | None) -> None:
+        """Set the names of a permission list or a group, or remove the list if `members` is None."""
         for name in self._lists.pop(key, ()):
             self._named[name].discard(key)
             if not self._named[name]:
                 del self._named[name]
-        if who is not None:
-            self._lists[key] = who
-            for name in who:
+        if members is not None:
+            self._lists[key] = members
+            for name in members:
                 self._named.setdefault(name, set()).add(key)
-        self._touch(key)
+        self._invalidate(key)
 
     def host_changed(self, name: str) -> bool:
-        """The host of this name is another one, or came, or went; returns whether a list may mean others now."""
+        """Note that a host was added, replaced or removed. Return whether any list names it."""
         keys = self._named.get(name, ())
         for key in keys:
-            self._touch(key)
+            self._invalidate(key)
         return bool(keys)
 
-    def _touch(self, key: str) -> None:
+    def _invalidate(self, key: str) -> None:
         self._changed_lists.add(key)
         if key.startswith(TOPICS):
             self._changed_topics.add(topic_of(key))
@@ -111,82 +111,82 @@ class TopicRegistry:
             naming = self._named.get(GROUP_PREFIX + key.removeprefix(GROUPS), ())
             self._changed_topics |= {topic_of(other) for other in naming}
 
-    # ---- out ----
+    # ---- queries ----
 
     def topics(self) -> list[Topic]:
-        """All topics that hold, with who may do what on them by number."""
-        self._settle()
-        return list(self._made.values())
+        """Return the valid topics, with their permissions as sets of host numbers."""
+        self._refresh()
+        return list(self._resolved.values())
 
     def names(self) -> list[str]:
-        """Of all topics, those at fault too."""
-        return sorted(self._cards)
+        """Return the sorted names of all topics, including those with a conflicting number."""
+        return sorted(self._records)
 
     def record(self, name: str) -> TopicRecord | None:
-        """The entry of a topic, whether it holds or not."""
-        return self._cards.get(name)
+        """Return the record of a topic, even if its number conflicts."""
+        return self._records.get(name)
 
-    def permitted(self, name: str, right: str) -> tuple[str, ...] | None:
-        """Who has this right on the topic; None: everybody."""
-        who = self._lists.get(permission_key(name, right))
-        card = self._cards.get(name)
-        if who is None and (card is None or right in card.lists):
+    def permitted(self, name: str, permission: str) -> tuple[str, ...] | None:
+        """Return the names that have a permission on a topic, or None if every host has it."""
+        members = self._lists.get(permission_key(name, permission))
+        record = self._records.get(name)
+        if members is None and (record is None or permission in record.lists):
             return ()
-        return None if who is None or EVERYBODY in who else who
+        return None if members is None or EVERYBODY in members else members
 
     def groups(self) -> dict[str, tuple[str, ...]]:
-        """The hosts of every group, by its name."""
-        found = {key.removeprefix(GROUPS): who for key, who in self._lists.items() if key.startswith(GROUPS)}
+        """Return the hosts of each group, by group name."""
+        found = {key.removeprefix(GROUPS): members for key, members in self._lists.items() if key.startswith(GROUPS)}
         return dict(sorted(found.items()))
 
     def unknown_names(self) -> dict[str, tuple[str, ...]]:
-        """By key of a list: names in it for which there is no host, not even a revoked one, and no group."""
-        found = {key: tuple(name for name in who if self._is_lacking(name)) for key, who in sorted(self._lists.items())}
+        """Return, by list key, the names that match no group and no current or revoked host."""
+        found = {key: tuple(name for name in members if self._is_unknown(name)) for key, members in sorted(self._lists.items())}
         return {key: names for key, names in found.items() if names}
 
-    def _is_lacking(self, name: str) -> bool:
+    def _is_unknown(self, name: str) -> bool:
         if name[:1] == GROUP_PREFIX:
             return group_key(name[1:]) not in self._lists
         return name != EVERYBODY and name not in self._hosts.live and name not in self._hosts.out
 
     def faults(self) -> Iterator[str]:
-        """What is wrong with topics, lists and groups, a sentence for each. Looks at all of them."""
-        self._settle()
+        """Yield one message for each problem. This scans all topics, lists and groups."""
+        self._refresh()
         for key, names in self.unknown_names().items():
-            yield f"{key} names {', '.join(names)}: there is nobody of that name yet"
+            yield f"{key} names {', '.join(names)}: no such host or group yet"
         for key in self._lists:
-            if key.startswith(TOPICS) and topic_of(key) not in self._cards:
-                yield f"{key} is there without its topic"
-        for name in self._cards.keys() - self._made.keys():
-            rival = min(self._claims[self._cards[name].number])
-            yield f"{topic_key(name)} has the number of {topic_key(rival)}, which keeps it: remove the topic and add it"
+            if key.startswith(TOPICS) and topic_of(key) not in self._records:
+                yield f"{key} exists without its topic"
+        for name in self._records.keys() - self._resolved.keys():
+            rival = min(self._claims[self._records[name].number])
+            yield f"{topic_key(name)} has the number of {topic_key(rival)}, which keeps it: recreate the topic"
 
-    # ---- working it out ----
+    # ---- resolving names ----
 
-    def _settle(self) -> None:
+    def _refresh(self) -> None:
         for key in self._changed_lists:
             self._resolve(key)
         self._changed_lists.clear()
         for name in self._changed_topics:
-            card = self._cards.get(name)
-            if card is None or min(self._claims[card.number]) != name:
-                self._made.pop(name, None)
+            record = self._records.get(name)
+            if record is None or min(self._claims[record.number]) != name:
+                self._resolved.pop(name, None)
             else:
-                allowed = {right: self._allowed(name, right) for right in PERMISSIONS}
-                self._made[name] = Topic(card.number, name, allowed[SEND], allowed[RECEIVE])
+                allowed = {permission: self._allowed(name, permission) for permission in PERMISSIONS}
+                self._resolved[name] = Topic(record.number, name, allowed[SEND], allowed[RECEIVE])
         self._changed_topics.clear()
 
     def _resolve(self, key: str) -> None:
         self._members.pop(key, None)
-        if (who := self._lists.get(key)) is not None:
+        if (members := self._lists.get(key)) is not None:
             live = self._hosts.live
-            self._members[key] = frozenset(live[name].number for name in who if name in live)
+            self._members[key] = frozenset(live[name].number for name in members if name in live)
 
-    def _allowed(self, topic: str, right: str) -> Hosts:
-        who = self.permitted(topic, right)
-        if who is None:
+    def _allowed(self, topic: str, permission: str) -> Hosts:
+        members = self.permitted(topic, permission)
+        if members is None:
             return None
-        groups = [group_key(name[1:]) for name in who if name[:1] == GROUP_PREFIX]
-        sets = [self._members.get(key, frozenset()) for key in (permission_key(topic, right), *groups)]
+        groups = [group_key(name[1:]) for name in members if name[:1] == GROUP_PREFIX]
+        sets = [self._members.get(key, frozenset()) for key in (permission_key(topic, permission), *groups)]
         parts = tuple(part for part in sets if part)
         return AnyOf(parts) if len(parts) > 1 else parts[0] if parts else NOBODY

@@ -1,6 +1,6 @@
-"""Local updates of the configuration, checked: by a running station for a command, by the command at a stopped one.
+"""Validated changes to the configuration, and reports of what a write replaced.
 
-What a write of the configuration has done, for who made it: what it replaced, and what it overruled unseen.
+A running station uses `Updates` for control requests. A command uses it directly on a stopped station.
 """
 
 from __future__ import annotations
@@ -29,90 +29,92 @@ from roamcast.transport.limits import UINT32_MAX
 
 @dataclass(frozen=True, slots=True)
 class WriteOutcome:
-    """An entry that was written at this station."""
+    """The result of a write at this station."""
 
     entry: Entry
     before: Entry | None
-    """What it replaced."""
+    """The entry that the write replaced."""
     unseen: tuple[Entry, ...]
-    """What that had overruled: concurrent writes whose authors it had not heard of."""
+    """Concurrent writes that `before` had overridden without its author having seen them."""
 
     def remarks(self) -> list[str]:
-        """The same for a person, one line each."""
-        lines = []
-        if self.before is not None:
-            author, at = self.before.version.node, config_text.time_of(self.before.version)
-            lines.append(f"it replaces {config_text.shown(self.before)}, written at {author} on {at} UTC")
-        return lines + [describe_overridden(entry) for entry in self.unseen]
+        """Return one line for the replaced entry and one for each write that it had overridden."""
+        replaced = [] if self.before is None else [f"it replaces {_value_and_origin(self.before)}"]
+        return replaced + [describe_overridden(entry) for entry in self.unseen]
 
 
 def read_outcome(path: Path, key: str, version: Version) -> WriteOutcome:
-    """What became of the write of `key` at the station in `path` that made this version. Raises StoreError."""
-    lines = {line.entry.version: line for line in read_history(path, key)}
-    entry = lines[version].entry
-    before = None if entry.after is None else lines.get(entry.after)
-    unseen = () if entry.after is None else tuple(line.entry for line in lost_to(lines.values(), entry.after))
+    """Read the outcome of the write that created `version` of `key` at the station in `path`. Raises StoreError."""
+    writes = {write.entry.version: write for write in read_history(path, key)}
+    entry = writes[version].entry
+    before = None if entry.after is None else writes.get(entry.after)
+    unseen = () if entry.after is None else tuple(write.entry for write in lost_to(writes.values(), entry.after))
     return WriteOutcome(entry, None if before is None else before.entry, unseen)
 
 
-def lost_to(lines: Iterable[PutHistory], version: Version) -> list[PutHistory]:
-    """The concurrent writes that this version has won over without its author having seen them."""
-    return [line for line in lines if line.lost_to == version]
+def lost_to(writes: Iterable[PutHistory], version: Version) -> list[PutHistory]:
+    """Return the concurrent writes that lost to `version`."""
+    return [write for write in writes if write.lost_to == version]
 
 
 def describe_overridden(entry: Entry) -> str:
-    """A line on a concurrent write that was overruled."""
-    author, at = entry.version.node, config_text.time_of(entry.version)
-    return f"which overruled {config_text.shown(entry)}, written at {author} on {at} UTC, without having seen it"
+    """Return a line about a write that lost to a concurrent one."""
+    return f"which overrode the concurrent write {_value_and_origin(entry)}"
+
+
+def _value_and_origin(entry: Entry) -> str:
+    return f"{config_text.shown(entry)}, written at {entry.version.node} on {config_text.time_of(entry.version)} UTC"
 
 
 Put = Callable[[str, bytes | None], Version]
-"""Writes an entry, None deletes; raises LanRefused, then nothing has changed."""
+"""Writes an entry, or deletes it if the value is None. Raises LanRefused without changing anything."""
 
 
 class Updates:
-    """What an operator may change.
+    """The configuration changes that an operator can make.
 
-    Every method raises SchemaError or LanRefused with nothing changed.
+    A method that raises SchemaError or LanRefused has changed nothing.
 
     Args:
-        entries: what is held, by key.
-        past_numbers: topic numbers in the history.
+        registry: The current configuration.
+        entries: Returns the stored entries by key.
+        put: Writes one entry.
+        past_numbers: Returns the topic numbers in the history.
     """
 
     def __init__(
         self,
-        directory: ConfigRegistry,
+        registry: ConfigRegistry,
         entries: Callable[[], Mapping[str, Entry]],
         put: Put,
         past_numbers: Callable[[], Iterable[int]],
     ) -> None:
-        self.topics = TopicUpdates(directory, entries, put, past_numbers)
-        self._directory = directory
+        self.topics = TopicUpdates(registry, entries, put, past_numbers)
+        self._registry = registry
         self._entries = entries
         self._put = put
 
     def set(self, key: str, text: str) -> Version:
-        """`config set`."""
+        """Parse `text` and write it as the value of `key` (`config set`)."""
         if key.startswith((TOPICS, GROUPS)):
             return self.topics.set(key, text)
         value = config_text.read_value(key, text, self._value(key))
         if key.startswith(schema.SETTINGS):
             name = key.removeprefix(schema.SETTINGS)
-            read = schema.read_setting(key, value)
-            check_pairs(self._settings() | {name: read}, name)
+            parsed = schema.read_setting(key, value)
+            check_pairs(self._settings() | {name: parsed}, name)
             if name == "clusters":
-                check_members(str(read), self._directory.record)
+                check_members(str(parsed), self._registry.record)
         elif key.startswith(schema.HOSTS):
-            check_host_record(self._directory, schema.read_host(key, value))
+            check_host_record(self._registry, schema.read_host(key, value))
         return self._put(key, value)
 
     def delete(self, key: str) -> Version:
-        """`config delete`: a setting goes back to its default."""
+        """Delete the entry `key` (`config delete`). A setting returns to its default."""
         if key.startswith((TOPICS, GROUPS)):
             return self.topics.delete(key)
         if not key.startswith(schema.SETTINGS):
-            raise SchemaError(f"{key!r} cannot be deleted; only settings, topics, rights and groups can")
+            raise SchemaError(f"{key!r} cannot be deleted; only settings, topics, permissions and groups can")
         name = key.removeprefix(schema.SETTINGS)
         if self._value(key) is None:
             setting(name)
@@ -121,68 +123,70 @@ class Updates:
         return self._put(key, None)
 
     def revoke(self, name: str) -> Version | None:
-        """`hosts revoke`. None: it was revoked before."""
-        if name in [card.name for card in self._directory.revoked()]:
+        """Revoke a host (`hosts revoke`). Return None if it is already revoked."""
+        if name in [record.name for record in self._registry.revoked()]:
             return None
-        card = self._directory.named(name)
-        if card is None:
+        record = self._registry.named(name)
+        if record is None:
             raise SchemaError(f"there is no host {name!r}; `mss-station hosts list` shows all")
-        return self._put(schema.revocation_key(name, card.key), schema.revocation_value())
+        return self._put(schema.revocation_key(name, record.key), schema.revocation_value())
 
     def new_host(self, slot: int, name: str, key: str, numbers: Iterable[int]) -> HostRecord:
-        """The card of a host that is about to be enrolled here: its number is the next of this station.
+        """Return a validated record for a new host, with this station's next host number. Nothing is written.
 
         Args:
-            slot: own slot.
-            numbers: host numbers that are or were in use.
+            slot: This station's slot.
+            name: The host's name.
+            key: The host's CURVE public key, in Z85.
+            numbers: Further host numbers that are or have been in use.
         """
         check_host(name, key)
-        cards = [*self._directory.hosts(), *self._directory.revoked()]
-        taken = [number for number in (*(card.number for card in cards), *numbers) if number >> 32 == slot]
-        counter = 1 + max((number & UINT32_MAX for number in taken), default=0)
-        card = HostRecord(name, slot << 32 | counter, key, slot)
-        check_host_record(self._directory, card)
+        records = [*self._registry.hosts(), *self._registry.revoked()]
+        used = [number for number in (*(record.number for record in records), *numbers) if number >> 32 == slot]
+        counter = 1 + max((number & UINT32_MAX for number in used), default=0)
+        record = HostRecord(name, slot << 32 | counter, key, slot)
+        check_host_record(self._registry, record)
         if self._value(schema.host_key(name)) is not None:
             raise SchemaError(
-                f"the entry {schema.host_key(name)} is there already, and at fault; see `mss-station status`"
+                f"the entry {schema.host_key(name)} already exists but is invalid; see `mss-station status`"
             )
-        return card
+        return record
 
-    def publish(self, card: HostRecord) -> Version:
-        """Tell the group of a host. Its custody record must be durable in the same transaction, or before."""
-        return self._put(schema.host_key(card.name), schema.host_value(card))
+    def publish(self, record: HostRecord) -> Version:
+        """Write a host's record. Its custody record must be committed earlier or in the same transaction."""
+        return self._put(schema.host_key(record.name), schema.host_value(record))
 
     def _value(self, key: str) -> bytes | None:
         entry = self._entries().get(key)
         return None if entry is None else entry.value
 
     def _settings(self) -> dict[str, int | str]:
-        values = {name: self._directory.value(name) for name in SETTINGS}
+        values = {name: self._registry.value(name) for name in SETTINGS}
         return {name: value for name, value in values.items() if value is not None}
 
 
 def check_host(name: str, key: str | None) -> None:
-    """Raise SchemaError if a host cannot have this name or this public key; None: its key is not made yet."""
+    """Raise SchemaError if the name or the public key is invalid. Pass None for a key that is not generated yet."""
     if not NAME.fullmatch(name):
-        raise SchemaError(f"{name!r} is not acceptable as a name: it must be {NAME_WANTED}")
+        raise SchemaError(f"{name!r} is not a valid host name: it must be {NAME_WANTED}")
     if key is not None and not is_key(key):
-        raise SchemaError("the public key must be a key of 40 signs (Z85)")
+        raise SchemaError("the public key must be 40 characters of Z85")
 
 
 def check_serving(view: View) -> None:
-    """Raise Error if a station with this view of the group may not take hosts into its custody."""
+    """Raise Error if a station with this view of the group may not take custody of a new host."""
     if view.retiring or not view.serving:
-        why = "it is being retired" if view.retiring else "not every station counts it yet"
-        raise Error(f"no host can be enrolled at this station: {why}; enrol it at another one")
+        reason = "it is being retired" if view.retiring else "not every station has confirmed it as a member yet"
+        raise Error(f"no host can be enrolled at this station: {reason}; enrol it at another one")
 
 
-def check_host_record(directory: ConfigRegistry, card: HostRecord) -> None:
-    """Raise SchemaError if the number or key of `card` is that of another host, or its name one that was revoked."""
-    if card.name in [other.name for other in directory.revoked()]:
-        raise SchemaError(f"host {card.name!r} was revoked; enrol it again under a new name")
-    for other in [*directory.hosts(), *directory.revoked()]:
-        same = other.number == card.number
-        if other.name == card.name and not same:
-            raise SchemaError(f"host {card.name!r} is enrolled already")
-        if other.name != card.name and (same or other.key == card.key):
-            raise SchemaError(f"the number or key of {card.name!r} is that of {other.name!r}")
+def check_host_record(registry: ConfigRegistry, record: HostRecord) -> None:
+    """Raise SchemaError if the name is revoked or in use, or another host has the same number or key."""
+    if record.name in [other.name for other in registry.revoked()]:
+        raise SchemaError(f"host {record.name!r} was revoked; enrol it again under a new name")
+    for other in [*registry.hosts(), *registry.revoked()]:
+        same = other.number == record.number
+        if other.name == record.name and not same:
+            raise SchemaError(f"host {record.name!r} is already enrolled")
+        if other.name != record.name and (same or other.key == record.key):
+            raise SchemaError(f"the number or key of {record.name!r} belongs to {other.name!r}")

@@ -1,1 +1,1 @@
-"""The delivery log of a station: its writer, its files, their upload and verification."""
+"""The delivery log of a station: writing, segment files, upload and verification."""

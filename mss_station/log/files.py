@@ -1,4 +1,4 @@
-"""Where the segments of a station's delivery log lie, and how its writer finds them at a start."""
+"""The segment files of a station's delivery log: paths, expiry, and recovery at startup."""
 
 from __future__ import annotations
 
@@ -21,20 +21,27 @@ DIGITS: Final = 8
 
 
 def segment_path(directory: Path, seq: int) -> Path:
-    """File of segment `seq` of the station in `directory`."""
+    """Return the path of segment `seq` of the station in `directory`."""
     return segment_file(directory / FOLDER, seq, DIGITS)
 
 
 def segments(directory: Path) -> list[int]:
-    """Numbers of the segments that are there, ascending."""
+    """Return the numbers of the existing segments in ascending order."""
     return segments_in(directory / FOLDER, DIGITS)
 
 
 def remove_old(directory: Path, present: int, before: int, is_safe: Callable[[int], bool]) -> int:
-    """Remove segments below `present` that were written to last before this time (UTC microseconds), but the newest.
+    """Remove expired segments, but never the newest one.
 
-    is_safe: whether a segment is not needed here any more. One that is needed stays until less than a tenth of the disk
-    is free. Returns how many of those have gone.
+    Args:
+        directory: The station's directory.
+        present: The number of the segment being written. Only lower numbers are removed.
+        before: Segments last modified before this time (UTC microseconds) have expired.
+        is_safe: Returns whether a segment may be removed without loss. Any other expired segment is kept until less
+            than a tenth of the disk is free.
+
+    Returns:
+        The number of segments that were removed although they were not safe.
     """
     lost = 0
     for seq in segments(directory)[:-1]:
@@ -51,33 +58,34 @@ def remove_old(directory: Path, present: int, before: int, is_safe: Callable[[in
 
 @dataclass(slots=True)
 class Resumed:
-    """Where the log goes on."""
+    """The point at which writing continues after a restart."""
 
     seq: int
-    """Of the segment that is written next."""
+    """Number of the segment to write next."""
     prev: bytes
-    """Chain end of the one before."""
+    """Last chain hash of the preceding segment."""
     encoder: SegmentEncoder | None
-    """Of a segment that was not closed: it goes on, its file ends with its last whole block. None: a new one begins."""
+    """Encoder that continues an unclosed segment after its last whole block, or None for a new segment."""
     note: str = ""
-    """What was found wrong, for the next header."""
+    """Any problem found during recovery, to be recorded in the next header."""
     reached: int | None = None
-    """When the one before was closed, UTC microseconds; 0: not known; None: there is none."""
+    """Closing time of the preceding segment in UTC microseconds; 0 if unknown, None if there is none."""
 
 
 def resume(directory: Path, known: int) -> Resumed:
-    """Look at what the last life has left, and cut off a torn block.
+    """Inspect the segments of the previous boot, and truncate a torn block.
 
     Args:
-        known: number of the highest segment that the store knows of; 0: of none.
+        directory: The station's directory.
+        known: The highest segment number recorded in the store, or 0.
 
     Raises:
-        OSError: the files cannot be read or cut.
+        OSError: The files cannot be read or truncated.
     """
     seqs = segments(directory)
     last = seqs[-1] if seqs else 0
     if last < known:
-        note = f"segments {last + 1} to {known} are not here any more"
+        note = f"segments {last + 1} to {known} are missing"
         return Resumed(known + 1, b"", None, note, 0)
     if not last:
         return Resumed(1, b"", None)
@@ -85,7 +93,7 @@ def resume(directory: Path, known: int) -> Resumed:
     data = path.read_bytes()
     try:
         segment = read_segment(data)
-    except CutHeader:  # nothing was ever logged in it
+    except CutHeader:  # the header is incomplete, so the segment has no events
         path.unlink()
         return resume(directory, known)
     except DecodeError as error:
@@ -93,7 +101,7 @@ def resume(directory: Path, known: int) -> Resumed:
     if segment.trailer is not None:
         return Resumed(last + 1, segment.end, None, reached=segment.trailer.closed)
     if segment.status == "damaged":
-        note = f"segment {last} is damaged behind {segment.whole_bytes} bytes"
+        note = f"segment {last} is damaged after {segment.whole_bytes} bytes"
         return Resumed(last + 1, segment.end, None, note, 0)
     note = ""
     if segment.whole_bytes < len(data):

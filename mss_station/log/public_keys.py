@@ -1,4 +1,4 @@
-"""What a station knows of the keys with which the stations of its group sign their logs, itself among them."""
+"""The public keys with which the stations of the group, including this one, sign their delivery logs."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 
 
-def known_keys(card: StationInfo, directory: ConfigRegistry, wall: int) -> str:
-    """The text of keys.json: all stations that there are or were, with all keys that they have had. wall: now, us."""
-    told = [StationKeys(record.id, record.slot, record.signing) for record in directory.members()]
-    own = next((each for each in told if each.id == card.id), StationKeys(card.id, card.slot, ()))
-    mine = StationKeys(own.id, own.slot, tuple(dict.fromkeys((card.signing_key, *own.keys))))
-    stations = sorted([mine, *(each for each in told if each.id != card.id)], key=lambda each: (each.slot, each.id))
-    return keys_text(KeysFile(card.group, card.id, wall, tuple(stations)))
+def known_keys(info: StationInfo, registry: ConfigRegistry, wall: int) -> str:
+    """Return keys.json, dated `wall` (UTC microseconds): every signing key of every current and former station."""
+    recorded = [StationKeys(record.id, record.slot, record.signing) for record in registry.members()]
+    own = next((station for station in recorded if station.id == info.id), StationKeys(info.id, info.slot, ()))
+    own = StationKeys(own.id, own.slot, tuple(dict.fromkeys((info.signing_key, *own.keys))))
+    peers = [station for station in recorded if station.id != info.id]
+    stations = sorted([own, *peers], key=lambda station: (station.slot, station.id))
+    return keys_text(KeysFile(info.group, info.id, wall, tuple(stations)))

@@ -1,7 +1,7 @@
-"""Copies of closed segments to where audits read them: a folder, or whatever fsspec reaches (s3://, hdfs://, ...).
+"""Upload of closed segments to a directory or any fsspec file system (s3://, hdfs://, ...), for the audit.
 
-A segment appears under its name whole or not at all, and is read back once. What is there already is left alone, so
-that an upload that was cut short goes on where it was. Source: issue of the audit; audit.md 5.
+Each file is written under a temporary name, read back, and then renamed, so it appears complete or not at all.
+Segments that are already present are skipped, so an interrupted upload resumes.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import fsspec  # type: ignore[import-untyped]
 
@@ -25,40 +25,49 @@ from roamcast.transport.url_secrets import secrets_of, shown
 
 
 class UploadError(Error):
-    """The destination cannot be written, or holds something else."""
+    """The destination cannot be written, or contains a conflicting file."""
 
 
 class ConflictingFile(UploadError):
-    """There is another file under a segment's name."""
+    """The destination has a different file under a segment's name."""
 
 
-COPIED, THERE, NOT_CLOSED = "copied", "there", "not closed"
+COPIED: Final = "copied"
+THERE: Final = "there"
+NOT_CLOSED: Final = "not closed"
 
 
 @dataclass(frozen=True, slots=True)
 class Uploaded:
-    """What became of one segment."""
+    """The result for one segment. The fields are the keys of `logs upload --json`."""
 
     seq: int
     state: str
-    """COPIED, THERE or NOT_CLOSED."""
+    """COPIED, THERE (already present) or NOT_CLOSED."""
     bytes: int
 
 
 def upload(
-    directory: Path, card: StationInfo, destination: str, keys: str, say: Callable[[str], None]
+    directory: Path, info: StationInfo, destination: str, keys: str, progress: Callable[[str], None]
 ) -> Iterator[Uploaded]:
-    """Copy what is closed and not there yet, as DEST/GROUP/ID-GENERATION/SEQ.rclog, oldest first; then keys.json.
+    """Copy missing closed segments to DEST/GROUP/ID-GENERATION/SEQ.rclog, oldest first, and then write keys.json.
 
-    Of what is there only the size is compared. keys: what keys.json holds from now on. say: hears of the progress.
+    A segment that is already present is compared by size only.
+
+    Args:
+        directory: The station's directory.
+        info: The station's identity.
+        destination: A directory or an fsspec URL. Passwords in it are hidden in errors.
+        keys: The new content of keys.json.
+        progress: Called with a line of progress before each segment.
 
     Raises:
-        UploadError: the destination cannot be written.
-        OtherFile: it has another file under a segment's name; told at the end, when all others are there.
-        OSError: a segment cannot be read.
+        UploadError: The destination cannot be written.
+        ConflictingFile: It has a different file under a segment's name. Raised after all other files are copied.
+        OSError: A segment cannot be read.
     """
     try:
-        yield from _upload(directory, card, destination, keys, say)
+        yield from _upload(directory, info, destination, keys, progress)
         return
     except Exception as error:
         if not secrets_of(destination):
@@ -69,41 +78,42 @@ def upload(
 
 
 def _upload(
-    directory: Path, card: StationInfo, destination: str, keys: str, say: Callable[[str], None]
+    directory: Path, info: StationInfo, destination: str, keys: str, progress: Callable[[str], None]
 ) -> Iterator[Uploaded]:
     if not destination:
         raise UploadError("the destination is empty")
     try:
         system, root = fsspec.core.url_to_fs(destination)
-        folder = f"{root.rstrip('/')}/{card.group}/{card.id}-{card.generation:016x}"
+        folder = f"{root.rstrip('/')}/{info.group}/{info.id}-{info.generation:016x}"
         system.makedirs(folder, exist_ok=True)
         system.invalidate_cache()
-        sizes = {one["name"].rpartition("/")[2]: one["size"] for one in system.ls(folder, detail=True)}
+        sizes = {listed["name"].rpartition("/")[2]: listed["size"] for listed in system.ls(folder, detail=True)}
     except (OSError, ValueError, ImportError) as error:
         raise UploadError(f"{shown(destination)}: cannot be written ({shown(str(error))})") from error
     seqs = segments(directory)
-    others: list[ConflictingFile] = []
-    for place, seq in enumerate(seqs, 1):
-        say(f"{place} of {len(seqs)} segments")
+    conflicts: list[ConflictingFile] = []
+    for index, seq in enumerate(seqs, 1):
+        progress(f"{index} of {len(seqs)} segments")
         try:
             done = _copy(system, folder, segment_path(directory, seq), sizes)
         except ConflictingFile as error:
-            others.append(error)
+            conflicts.append(error)
             continue
-        except FileNotFoundError:  # it was old, and is gone meanwhile
+        except FileNotFoundError:  # the running station has just removed the expired segment
             continue
         yield Uploaded(seq, *done)
     _put(system, keys.encode(), f"{folder}/{KEYS_NAME}")
-    if others:
-        raise others[0]
+    if conflicts:
+        raise conflicts[0]
 
 
 def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tuple[str, int]:
-    """(state, bytes) of one segment."""
-    target, size = f"{folder}/{path.name}", path.stat().st_size
+    """Copy one segment if necessary, and return its state and size in bytes."""
+    target = f"{folder}/{path.name}"
+    size = path.stat().st_size
     if path.name in sizes:
         if sizes[path.name] != size:
-            raise ConflictingFile(f"{target}: there is another file under this name; closed segments never change")
+            raise ConflictingFile(f"{target}: a different file has this name; closed segments never change, so move it away")
         return THERE, size
     data = path.read_bytes()
     if not end_of(data)[2]:
@@ -113,15 +123,15 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
 
 
 def _put(system: Any, data: bytes, target: str) -> None:
-    """Write a file that is there whole, or as it was before. Raises UploadError."""
+    """Create or replace a file atomically. Raises UploadError."""
     folder, _, name = target.rpartition("/")
-    part = f"{folder}/.{name}.{secrets.token_hex(4)}"  # of this upload: another one may run beside it
+    part = f"{folder}/.{name}.{secrets.token_hex(4)}"  # unique, because uploads may run concurrently
     try:
         try:
             _write_and_read(system, data, part)
             try:
                 system.mv(part, target)
-            except FileExistsError:  # a file system that does not replace
+            except FileExistsError:  # this file system's move does not overwrite
                 system.rm(target)
                 system.mv(part, target)
         except BaseException:
@@ -137,4 +147,4 @@ def _write_and_read(system: Any, data: bytes, path: str) -> None:
         file.write(data)
     with system.open(path, "rb") as file:
         if hashlib.sha256(file.read()).digest() != hashlib.sha256(data).digest():
-            raise UploadError(f"{path}: is not what was written")
+            raise UploadError(f"{path}: the data read back differs from the data written")

@@ -1,6 +1,6 @@
-"""Do the segments of a station's delivery log hold, follow each other, and reach the head that all stations know?
+"""Verification of a station's delivery log: signatures, the hash chain, and completeness up to the announced head.
 
-Source: audit.md 2.4; docs/reference/delivery-log.md, 'Segments'.
+The segment format is described in docs/reference/delivery-log.md.
 """
 
 from __future__ import annotations
@@ -25,72 +25,74 @@ MISSING: Final = "missing"
 
 @dataclass(frozen=True, slots=True)
 class SegmentReport:
-    """What was found of one segment."""
+    """The result for one segment. The fields are the keys of `logs verify --json`."""
 
     seq: int
     status: str
-    """As in transport/segment.py, or MISSING."""
+    """A status from `transport/segment/reader.py`, or MISSING."""
     events: int
     opened: int
-    """UTC microseconds; 0: not known."""
+    """Opening time in UTC microseconds, or 0 if it is unknown."""
     problem: str
-    """Empty: none."""
+    """Empty if the segment passed all checks."""
     note: str = ""
-    """Worth knowing; nothing is wrong."""
+    """Further information that is not a problem."""
 
 
 def verify_log(
     directory: Path,
-    card: StationInfo,
-    publics: Sequence[bytes],
+    info: StationInfo,
+    public_keys: Sequence[bytes],
     head: LogHead | None,
     reach: tuple[int, int],
-    say: Callable[[str], None],
+    progress: Callable[[str], None],
 ) -> Iterator[SegmentReport]:
-    """Judge every segment of the station in `directory`, and those that must be there and are not.
+    """Yield a report for every segment that exists or should exist.
 
     Args:
-        publics: keys that the station has signed with, ever.
-        head: its newest closed segment, as the configuration has it.
-        reach: segment, and events in it, that had been written when the station has last noted that in its store.
-        say: hears of the progress.
+        directory: The station's directory.
+        info: The station's identity.
+        public_keys: Every key that the station has ever signed with.
+        head: Its newest closed segment according to the replicated configuration.
+        reach: The segment number and event count that the store records as written.
+        progress: Called with a line of progress before each segment.
 
     Raises:
-        OSError: a file cannot be read.
+        OSError: A file cannot be read.
     """
-    verify = SignedBy(publics)
+    verify = SignedBy(public_keys)
     seqs = segments(directory)
-    before: Segment | None = None
-    for place, seq in enumerate(seqs, 1):
-        say(f"{place} of {len(seqs)} segments")
-        if place > 1 and seqs[place - 2] != seq - 1:
-            yield from (_missing(gone) for gone in range(seqs[place - 2] + 1, seq))
-            before = None
-        is_last = place == len(seqs)
+    previous: Segment | None = None
+    for index, seq in enumerate(seqs, 1):
+        progress(f"{index} of {len(seqs)} segments")
+        if index > 1 and seqs[index - 2] != seq - 1:
+            yield from (_missing(absent) for absent in range(seqs[index - 2] + 1, seq))
+            previous = None
+        is_last = index == len(seqs)
         try:
             segment = _read(directory, seq, verify, is_last)
         except CutHeader:
             if is_last and reach <= (seq, 0):
-                yield SegmentReport(seq, TORN, 0, 0, "", "incomplete: it was about to begin")
+                yield SegmentReport(seq, TORN, 0, 0, "", "incomplete: the header was being written")
                 continue
             yield SegmentReport(seq, "damaged", 0, 0, "it has no header")
-            before = None
+            previous = None
             continue
         except DecodeError as error:
             yield SegmentReport(seq, "damaged", 0, 0, error.reason)
-            before = None
+            previous = None
             continue
-        problem = _problem(segment, card, seq, before, head) or _short(segment, seq, reach, is_last)
-        if not problem and place == 1 and seq > 1 and not segment.header.prev:
-            problem = f"it follows none, though {seq - 1} came before it"
+        problem = _problem(segment, info, seq, previous, head) or _truncation(segment, seq, reach, is_last)
+        if not problem and index == 1 and seq > 1 and not segment.header.prev:
+            problem = f"it is not chained to segment {seq - 1}"
         yield SegmentReport(seq, segment.status, segment.events, segment.header.opened, problem, _note(segment))
-        before = segment
+        previous = segment
     needed = max(0 if head is None else head.seq, reach[0] if reach[1] else reach[0] - 1)
-    yield from (_missing(gone) for gone in range((seqs[-1] if seqs else 0) + 1, needed + 1))
+    yield from (_missing(absent) for absent in range((seqs[-1] if seqs else 0) + 1, needed + 1))
 
 
 def _read(directory: Path, seq: int, verify: Verify, is_last: bool) -> Segment:
-    """One segment. One that ends inside a block may just be being written: it is read again."""
+    """Read a segment. If the last one ends inside a block, read it again: the station may be writing that block."""
     path = segment_path(directory, seq)
     data = path.read_bytes()
     while is_last and end_of(data)[1] < len(data):
@@ -102,35 +104,35 @@ def _read(directory: Path, seq: int, verify: Verify, is_last: bool) -> Segment:
 
 
 def _missing(seq: int) -> SegmentReport:
-    return SegmentReport(seq, MISSING, 0, 0, "the file is not here")
+    return SegmentReport(seq, MISSING, 0, 0, "the file is missing")
 
 
-def _problem(segment: Segment, card: StationInfo, seq: int, before: Segment | None, head: LogHead | None) -> str:
+def _problem(segment: Segment, info: StationInfo, seq: int, previous: Segment | None, head: LogHead | None) -> str:
     header = segment.header
-    mine = (card.group, card.id, card.slot, card.generation, seq)
-    if (header.group, header.id, header.slot, header.generation, header.seq) != mine:
-        return f"it says that it is segment {header.seq} of {header.id} in {header.group}"
+    expected = (info.group, info.id, info.slot, info.generation, seq)
+    if (header.group, header.id, header.slot, header.generation, header.seq) != expected:
+        return f"its header identifies it as segment {header.seq} of {header.id} in {header.group}"
     if segment.status not in (CLOSED, OPEN, TORN):
         return segment.reason or segment.status
-    if before is not None and header.prev != before.end:
-        return "it does not follow the segment before"
+    if previous is not None and header.prev != previous.end:
+        return "it is not chained to the previous segment"
     if head is not None and seq == head.seq and (segment.end != head.end or segment.status != CLOSED):
-        return "it does not end as this station has told the others"
+        return "its end differs from the head that this station announced"
     return ""
 
 
-def _short(segment: Segment, seq: int, reach: tuple[int, int], is_last: bool) -> str:
+def _truncation(segment: Segment, seq: int, reach: tuple[int, int], is_last: bool) -> str:
     if seq == reach[0] and segment.events < reach[1]:
-        return f"events {segment.events} to {reach[1] - 1} are not here any more"
+        return f"events {segment.events} to {reach[1] - 1} are missing"
     if segment.status != CLOSED and not is_last:
-        return f"it has no end: whole up to byte {segment.whole_bytes}, {segment.events} events"
+        return f"it was not closed: intact up to byte {segment.whole_bytes}, {segment.events} events"
     return ""
 
 
 def _note(segment: Segment) -> str:
-    """Of a segment that is written, or whose station was killed; and what its writer had found before it."""
-    what = {
-        OPEN: f"incomplete: whole up to byte {segment.whole_bytes}, it goes on or was not closed",
-        TORN: f"incomplete: whole up to byte {segment.whole_bytes}, what was written behind is written again",
+    """Describe an unclosed segment, and any problem that the writer recorded in the header."""
+    state = {
+        OPEN: f"incomplete: intact up to byte {segment.whole_bytes}, still open or never closed",
+        TORN: f"incomplete: intact up to byte {segment.whole_bytes}, the rest will be rewritten",
     }.get(segment.status, "")
-    return "; ".join(filter(None, (what, segment.header.note)))
+    return "; ".join(filter(None, (state, segment.header.note)))

@@ -1,4 +1,19 @@
-"""The station's durable store: one SQLite file that holds what `DurableState` says."""
+"""The station's durable store: one SQLite file that holds a `DurableState`.
+
+Every write of a running station becomes durable in one place: the COMMIT in `Store._commit`, called by `Store.commit`.
+
+    store.py       `Store`, and read-only access for commands
+    opening.py     creating, checking and migrating the file; SQLite's durability settings
+    schema.sql     the tables
+    batch.py       the writes of one tick, coalesced into SQL statements
+    loading.py     reading the state back at startup
+    columns.py     encoding values as columns; sums.py adds row checksums
+    collection.py  deleting garbage-collected log entries
+    reserve.py     disk space set aside for a full disk
+    failures.py    SQLite errors translated into `StoreError`
+
+The other modules read and write the tables of one subject each.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,12 @@
-"""The writes of one tick, gathered so that each row of the store is written at most once.
+"""The writes of one tick, coalesced so that each table row is written at most once.
 
-Nearly every message is accepted and delivered in one tick: its position is filled in before it is inserted, and
-counters, records and hosts are written once with their last value (hot-path.md rule 15). Meaning: `DurableState.apply`.
-Spool writes keep their order among themselves; rows come before them, for an item may be copied from its row.
-Floors are raised here; the rows below go in collection.py.
+Nearly every message is accepted and delivered in the same tick, so its position is filled in before it is inserted.
+Counters, custody records and hosts are written once, with their last value. The result equals applying the writes in
+order with `DurableState.apply`.
+
+Spool writes keep their relative order. Log entries are inserted before them, because a spool may copy a payload from
+its log entry. This module raises floors; collection.py deletes the rows below them. Nothing here commits: see
+`Store.commit`.
 """
 
 from __future__ import annotations
@@ -101,7 +104,7 @@ COPY_ITEM: Final = (
 
 
 class Batch:
-    """Writes of one transaction."""
+    """The coalesced writes of one transaction."""
 
     __slots__ = (
         "_bodies",
@@ -122,11 +125,12 @@ class Batch:
     )
 
     def __init__(self, writes: Sequence[StoreWrite]) -> None:
-        """Gather `writes`, in order. Nothing is executed yet."""
+        """Coalesce `writes` in order, without touching the database."""
         self._rows: dict[int, list[int | bytes | None]] = {}
         self._placed: dict[int, int] = {}
         self._bodies: dict[int, bytes] = {}
         self._streams: dict[int, list[int]] = {}
+        """[stored, delivered, floor] by origin slot. 0 leaves the stored counter unchanged."""
         self._last_position = 0
         self._hlc = 0
         self._starts: int | None = None
@@ -138,25 +142,25 @@ class Batch:
         self._items: dict[MessageId, SpoolItem | None] = {}
         self._values: dict[int, LastValue | None] = {}
         self._lists: dict[Callable[[sqlite3.Connection, Any], None], list[Any]] = {}
-        """By what executes them: writes that keep their order among themselves."""
+        """Writes that keep their relative order, by the function that executes them."""
         gather = GATHER
         for write in writes:
             gather[type(write)](self, write)
 
     def execute(self, connection: sqlite3.Connection) -> None:
-        """Write all, inside the transaction that the caller has opened.
+        """Execute the writes inside the caller's transaction.
 
         Raises:
-            sqlite3.Error: as SQLite says; the caller rolls back.
-            InvariantError: a write speaks of a row that is not there.
+            sqlite3.Error: A statement failed. The caller rolls back.
+            InvariantError: A write refers to a row that does not exist.
         """
         if self._rows:
             connection.executemany(INSERT_ROW, self._rows.values())
         if self._placed:
             _change_each(connection, PLACE_ROW, [(position, key) for key, position in self._placed.items()])
         if self._bodies:
-            lines = [(*item_columns(item), key, -len(item)) for key, item in self._bodies.items()]
-            _change_each(connection, PUT_BODY, lines)
+            parameters = [(*item_columns(item), key, -len(item)) for key, item in self._bodies.items()]
+            _change_each(connection, PUT_BODY, parameters)
         if self._spool:
             write_spool(connection, self._spool)
         if self._items:
@@ -177,7 +181,7 @@ class Batch:
             connection.execute(PUT_SELF, (self._last_position, self._hlc, self._starts))
 
     def floors(self) -> dict[int, int]:
-        """Floors that the writes raise, by origin."""
+        """Return the floors that the writes raise, by origin slot."""
         return {slot: counters[2] for slot, counters in self._streams.items() if counters[2]}
 
     def _write_records(self, connection: sqlite3.Connection) -> None:
@@ -201,7 +205,9 @@ class Batch:
                 connection.execute(PUT_HELD, (*record_columns(image), image.last_number, *image.last_id, origin))
 
     def _write_items(self, connection: sqlite3.Connection) -> None:
-        dropped, given, copied = [], [], []
+        dropped = []
+        supplied = []
+        copied = []
         for (slot, n), item in self._items.items():
             key = message_key(slot, n)
             if item is None:
@@ -209,22 +215,24 @@ class Batch:
             elif item.item is None:
                 copied.append((key,))
             else:
-                given.append((key, *item_columns(item.item)))
+                supplied.append((key, *item_columns(item.item)))
         connection.executemany("DELETE FROM spool_item WHERE id = ?", dropped)
-        connection.executemany(PUT_ITEM, given)
+        connection.executemany(PUT_ITEM, supplied)
         if connection.executemany(COPY_ITEM, copied).rowcount < len(copied):
             for key_only in copied:
                 found = connection.execute("SELECT 1 FROM spool_item WHERE id = ?", key_only).fetchone()
-                ensure(found, "a spool item without bytes has neither a row nor an item in the store")
+                ensure(found, "a spooled message has no payload in the write, the log or the spool")
 
     def _stream(self, slot: int) -> list[int]:
         return self._streams.setdefault(slot, [0, 0, 0])
 
     def _put_row(self, write: PutRow) -> None:
-        row, position = write.row, write.position
-        slot, n, item = row.slot, row.n, row.item
+        row = write.row
+        position = write.position
+        slot, n = row.slot, row.n
+        item = row.item
         if (item is None and not row.lean) or not (0 < n <= NUMBER_MASK and 0 <= slot <= SLOT_MAX):
-            raise InvariantError(f"row {slot, n} is put without its item, or its id does not fit the key")
+            raise InvariantError(f"log entry {slot, n} has no payload, or its id does not fit the key")
         key = slot << NUMBER_BITS | n
         self._rows[key] = [
             key,
@@ -289,8 +297,8 @@ class Batch:
         if key in self._records:
             image = self._records[key]
             if image is None:
-                raise InvariantError(f"lastseq of record {key}, which was dropped before")
-            self._records[key] = replace(image, last_number=write.last_number, last_id=write.last_id)
+                raise InvariantError(f"lastseq written for record {key} after it was dropped")
+            self._records[key] = replace(image, lastseq=write.lastseq, last_id=write.last_id)
         else:
             self._lastseqs[key] = write.last_number, write.last_id
 
@@ -381,10 +389,11 @@ GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutTail: Batch._tail_write,
     DropTail: Batch._tail_write,
 }
-"""What each write does to a batch. A write that is not here is our own bug (KeyError)."""
+"""The method that adds each type of write to a batch. A missing type is a bug and raises KeyError."""
 
 
 def _change_each(connection: sqlite3.Connection, statement: str, rows: Sequence[tuple[Any, ...]]) -> None:
+    """Execute an UPDATE for each parameter tuple. Raises InvariantError unless each one changes a row."""
     changed = connection.executemany(statement, rows).rowcount
     if changed != len(rows):
         raise InvariantError(f"{changed} rows instead of {len(rows)} changed by: {statement}")

@@ -1,8 +1,8 @@
-"""Removes collected rows from the message table, a bounded number in each transaction.
+"""Deletion of garbage-collected log entries from the message table, a bounded number per transaction.
 
-The durable fact is the floor: a row at or below it is gone from the moment the floor is committed, whatever the table
-still holds. So one `DropRows` over a million rows neither stops the loop nor needs a write-ahead log of its size, which
-a full disk would not have. Removal then trails by a few ticks; it is in the same transactions as everything else.
+The durable fact is an origin's floor: once it is committed, entries at or below it count as deleted, whatever the table
+still contains. A `DropRows` over a million entries therefore neither stalls the event loop nor needs a write-ahead log
+of that size, for which a full disk has no space. The deletion follows over the next ticks, in their transactions.
 """
 
 from __future__ import annotations
@@ -14,48 +14,48 @@ from typing import Final
 from roamcast.mss_station.store.columns import message_id, message_key
 
 REMOVE_ROWS_MAX: Final = 1000
-"""Rows a transaction; more than a tick accepts (512), so that removal keeps up. About 2 ms."""
+"""Rows deleted per transaction, in about 2 ms. A tick accepts at most 512, so deletion keeps up."""
 
 REMOVE_ROWS: Final = "DELETE FROM message WHERE id BETWEEN ? AND ?"
 
 
 class RowCollector:
-    """Knows per origin the floor that is committed, and up to which number rows are really gone."""
+    """The committed floor of each origin, and the number up to which its rows have been deleted."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
-        """Read where a former process stopped."""
+        """Read from the database how far deletion has progressed."""
         self._floors: dict[int, int] = {}
-        self._gone: dict[int, int] = {}
+        self._deleted: dict[int, int] = {}
         for slot, floor in connection.execute("SELECT slot, floor FROM stream ORDER BY slot").fetchall():
             keys = (message_key(slot, 0), message_key(slot, floor))
             first = connection.execute("SELECT min(id) FROM message WHERE id BETWEEN ? AND ?", keys).fetchone()[0]
             self._floors[slot] = floor
-            self._gone[slot] = floor if first is None else message_id(first)[1] - 1
+            self._deleted[slot] = floor if first is None else message_id(first)[1] - 1
 
     def is_behind(self) -> bool:
-        """Whether rows below their floor are still in the table."""
-        return self._gone != self._floors
+        """Return whether the table still has rows at or below their floor."""
+        return self._deleted != self._floors
 
     def remove(self, connection: sqlite3.Connection, floors: Mapping[int, int]) -> dict[int, int]:
-        """Remove some rows, inside the transaction that the caller has opened and in which `floors` are raised.
+        """Delete up to REMOVE_ROWS_MAX rows inside the caller's transaction, which also raises `floors`.
 
         Returns:
-            Per origin, up to which number rows are gone once this is committed; for `accept`.
+            The highest deleted number by origin. Pass it to `accept` after the commit.
         """
-        room = REMOVE_ROWS_MAX
-        gone: dict[int, int] = {}
+        budget = REMOVE_ROWS_MAX
+        deleted: dict[int, int] = {}
         for slot, floor in {**self._floors, **floors}.items():
-            begin = self._gone.get(slot, 0)
-            end = min(floor, begin + room)
+            begin = self._deleted.get(slot, 0)
+            end = min(floor, begin + budget)
             if end > begin:
                 connection.execute(REMOVE_ROWS, (message_key(slot, begin + 1), message_key(slot, end)))
-                room -= end - begin
-                gone[slot] = end
-        return gone
+                budget -= end - begin
+                deleted[slot] = end
+        return deleted
 
-    def accept(self, floors: Mapping[int, int], gone: Mapping[int, int]) -> None:
-        """The transaction with `floors` raised and rows up to `gone` removed was committed."""
+    def accept(self, floors: Mapping[int, int], deleted: Mapping[int, int]) -> None:
+        """Record that the transaction that raised `floors` and deleted up to `deleted` has committed."""
         for slot, floor in floors.items():
             self._floors[slot] = max(floor, self._floors.get(slot, 0))
-            self._gone.setdefault(slot, 0)
-        self._gone.update(gone)
+            self._deleted.setdefault(slot, 0)
+        self._deleted.update(deleted)

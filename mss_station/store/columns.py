@@ -1,6 +1,6 @@
-"""How the values of middleware/rows.py and middleware/writes.py lie in the columns of schema.sql, and back.
+"""Conversion between model values and the columns of schema.sql. An `item` is the encoded payload of a message.
 
-Readers raise ValueError or struct.error when the columns do not hold what the writers put there.
+Decoders raise ValueError or struct.error if the columns are corrupt.
 """
 
 from __future__ import annotations
@@ -32,27 +32,27 @@ HOST_COLUMNS: Final = "number, incarnation, stamp_order, stamp_slot, stamp_n, go
 
 
 def message_key(slot: int, n: int) -> int:
-    """Integer key of message (slot, n); ordered by slot, then number."""
+    """Return the integer key of message (slot, n). Keys sort by slot, then by number."""
     return slot << NUMBER_BITS | n
 
 
 def message_id(key: int) -> MessageId:
-    """The message that `message_key` named."""
+    """Decode the result of `message_key`."""
     return key >> NUMBER_BITS, key & NUMBER_MASK
 
 
 def signed(number: int) -> int:
-    """A 64-bit number without sign as SQLite's signed integer of equal bits."""
+    """Reinterpret an unsigned 64-bit number as SQLite's signed integer."""
     return number - (1 << 64) if number >> 63 else number
 
 
 def unsigned(number: int) -> int:
-    """Undoes `signed`."""
+    """Reverse `signed`."""
     return number & UNSIGNED_MASK
 
 
 def record_key(key: RecordKey) -> tuple[int, int, int]:
-    """Key columns of a custody record."""
+    """Return the key columns of a custody record."""
     return key[0], signed(key[1]), key[2]
 
 
@@ -67,36 +67,36 @@ def _stamp_struct(length: int) -> struct.Struct:
 
 
 def vector_blob(vector: Vector) -> bytes:
-    """One counter a slot, 8 bytes each."""
+    """Encode a vector with 8 bytes per slot."""
     return _vector_struct(len(vector)).pack(*vector)
 
 
 def vector(blob: bytes) -> Vector:
-    """Undoes `vector_blob`."""
+    """Decode the result of `vector_blob`."""
     return _vector_struct(len(blob) // 8).unpack(blob)
 
 
 def stamp_blob(stamp: tuple[tuple[int, int], ...]) -> bytes:
-    """(slot, value) pairs, 12 bytes each."""
+    """Encode a vector timestamp with 12 bytes per (slot, value) pair."""
     return _stamp_struct(len(stamp)).pack(*chain.from_iterable(stamp))
 
 
 def stamp(blob: bytes) -> tuple[tuple[int, int], ...]:
-    """Undoes `stamp_blob`."""
+    """Decode the result of `stamp_blob`."""
     flat = _stamp_struct(len(blob) // 12).unpack(blob)
     return tuple(zip(flat[::2], flat[1::2], strict=True))
 
 
 def row(columns: tuple[Any, ...]) -> Row:
-    """A message from ROW_COLUMNS, and size and checksum of its item, which stays in the store unless it is empty.
+    """Decode a log entry from ROW_COLUMNS, followed by its payload's size and checksum. The payload is not loaded.
 
-    A negative checksum is the size of an item that is at other stations: a lean row.
+    A negative checksum marks a header-only entry, and is the negated size of the payload at other stations.
     """
     key, position, hlc, kind, host, incarnation, number, taken_e, taken_c, addressee, stamp_bytes, size, crc = columns
     slot, n = message_id(key)
     lean = crc < 0
     if lean and size:
-        raise ValueError(f"message ({slot}, {n}) has an item, and says that this is elsewhere")
+        raise ValueError(f"message ({slot}, {n}) is marked as header-only but has a payload")
     return Row(
         slot=slot,
         n=n,
@@ -116,24 +116,24 @@ def row(columns: tuple[Any, ...]) -> Row:
 
 
 def item_columns(item: bytes) -> tuple[int, bytes]:
-    """ITEM_COLUMNS of an item."""
+    """Return ITEM_COLUMNS for a payload."""
     return zlib.crc32(item), item
 
 
 def item(slot: int, n: int, checksum: int, content: bytes) -> bytes:
-    """The item of message (slot, n), from ITEM_COLUMNS. Raises ValueError if it is not the one that was written."""
+    """Return the payload of message (slot, n) from ITEM_COLUMNS. Raises ValueError if the checksum is wrong."""
     if type(content) is not bytes or zlib.crc32(content) != checksum:
-        raise ValueError(f"the item of message ({slot}, {n}) is not the one that was written: its checksum is wrong")
+        raise ValueError(f"the payload of message ({slot}, {n}) is corrupt: its checksum is wrong")
     return content
 
 
 def item_unread(slot: int, n: int, size: int, checksum: int) -> bytes | None:
-    """What memory holds of an item that stays in the store: None, but an empty one itself. Raises as `item`."""
+    """Return the in-memory form of a payload that is not loaded: None, or b"" if empty. Raises as `item`."""
     return None if size else item(slot, n, checksum, b"")
 
 
 def record_columns(image: RecordImage) -> tuple[Any, ...]:
-    """RECORD_COLUMNS of a custody record; lastseq and last_id have their own table."""
+    """Return RECORD_COLUMNS for a custody record. `lastseq` and `last_id` have their own table."""
     moved_slot, moved_epoch = image.moved_to or (None, None)
     return (
         *record_key(image.key),
@@ -164,48 +164,48 @@ def record_columns(image: RecordImage) -> tuple[Any, ...]:
 
 
 def record_image(columns: tuple[Any, ...]) -> RecordImage:
-    """A custody record from RECORD_COLUMNS and LASTSEQ_COLUMNS."""
-    c = dict(zip(_IMAGE_NAMES, columns, strict=True))
-    if c["lastseq"] is None:
+    """Decode a custody record from RECORD_COLUMNS and LASTSEQ_COLUMNS."""
+    column = dict(zip(_IMAGE_NAMES, columns, strict=True))
+    if column["lastseq"] is None:
         raise ValueError(f"record {columns[:3]} has no lastseq")
     return RecordImage(
-        host_id=(c["host"], unsigned(c["incarnation"])),
-        arrival_epoch=c["arr"],
-        state=c["state"],
-        prev=c["prev"],
-        link=bool(c["link"]),
-        arrival_vector=vector(c["t_vector"]),
-        arrival_position=c["t_position"],
-        ready=bool(c["ready"]),
-        last_epoch=c["le"],
-        session_epoch=c["sess"],
-        highest_epoch=c["ep"],
-        base=vector(c["base"]),
-        base_cursor=c["base_c"],
-        closed=bool(c["closed"]),
-        last_number=c["lastseq"],
-        last_id=(c["last_slot"], c["last_n"]),
-        send_floor=vector(c["sdep"]),
-        moved_to=None if c["moved_slot"] is None else (c["moved_slot"], c["moved_epoch"]),
-        successor_spooled=bool(c["succ_ok"]),
-        join=int(c["joining"]),
-        gap=bool(c["gap"]),
-        expiry_acked=bool(c["exp_acked"]),
-        ephemeral=bool(c["ephemeral"]),
-        away_since=c["away_since"],
-        extensions=tuple((name, bytes.fromhex(value)) for name, value in json.loads(c["ext"])),
-        shift=c["shift"],
+        mh=(column["host"], unsigned(column["incarnation"])),
+        arr=column["arr"],
+        state=column["state"],
+        prev=column["prev"],
+        link=bool(column["link"]),
+        t_vector=vector(column["t_vector"]),
+        t_position=column["t_position"],
+        ready=bool(column["ready"]),
+        le=column["le"],
+        sess=column["sess"],
+        ep=column["ep"],
+        base=vector(column["base"]),
+        base_c=column["base_c"],
+        closed=bool(column["closed"]),
+        lastseq=column["lastseq"],
+        last_id=(column["last_slot"], column["last_n"]),
+        sdep=vector(column["sdep"]),
+        moved_to=None if column["moved_slot"] is None else (column["moved_slot"], column["moved_epoch"]),
+        succ_ok=bool(column["succ_ok"]),
+        join=int(column["joining"]),
+        gap=bool(column["gap"]),
+        exp_acked=bool(column["exp_acked"]),
+        ephemeral=bool(column["ephemeral"]),
+        away_since=column["away_since"],
+        ext=tuple((name, bytes.fromhex(value)) for name, value in json.loads(column["ext"])),
+        shift=column["shift"],
     )
 
 
 def host_columns(entry: HostEntry) -> tuple[Any, ...]:
-    """HOST_COLUMNS of a membership entry."""
+    """Return HOST_COLUMNS for a host's membership entry."""
     taken = vector_blob(tuple(chain.from_iterable(entry.taken)))
     return entry.number, signed(entry.incarnation), *entry.stamp, entry.gone, vector_blob(entry.replaced), taken
 
 
 def host_entry(columns: tuple[Any, ...]) -> HostEntry:
-    """A membership entry from HOST_COLUMNS."""
+    """Decode a host's membership entry from HOST_COLUMNS."""
     number, incarnation, order, slot, n, gone, replaced, taken = columns
     ends = vector(taken)
     return HostEntry(

@@ -1,4 +1,4 @@
-"""What SQLite's errors mean for a station, in words an operator can act on."""
+"""Translation of SQLite's errors into errors that name a cause and a remedy."""
 
 from __future__ import annotations
 
@@ -12,30 +12,30 @@ from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, Stor
 from roamcast.mss_station.store.reserve import free_bytes
 
 FULL_BELOW_BYTES: Final = 1 << 20
-"""Some failed writes (shared memory, delayed allocation, quotas) say only "I/O error": with less room it is that."""
+"""With less free space, an "I/O error" counts as a full disk (shared memory, delayed allocation, quotas)."""
 
 UNWRITABLE: Final = (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM)
 BUSY: Final = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL)
 DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 NO_TEXT: Final = "Could not decode to UTF-8"
-"""Python's own words, without a code of SQLite, for a text that nobody wrote."""
+"""Python's message, without an SQLite error code, for a corrupt text value."""
 
 OTHER_SCHEMA: Final = re.compile(
     r"no such (column|table)|table \S+ has (no column|\d+ columns)|ON CONFLICT clause does not match"
 )
-"""SQLite's words for a statement of ours that does not fit to the store: the text of its schema has changed."""
+"""SQLite's messages for a statement that does not match the tables, which means that the schema is corrupt."""
 
 REJOIN_REMEDY: Final = (
-    "give the station up at another one (mss-station stations retire DIR ID --lost) and let it join again (mss-station "
-    "join DIR TOKEN --rejoin, or join in a new directory)"
+    "declare the station lost at another station (mss-station stations retire DIR ID --lost) and let it join again "
+    "(mss-station join DIR TOKEN --rejoin, or join in a new directory)"
 )
 
 
 def failure(error: sqlite3.Error, path: Path) -> Exception:
-    """The typed error to raise instead of `error`, which came from the store at `path`."""
+    """Return the error to raise for `error`, which the store at `path` caused."""
     code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) & 0xFF
     if code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and _is_full(path)):
-        return StoreFull(f"{path}: no room left ({error}); free space on its volume")
+        return StoreFull(f"{path}: no space left ({error}); free space on its volume")
     if code in UNWRITABLE:
         return StoreUnwritable(
             f"{path}: cannot be written ({error}); check the disk, and that this user may write in the directory"
@@ -49,10 +49,10 @@ def failure(error: sqlite3.Error, path: Path) -> Exception:
 
 
 def damaged(path: Path, why: str) -> StoreDamaged:
-    """The error for a store that contradicts itself."""
+    """Return the error for a corrupt store."""
     return StoreDamaged(
-        f"{path}: damaged ({why}). Keep the file and do not start with an empty or an older one: its numbers would be "
-        "given twice. Put back an undamaged copy of the directory that is not older; if there is none, "
+        f"{path}: damaged ({why}). Keep the file. Do not start with an empty or older store, which would reuse "
+        "message numbers. Restore an undamaged copy of the directory that is not older; if there is none, "
         f"{REJOIN_REMEDY}"
     )
 

@@ -1,4 +1,4 @@
-"""What the store holds of the group: the view, slots that are meant for somebody, invitations."""
+"""The membership tables: the view of the group, slot reservations and invitations."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DROP_INVITATION: Final = "DELETE FROM invitation WHERE key = ?"
 
 
 def write_group(connection: sqlite3.Connection, writes: Sequence[GroupWrite]) -> None:
-    """Execute the writes of one transaction, in order. Raises sqlite3.Error."""
+    """Execute membership writes in order, inside the caller's transaction. Raises sqlite3.Error."""
     for write in writes:
         match write:
             case PutView(view):
@@ -37,7 +37,7 @@ def write_group(connection: sqlite3.Connection, writes: Sequence[GroupWrite]) ->
 
 
 def load_group(connection: sqlite3.Connection, state: DurableState) -> None:
-    """Fill in all of it. Raises sqlite3.Error, ValueError: the store does not hold what was written."""
+    """Load the membership tables into `state`. Raises sqlite3.Error, or ValueError if they are corrupt."""
     for _, content in select_verified(connection, "group_view", "one, content"):
         state.view = _view(content)
     for slot, generation in select_verified(connection, "reservation", "slot, generation", "ORDER BY slot"):

@@ -1,8 +1,8 @@
-"""The configuration of the LAN in the store: meaning as `LanImage.apply` says, tables lan_* of schema.sql.
+"""The tables lan_* of the replicated configuration. `LanImage.apply` defines the meaning of each write.
 
-Every line has a checksum of all its columns. Readers raise ValueError where it is wrong: an entry that was left out or
-taken as it is could let a revoked host in again, so a store with such a line is refused like one with any other damage.
-Lines that are for people alone, most of the history and lost+found, are judged when somebody reads them.
+Every row has a checksum over all its columns, and readers raise ValueError if it is wrong. Skipping or trusting a
+corrupt entry could readmit a revoked host, so the store is refused as damaged. Rows that only operators read (most of
+the history, and lost+found) are verified when they are read.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ PUT_FOUND: Final = f"INSERT INTO lan_found ({FOUND_NAMES}, checksum) VALUES ({',
 PRUNE_FOUND: Final = f"DELETE FROM lan_found WHERE id <= (SELECT max(id) FROM lan_found) - {FOUND_MAX}"
 PUT_HISTORY: Final = f"INSERT OR REPLACE INTO lan_history ({HISTORY_NAMES}, checksum) VALUES ({','.join('?' * 18)})"
 NEWEST_FIRST: Final = "ORDER BY time DESC, count DESC, node DESC, boot < 0 DESC, boot DESC"
-"""Boot lies as a signed integer: what is below 0 there is above all others."""
+"""`boot` is an unsigned number stored as a signed one, so negative values sort above all others."""
 PRUNE_HISTORY: Final = (
     "DELETE FROM lan_history WHERE key = ?1 AND (time, count, node, boot) IN"
     f" (SELECT time, count, node, boot FROM lan_history WHERE key = ?1 {NEWEST_FIRST} LIMIT -1 OFFSET {HISTORY_MAX})"
 )
-HISTORY_KEYS: Final = (  # each found from the one before: the lines themselves are not read
+HISTORY_KEYS: Final = (  # seeks from each distinct key to the next, without scanning the rows
     "WITH RECURSIVE keys (key) AS (SELECT min(key) FROM lan_history UNION ALL"
     " SELECT (SELECT min(key) FROM lan_history WHERE key > keys.key) FROM keys WHERE key IS NOT NULL)"
     " SELECT key FROM keys WHERE key IS NOT NULL"
@@ -58,7 +58,7 @@ SINCE: Final = "WHERE key = ? AND time >= ?"
 
 
 def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> None:
-    """Execute the writes of one transaction, which the caller has opened. Raises sqlite3.Error."""
+    """Execute configuration writes inside the caller's transaction. Raises sqlite3.Error."""
     entries: dict[str, Entry | None] = {}
     history: dict[tuple[str, Version], PutHistory] = {}
     found: list[PutFound] = []
@@ -79,18 +79,18 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
         PUT_ENTRY, [with_checksum(*_entry_columns(entry)) for entry in entries.values() if entry is not None]
     )
     if found:
-        connection.executemany(PUT_FOUND, [with_checksum(*_entry_columns(line.entry), line.wall) for line in found])
+        connection.executemany(PUT_FOUND, [with_checksum(*_entry_columns(record.entry), record.wall) for record in found])
         connection.execute(PRUNE_FOUND)
     if history:
-        connection.executemany(PUT_HISTORY, [_history_columns(line) for line in history.values()])
+        connection.executemany(PUT_HISTORY, [_history_columns(record) for record in history.values()])
         connection.executemany(PRUNE_HISTORY, [(key,) for key in dict.fromkeys(key for key, _ in history)])
 
 
 def load_lan(connection: sqlite3.Connection) -> LanImage:
-    """What a node works with: lost+found, and the history but for what `LanImage.forget` keeps, stay in the store.
+    """Load the entries, and the part of the history that `LanImage.forget` keeps in memory.
 
     Raises:
-        sqlite3.Error, ValueError: the store does not hold what was written.
+        sqlite3.Error, ValueError: The tables are corrupt.
     """
     image = LanImage()
     (image.alive,) = connection.execute("SELECT alive FROM self").fetchone()
@@ -98,36 +98,36 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
         entry = _entry(columns)
         image.entries[entry.key] = entry
     for (key,) in connection.execute(HISTORY_KEYS).fetchall():
-        held = image.entries.get(key)
-        if held is None:
-            lines = _history(connection, NEWEST, key)
+        current = image.entries.get(key)
+        if current is None:
+            records = _history(connection, NEWEST, key)
         else:
-            lines = _history(connection, SINCE, key, held.after.time if held.after else 0)
-        image.history[key] = {line.entry.version: line for line in lines}
+            records = _history(connection, SINCE, key, current.after.time if current.after else 0)
+        image.history[key] = {record.entry.version: record for record in records}
         image.forget(key)
     return image
 
 
 def load_found(connection: sqlite3.Connection) -> list[PutFound]:
-    """All of lost+found, in the order in which it came. Raises as `load_lan`."""
-    lines = select_verified(connection, "lan_found", FOUND_NAMES, "ORDER BY id")
-    return [PutFound(_entry(columns), columns[ENTRY_COLUMNS]) for columns in lines]
+    """Return lost+found, oldest first. Raises as `load_lan`."""
+    records = select_verified(connection, "lan_found", FOUND_NAMES, "ORDER BY id")
+    return [PutFound(_entry(columns), columns[ENTRY_COLUMNS]) for columns in records]
 
 
 def load_history(connection: sqlite3.Connection, key: str) -> list[PutHistory]:
-    """The history of a key, versions ascending. Raises as `load_lan`."""
-    return sorted(_history(connection, SINCE, key, 0), key=lambda line: line.entry.version)
+    """Return the history of a key, oldest version first. Raises as `load_lan`."""
+    return sorted(_history(connection, SINCE, key, 0), key=lambda record: record.entry.version)
 
 
 def load_past(connection: sqlite3.Connection, prefix: str) -> list[PutHistory]:
-    """The history of all keys that are `prefix` and a word without a slash, no deletions. Raises as `load_lan`."""
+    """Return the history of the keys directly under `prefix`, without deletions. Raises as `load_lan`."""
     return _history(connection, PAST, prefix, prefix.rstrip("/") + chr(ord("/") + 1), len(prefix) + 1)
 
 
-def _history(connection: sqlite3.Connection, which: str, *parameters: str | int) -> list[PutHistory]:
+def _history(connection: sqlite3.Connection, condition: str, *parameters: str | int) -> list[PutHistory]:
     return [
         PutHistory(_entry(columns), columns[ENTRY_COLUMNS], _version(columns[ENTRY_COLUMNS + 1 :]))
-        for columns in select_verified(connection, "lan_history", HISTORY_NAMES, which, parameters)
+        for columns in select_verified(connection, "lan_history", HISTORY_NAMES, condition, parameters)
     ]
 
 
@@ -151,8 +151,8 @@ def _entry_columns(entry: Entry) -> tuple[Any, ...]:
     )
 
 
-def _history_columns(line: PutHistory) -> tuple[Any, ...]:
-    return with_checksum(*_entry_columns(line.entry), line.wall, *_version_columns(line.lost_to))
+def _history_columns(record: PutHistory) -> tuple[Any, ...]:
+    return with_checksum(*_entry_columns(record.entry), record.wall, *_version_columns(record.lost_to))
 
 
 def _entry(columns: tuple[Any, ...]) -> Entry:

@@ -1,4 +1,4 @@
-"""Reads the whole store back into a `DurableState`."""
+"""Loading of the whole store into a `DurableState`."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ SELECT_ROWS: Final = (
 
 
 def load_state(connection: sqlite3.Connection) -> DurableState:
-    """Everything but the bytes of the items: rows and spool items come with `item` None and their size.
+    """Load everything except payloads: log entries and spooled messages have their size, and `item` is None.
 
-    Empty items (control rows) are there. Spools without entries have no entry in `spools`.
+    Empty payloads, which control entries have, are loaded. An empty spool has no key in `spools`.
 
     Raises:
-        sqlite3.Error, ValueError, struct.error: the store does not hold what was written.
+        sqlite3.Error, ValueError, struct.error: The store is corrupt.
     """
     state = DurableState()
     state.starts, state.last_position, state.hlc = connection.execute(

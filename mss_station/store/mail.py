@@ -1,7 +1,7 @@
-"""Station mail in the store: what `MailImage` of middleware/causal_unicast/records.py holds, and losses to be told.
+"""The tables mail_* of station mail: the content of a `MailImage`, and losses that have not been reported yet.
 
-The writes of a tick are gathered, so that counters and records that every mail changes are written once. Bodies and
-headers have a checksum together with their keys.
+The writes of a tick are coalesced, so the counters and s-records that every message changes are written once. One
+checksum covers a message's keys, header and body.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 @dataclass(slots=True, frozen=True)
 class PutMailLost:
-    """The station's program is to be told that these mails to a station that has ended were given up."""
+    """Record that mail to a station that left the group is lost, until the application has been notified."""
 
     to: int
     numbers: tuple[int, ...]
@@ -45,7 +45,7 @@ class PutMailLost:
 
 @dataclass(slots=True, frozen=True)
 class DropMailLost:
-    """It was told."""
+    """Forget a loss that the application has been notified of."""
 
     to: int
 
@@ -73,30 +73,32 @@ def _unpack(data: bytes) -> tuple[int, ...]:
 
 
 def _header(mail: Mail) -> bytes:
-    """V and R, 8 bytes a number; first, how many entries V has."""
+    """Encode the vector's length, the vector and the s-records, with 8 bytes per number."""
     return _pack([len(mail.vector), *chain.from_iterable(mail.vector), *chain.from_iterable(mail.records)])
 
 
-def _parts(header: bytes) -> tuple[tuple[tuple[int, int], ...], tuple[tuple[int, int, int], ...]]:
+def _decode_header(header: bytes) -> tuple[tuple[tuple[int, int], ...], tuple[tuple[int, int, int], ...]]:
+    """Decode the result of `_header` into the vector and the s-records."""
     count, *numbers = _unpack(header)
-    vector, records = numbers[: 2 * count], numbers[2 * count :]
+    vector = numbers[: 2 * count]
+    records = numbers[2 * count :]
     return (
         tuple(zip(vector[::2], vector[1::2], strict=True)),
         tuple(zip(records[::3], records[1::3], records[2::3], strict=True)),
     )
 
 
-def _sum(keys: Sequence[int], header: bytes, body: bytes) -> int:
+def _checksum(keys: Sequence[int], header: bytes, body: bytes) -> int:
     return zlib.crc32(body, zlib.crc32(header, zlib.crc32(_pack(keys))))
 
 
 def _mail_columns(key: int, mail: Mail) -> tuple[Any, ...]:
     header = _header(mail)
-    return key, mail.number, header, _sum((mail.src, mail.dst, mail.number), header, mail.body), mail.body
+    return key, mail.number, header, _checksum((mail.src, mail.dst, mail.number), header, mail.body), mail.body
 
 
-class _Gathered:
-    """The writes of one transaction: of each line the last word."""
+class _MailBatch:
+    """The last value that a transaction writes to each row. None deletes the row."""
 
     def __init__(self) -> None:
         self.counts: dict[int, int] = {}
@@ -110,7 +112,7 @@ class _Gathered:
         self.retired: dict[int, None] = {}
         self.lost: dict[int, tuple[int, ...] | None] = {}
 
-    def take(self, write: MailStoreWrite) -> None:
+    def add(self, write: MailStoreWrite) -> None:
         match write:
             case PutCount(slot, count):
                 self.counts[slot] = count
@@ -144,30 +146,30 @@ class _Gathered:
 
 
 def write_mail(connection: sqlite3.Connection, writes: Sequence[MailStoreWrite]) -> None:
-    """Execute the writes of one transaction. Raises sqlite3.Error."""
-    all_of = _Gathered()
+    """Execute station mail writes inside the caller's transaction. Raises sqlite3.Error."""
+    batch = _MailBatch()
     for write in writes:
-        all_of.take(write)
-    for slot in all_of.retired:  # before what came behind it
+        batch.add(write)
+    for slot in batch.retired:  # first, so that writes made after the retirement survive
         connection.execute("DELETE FROM mail_record WHERE sender = ? OR receiver = ?", (slot, slot))
         connection.execute("DELETE FROM mail_out WHERE addressee = ?", (slot,))
         connection.execute(PUT_RETIRED, with_checksum(slot))
-    many = connection.executemany
-    if all_of.counts:
-        many(PUT_COUNT, [with_checksum(*pair) for pair in all_of.counts.items()])
-    _change(many, all_of.records, "mail_record", "sender = ? AND receiver = ?", PUT_RECORD, _record_columns)
-    _change(many, all_of.out, "mail_out", "addressee = ? AND number = ?", PUT_OUT, _out_columns)
-    _change(many, all_of.held, "mail_held", "sender = ? AND number = ?", PUT_HELD, _held_columns)
-    if all_of.inbox:
-        many(PUT_INBOX, [_item_columns(item) for item in all_of.inbox.values()])
-    if all_of.taken is not None:
-        connection.execute("DELETE FROM mail_inbox WHERE position <= ?", (all_of.taken,))
-    if all_of.last is not None or all_of.taken is not None:
-        _write_ends(connection, all_of)
-    if all_of.acked:
+    execute_many = connection.executemany
+    if batch.counts:
+        execute_many(PUT_COUNT, [with_checksum(*pair) for pair in batch.counts.items()])
+    _change(execute_many, batch.records, "mail_record", "sender = ? AND receiver = ?", PUT_RECORD, _record_columns)
+    _change(execute_many, batch.out, "mail_out", "addressee = ? AND number = ?", PUT_OUT, _out_columns)
+    _change(execute_many, batch.held, "mail_held", "sender = ? AND number = ?", PUT_HELD, _held_columns)
+    if batch.inbox:
+        execute_many(PUT_INBOX, [_item_columns(item) for item in batch.inbox.values()])
+    if batch.taken is not None:
+        connection.execute("DELETE FROM mail_inbox WHERE position <= ?", (batch.taken,))
+    if batch.last is not None or batch.taken is not None:
+        _write_ends(connection, batch)
+    if batch.acked:
         known = dict(select_verified(connection, "mail_acked", "slot, number"))
-        many(PUT_ACKED, [with_checksum(slot, max(number, known.get(slot, 0))) for slot, number in all_of.acked.items()])
-    for slot, numbers in all_of.lost.items():
+        execute_many(PUT_ACKED, [with_checksum(slot, max(number, known.get(slot, 0))) for slot, number in batch.acked.items()])
+    for slot, numbers in batch.lost.items():
         if numbers is None:
             connection.execute("DELETE FROM mail_lost WHERE slot = ?", (slot,))
         else:
@@ -175,18 +177,18 @@ def write_mail(connection: sqlite3.Connection, writes: Sequence[MailStoreWrite])
 
 
 def _change(
-    many: Callable[[str, Any], object],
-    lines: dict[Any, Any],
+    execute_many: Callable[[str, Any], object],
+    rows: dict[Any, Any],
     table: str,
     key: str,
     put: str,
     columns: Callable[[Any, Any], tuple[Any, ...]],
 ) -> None:
-    """Remove lines whose last word is None, put the others."""
-    if gone := [name for name, value in lines.items() if value is None]:
-        many(f"DELETE FROM {table} WHERE {key}", gone)
-    if there := [columns(name, value) for name, value in lines.items() if value is not None]:
-        many(put, there)
+    """Delete the rows whose value is None, and write the others."""
+    if deleted := [name for name, value in rows.items() if value is None]:
+        execute_many(f"DELETE FROM {table} WHERE {key}", deleted)
+    if written := [columns(name, value) for name, value in rows.items() if value is not None]:
+        execute_many(put, written)
 
 
 def _record_columns(key: Key, number: int) -> tuple[Any, ...]:
@@ -203,27 +205,27 @@ def _held_columns(key: MailId, mail: Mail) -> tuple[Any, ...]:
 
 def _item_columns(item: InboxItem) -> tuple[Any, ...]:
     keys = item.position, item.src, item.number
-    return *keys, _sum(keys, b"", item.body), item.body
+    return *keys, _checksum(keys, b"", item.body), item.body
 
 
 def _ends(connection: sqlite3.Connection) -> tuple[int, int]:
-    """Highest position ever given, highest one taken."""
+    """Return the highest inbox position ever assigned, and the highest one acknowledged."""
     return next(
         ((last, taken) for _, last, taken in select_verified(connection, "mail_ends", "one, last, taken")), (0, 0)
     )
 
 
-def _write_ends(connection: sqlite3.Connection, all_of: _Gathered) -> None:
+def _write_ends(connection: sqlite3.Connection, batch: _MailBatch) -> None:
     last, taken = _ends(connection)
-    ends = max(last, all_of.last or 0), taken if all_of.taken is None else all_of.taken
+    ends = max(last, batch.last or 0), taken if batch.taken is None else batch.taken
     connection.execute(PUT_ENDS, with_checksum(1, *ends))
 
 
 def load_mail(connection: sqlite3.Connection, own: int) -> MailImage:
-    """All of it, bodies too. own: slot of this station.
+    """Load all station mail, including bodies. `own` is this station's slot.
 
     Raises:
-        sqlite3.Error, ValueError, struct.error: the store does not hold what was written.
+        sqlite3.Error, ValueError, struct.error: The tables are corrupt.
     """
     image = MailImage()
     image.counts = dict(select_verified(connection, "mail_count", "slot, count", "ORDER BY slot"))
@@ -249,7 +251,7 @@ def load_mail(connection: sqlite3.Connection, own: int) -> MailImage:
 
 
 def load_mail_lost(connection: sqlite3.Connection) -> dict[int, tuple[int, ...]]:
-    """Losses that the station's program was not told of yet, by addressee. Raises as `load_mail`."""
+    """Return the numbers of lost mail not yet reported, by addressee. Raises as `load_mail`."""
     return {
         slot: _unpack(numbers)
         for slot, numbers in select_verified(connection, "mail_lost", "slot, numbers", "ORDER BY slot")
@@ -258,12 +260,12 @@ def load_mail_lost(connection: sqlite3.Connection) -> dict[int, tuple[int, ...]]
 
 def _mail(src: int, dst: int, number: int, header: bytes, checksum: int, body: bytes) -> Mail:
     _check((src, dst, number), header, checksum, body)
-    mail = Mail(src, dst, *_parts(header), body)
+    mail = Mail(src, dst, *_decode_header(header), body)
     if mail.number != number:
-        raise ValueError(f"the header of station mail ({src}, {number}) is that of another one")
+        raise ValueError(f"the header of station mail ({src}, {number}) belongs to another message")
     return mail
 
 
 def _check(keys: tuple[int, int, int], header: bytes, checksum: int, body: bytes) -> None:
-    if type(body) is not bytes or type(header) is not bytes or _sum(keys, header, body) != checksum:
-        raise ValueError(f"station mail {keys} is not the one that was written: its checksum is wrong")
+    if type(body) is not bytes or type(header) is not bytes or _checksum(keys, header, body) != checksum:
+        raise ValueError(f"station mail {keys} is corrupt: its checksum is wrong")

@@ -1,6 +1,6 @@
-"""A file that holds room free: given up when the disk is full, so that what frees room can still be committed.
+"""A file that reserves disk space, and is deleted when the disk is full.
 
-Acknowledgements and collection need a few pages of log before they give any back (overview section 10).
+Acknowledgements and garbage collection free space, but need a few pages of write-ahead log to commit first.
 """
 
 from __future__ import annotations
@@ -12,32 +12,32 @@ from typing import Final
 RESERVE_NAME: Final = "reserve"
 RESERVE_BYTES: Final = 16 << 20
 RESERVE_MARGIN_BYTES: Final = 2 << 20
-"""Room that must be left beside the reserve when it is made: else it would be what fills the disk."""
+"""Space that must remain free after creating the reserve, so that it does not fill the disk itself."""
 
 
 def free_bytes(directory: Path) -> int:
-    """Bytes that this user may still write on the volume of `directory`."""
+    """Return the bytes available to this user on the volume of `directory`."""
     volume = os.statvfs(directory)
     return volume.f_bavail * volume.f_frsize
 
 
 class Reserve:
-    """DIR/reserve. Its presence on the disk is its only state, so it is true over restarts."""
+    """The file DIR/reserve. Its existence is its only state, so the state survives restarts."""
 
     def __init__(self, directory: Path) -> None:
-        """Nothing is made yet."""
+        """Refer to the reserve in `directory`, without creating it."""
         self._directory = directory
         self._path = directory / RESERVE_NAME
 
     def is_held(self) -> bool:
-        """Whether the whole reserve is there."""
+        """Return whether the file exists at its full size."""
         try:
             return self._path.stat().st_size >= RESERVE_BYTES
         except FileNotFoundError:
             return False
 
     def release(self) -> bool:
-        """Give the room back to the volume. Returns False if there was none to give, or it cannot be given."""
+        """Delete the file. Return False if it does not exist or cannot be deleted."""
         try:
             self._path.unlink()
         except OSError:
@@ -45,7 +45,7 @@ class Reserve:
         return True
 
     def restore(self) -> bool:
-        """Make the reserve again if there is room for it and RESERVE_MARGIN_BYTES more. Returns whether it is held."""
+        """Create the file if it fits with RESERVE_MARGIN_BYTES to spare. Return whether it exists."""
         if self.is_held():
             return True
         try:
@@ -58,7 +58,7 @@ class Reserve:
         return True
 
     def missing_bytes(self) -> int:
-        """Bytes that must come free on the volume before the reserve can be made; 0 or less: it can."""
+        """Return the bytes that must be freed before the reserve fits; 0 or less if it fits."""
         return RESERVE_BYTES + RESERVE_MARGIN_BYTES - free_bytes(self._directory)
 
     def _allocate(self) -> None:

@@ -1,8 +1,10 @@
--- Store of a station: what `DurableState` of middleware/writes.py holds, and the tail of the delivery log. Format 4.
--- Times: UTC microseconds. Numbers of 64 random bits (incarnation, generation) lie here as signed integers of equal bits.
--- Vectors: 8 bytes a slot; stamps: 4 bytes slot and 8 bytes value an entry; little-endian.
--- Message keys: slot << 40 | n. Checksums: CRC-32 of the item, or of all the other columns as sums.py puts them, for
--- SQLite does not notice a bit that flips in a value.
+-- The store of a station, format 4: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- delivery log. A change to a table needs a new SCHEMA_VERSION and an entry in MIGRATIONS (opening.py).
+--
+-- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
+-- same bits. Blobs are little-endian: a vector has 8 bytes per slot; a `stamp` (vector timestamp) has a 4-byte slot and
+-- an 8-byte value per entry. The key of message (slot, n) is slot << 40 | n. An `item` is an encoded payload.
+-- A `checksum` is the CRC-32 of the payload, or of all other columns (sums.py): SQLite does not detect a flipped bit.
 
 CREATE TABLE self (
     one INTEGER PRIMARY KEY CHECK (one = 1),
@@ -12,10 +14,10 @@ CREATE TABLE self (
     starts INTEGER NOT NULL,
     last_position INTEGER NOT NULL,
     hlc INTEGER NOT NULL,
-    alive INTEGER NOT NULL              -- own clock when the configuration was last known to be fresh
+    alive INTEGER NOT NULL              -- local time at which the configuration was last known to be up to date
 );
 
--- Counters outlive the rows they speak of.
+-- Per origin, the highest message number stored, delivered and garbage-collected. The counters outlive the messages.
 CREATE TABLE stream (
     slot INTEGER PRIMARY KEY,
     stored INTEGER NOT NULL,
@@ -23,6 +25,7 @@ CREATE TABLE stream (
     floor INTEGER NOT NULL
 );
 
+-- The message log.
 CREATE TABLE message (
     id INTEGER PRIMARY KEY,
     position INTEGER UNIQUE,            -- NULL: waits for its causal predecessors
@@ -35,10 +38,11 @@ CREATE TABLE message (
     taken_position INTEGER NOT NULL,
     addressee INTEGER NOT NULL,
     stamp BLOB NOT NULL,
-    checksum INTEGER NOT NULL,          -- negative: the item is elsewhere, `item` is empty, and it has so many bytes
-    item BLOB NOT NULL                  -- last: a reader of the other columns does not touch its pages
+    checksum INTEGER NOT NULL,          -- negative: header-only entry with an empty `item`; the negated payload size
+    item BLOB NOT NULL                  -- last, so that reading the other columns does not load its pages
 );
 
+-- Custody records. The columns are the fields of `RecordImage` (middleware/model/writes.py).
 CREATE TABLE record (
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,
@@ -69,7 +73,7 @@ CREATE TABLE record (
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
--- The one part of a record that changes with every message of its host: narrow, so that a tick touches few pages.
+-- The part of a custody record that changes with every message from its host. A narrow table keeps a tick to few pages.
 CREATE TABLE record_lastseq (
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,
@@ -80,9 +84,9 @@ CREATE TABLE record_lastseq (
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
--- Records that are held for a retiring station, whole. Their spools lie with the others.
+-- Complete custody records that this station holds as the successor of a retiring one. Their spools are in `spool`.
 CREATE TABLE held (
-    origin INTEGER NOT NULL,            -- slot of that station
+    origin INTEGER NOT NULL,            -- slot of the retiring station
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,
     arr INTEGER NOT NULL,
@@ -115,21 +119,22 @@ CREATE TABLE held (
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
+-- The messages kept for absent hosts, per custody record.
 CREATE TABLE spool (
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,
     arr INTEGER NOT NULL,
     pos INTEGER NOT NULL,
     message INTEGER NOT NULL,
-    topic INTEGER NOT NULL DEFAULT 0,   -- it is owed for the sake of this one, under the subscription `sub`
-    sub INTEGER NOT NULL DEFAULT 0,     -- key of a message
+    topic INTEGER NOT NULL DEFAULT 0,   -- the topic through which the message is pending for the host
+    sub INTEGER NOT NULL DEFAULT 0,     -- key of the message that subscribed the host to that topic
     PRIMARY KEY (host, incarnation, arr, pos)
 ) WITHOUT ROWID;
 
--- Of each topic its newest retained message; its item is in `message`, then in `spool_item`.
+-- The retained message of each topic. Its payload is in `message`, and after garbage collection in `spool_item`.
 CREATE TABLE last_value (
     topic INTEGER PRIMARY KEY,
-    first INTEGER NOT NULL,             -- the order among the values of the topic
+    first INTEGER NOT NULL,             -- with `second` and `third`: the sort key among the topic's retained messages
     second INTEGER NOT NULL,
     third INTEGER NOT NULL,
     message INTEGER NOT NULL,
@@ -138,12 +143,14 @@ CREATE TABLE last_value (
     checksum INTEGER NOT NULL
 );
 
+-- Payloads of spooled and retained messages, by message key.
 CREATE TABLE spool_item (
     id INTEGER PRIMARY KEY,
     checksum INTEGER NOT NULL,
     item BLOB NOT NULL
 );
 
+-- The current incarnation of each host (`HostEntry`).
 CREATE TABLE host (
     number INTEGER PRIMARY KEY,
     incarnation INTEGER NOT NULL,
@@ -155,14 +162,14 @@ CREATE TABLE host (
     taken BLOB NOT NULL                 -- first and last of each range, 8 bytes each
 );
 
--- The station's view of the group; without a line it is as founded.
+-- The station's view of the group; without a row, the initial view applies.
 CREATE TABLE group_view (
     one INTEGER PRIMARY KEY CHECK (one = 1),
-    content TEXT NOT NULL,              -- JSON, as group.py puts it
+    content TEXT NOT NULL,              -- JSON, encoded by group.py
     checksum INTEGER NOT NULL
 );
 
--- Slots that are meant for a newcomer, and for no other one ever.
+-- Slots that are permanently reserved for a joining station.
 CREATE TABLE reservation (
     slot INTEGER PRIMARY KEY,
     generation INTEGER NOT NULL,
@@ -173,13 +180,13 @@ CREATE TABLE invitation (
     key TEXT PRIMARY KEY,               -- CURVE public key of the one-time pair
     slot INTEGER NOT NULL,
     expires INTEGER NOT NULL,
-    used_generation INTEGER,            -- NULL: it is not used
+    used_generation INTEGER,            -- NULL: not used yet
     used_key TEXT,
     checksum INTEGER NOT NULL
 ) WITHOUT ROWID;
 
--- The configuration of the LAN, as middleware/lan_update/records.py has it. Versions are (time, count, node, boot). No table
--- has an index of its own: a key lies in one place, so that a flipped bit cannot make two of it.
+-- The replicated configuration (middleware/model/config_records.py). A version is (time, count, node, boot). These
+-- tables have no secondary index: each key is stored once, so a flipped bit cannot make two copies disagree.
 CREATE TABLE lan_entry (
     key TEXT PRIMARY KEY,
     time INTEGER NOT NULL,
@@ -187,7 +194,7 @@ CREATE TABLE lan_entry (
     node TEXT NOT NULL,
     boot INTEGER NOT NULL,
     value BLOB,                         -- NULL: deleted
-    after_time INTEGER,                 -- NULL: the author had nothing
+    after_time INTEGER,                 -- the version that the author replaced; NULL: none
     after_count INTEGER,
     after_node TEXT,
     after_boot INTEGER,
@@ -196,7 +203,7 @@ CREATE TABLE lan_entry (
     checksum INTEGER NOT NULL
 ) WITHOUT ROWID;
 
--- lost+found, in the order in which it came.
+-- lost+found, in order of arrival.
 CREATE TABLE lan_found (
     id INTEGER PRIMARY KEY,
     key TEXT NOT NULL,
@@ -229,7 +236,7 @@ CREATE TABLE lan_history (
     signature BLOB NOT NULL,
     holders TEXT NOT NULL,
     wall INTEGER NOT NULL,
-    lost_time INTEGER,                  -- version of the entry it lost to; NULL: to none
+    lost_time INTEGER,                  -- the concurrent version that won over this one; NULL: none
     lost_count INTEGER,
     lost_node TEXT,
     lost_boot INTEGER,
@@ -237,9 +244,9 @@ CREATE TABLE lan_history (
     PRIMARY KEY (key, time, count, node, boot)
 ) WITHOUT ROWID;
 
--- Station mail, as MailImage of middleware/causal_unicast/records.py has it. A stamp is V and R, 8 bytes a number: how many
--- entries V has, their (slot, count), then (sender, receiver, number) of each s-record. The checksum of a mail is the CRC-32
--- of its keys (8 bytes each: sender, addressee, number; in the inbox position, sender, number), stamp and content.
+-- Station mail (`MailImage` in middleware/model/mail_records.py). Here a `stamp` is a list of 8-byte numbers: the length
+-- of the vector, its (slot, count) pairs, then (sender, receiver, number) for each s-record. A message's checksum is the
+-- CRC-32 of its keys (8 bytes each: sender, addressee, number; in the inbox: position, sender, number), stamp and content.
 CREATE TABLE mail_count (
     slot INTEGER PRIMARY KEY,
     count INTEGER NOT NULL,
@@ -255,7 +262,7 @@ CREATE TABLE mail_record (
 ) WITHOUT ROWID;
 
 CREATE TABLE mail_out (
-    number INTEGER PRIMARY KEY,         -- counts all own mail
+    number INTEGER PRIMARY KEY,         -- one sequence for all outgoing mail
     addressee INTEGER NOT NULL,
     stamp BLOB NOT NULL,
     checksum INTEGER NOT NULL,
@@ -281,14 +288,14 @@ CREATE TABLE mail_inbox (
 
 CREATE TABLE mail_ends (
     one INTEGER PRIMARY KEY CHECK (one = 1),
-    last INTEGER NOT NULL,              -- highest position of the inbox that was ever given
+    last INTEGER NOT NULL,              -- highest inbox position ever assigned
     taken INTEGER NOT NULL,
     checksum INTEGER NOT NULL
 );
 
 CREATE TABLE mail_acked (
     slot INTEGER PRIMARY KEY,
-    number INTEGER NOT NULL,            -- highest own number that this station has acknowledged
+    number INTEGER NOT NULL,            -- highest outgoing number that the station in `slot` has acknowledged
     checksum INTEGER NOT NULL
 );
 
@@ -297,15 +304,15 @@ CREATE TABLE mail_retired (
     checksum INTEGER NOT NULL
 );
 
--- Own mail to stations that have ended, given up: until the station's program was told.
+-- Outgoing mail that was lost because its addressee left the group, until the application has been notified.
 CREATE TABLE mail_lost (
     slot INTEGER PRIMARY KEY,
     numbers BLOB NOT NULL,              -- 8 bytes each
     checksum INTEGER NOT NULL
 );
 
--- Events of the delivery log that no synced block of a segment may hold yet (new in format 2, packed in format 3).
+-- Delivery log events that may not be in a synced segment yet.
 CREATE TABLE log_tail (
     id INTEGER PRIMARY KEY,
-    events BLOB NOT NULL                -- as transport/tail_codec.py packs them
+    events BLOB NOT NULL                -- encoded by transport/segment/rows.py
 );

@@ -1,6 +1,7 @@
-"""The writes by which a newcomer takes its sponsor's store: they replace counters and rows, whatever there was.
+"""The writes with which a joining station installs its sponsor's snapshot.
 
-So each is executed by itself, in order with the batches before and behind it.
+They replace counters and rows instead of raising them, so they cannot be coalesced. Each one is executed on its own,
+between the batches that precede and follow it.
 """
 
 from __future__ import annotations
@@ -17,22 +18,22 @@ SNAPSHOT_WRITES: Final = frozenset({PutStreams, DropSnapshot})
 
 
 def steps(writes: Sequence[StoreWrite]) -> list[Batch | SnapshotWrite]:
-    """What one transaction executes, in order; a single batch if there is no snapshot write among the writes."""
+    """Split the writes of a transaction into steps. Without a snapshot write, the result is a single batch."""
     if SNAPSHOT_WRITES.isdisjoint(map(type, writes)):
         return [Batch(writes)]
-    found: list[Batch | SnapshotWrite] = []
+    result: list[Batch | SnapshotWrite] = []
     gathered: list[StoreWrite] = []
     for write in writes:
         if isinstance(write, PutStreams | DropSnapshot):
-            found += [Batch(gathered), write]
+            result += [Batch(gathered), write]
             gathered = []
         else:
             gathered.append(write)
-    return [*found, Batch(gathered)]
+    return [*result, Batch(gathered)]
 
 
 def write_snapshot(connection: sqlite3.Connection, write: SnapshotWrite) -> None:
-    """Execute the write, inside the transaction that the caller has opened. Raises sqlite3.Error."""
+    """Execute a snapshot write inside the caller's transaction. Raises sqlite3.Error."""
     match write:
         case PutStreams(streams, last_position, hlc):
             statement = "INSERT OR REPLACE INTO stream (slot, stored, delivered, floor) VALUES (?,?,?,?)"

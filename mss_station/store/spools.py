@@ -1,4 +1,4 @@
-"""Spool writes, executed in their order."""
+"""The spool table: the messages that are kept for each absent host."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ADD_ENTRY: Final = "INSERT INTO spool (host, incarnation, arr, pos, message, top
 
 
 def write_spool(connection: sqlite3.Connection, writes: list[SpoolWrite]) -> None:
-    """Spool writes in order; neighbouring additions in one statement."""
+    """Execute spool writes in order, inside the caller's transaction. Consecutive additions share one statement."""
     entries: list[tuple[int, ...]] = []
     for write in writes:
         if isinstance(write, SpoolAdd):
@@ -40,9 +40,9 @@ def write_spool(connection: sqlite3.Connection, writes: list[SpoolWrite]) -> Non
                 connection.execute(f"DELETE FROM spool WHERE {KEY}", record_key(dropped))
             case SpoolTrim(trimmed, upto):
                 connection.execute(f"DELETE FROM spool WHERE {KEY} AND pos <= ?", (*record_key(trimmed), upto))
-            case SpoolDrop(lacking, positions):
-                lines = [(*record_key(lacking), pos) for pos in positions]
-                connection.executemany(f"DELETE FROM spool WHERE {KEY} AND pos = ?", lines)
+            case SpoolDrop(owner, positions):
+                parameters = [(*record_key(owner), pos) for pos in positions]
+                connection.executemany(f"DELETE FROM spool WHERE {KEY} AND pos = ?", parameters)
             case SpoolRenumber(renumbered):
                 _renumber(connection, record_key(renumbered))
             case SpoolMove(source, target):
@@ -53,9 +53,9 @@ def write_spool(connection: sqlite3.Connection, writes: list[SpoolWrite]) -> Non
 
 
 def _renumber(connection: sqlite3.Connection, key: tuple[int, int, int]) -> None:
-    """Positions -L .. -1, in order. Through memory: renumbering in place would meet its own keys."""
+    """Renumber a spool of L entries as -L to -1. Rows are reinserted, because an UPDATE would collide with its keys."""
     old = connection.execute(f"SELECT pos, message, topic, sub FROM spool WHERE {KEY} ORDER BY pos", key).fetchall()
     if not old or (old[0][0] == -len(old) and old[-1][0] == -1):
         return
     connection.execute(f"DELETE FROM spool WHERE {KEY}", key)
-    connection.executemany(ADD_ENTRY, [(*key, i - len(old), *line[1:]) for i, line in enumerate(old)])
+    connection.executemany(ADD_ENTRY, [(*key, i - len(old), *entry[1:]) for i, entry in enumerate(old)])

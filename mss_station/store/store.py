@@ -1,13 +1,16 @@
 """The durable state of a station in one SQLite file, DIR/station.db, with a write-ahead log.
 
-One process, one thread and one connection use it, under the directory's lock. A tick is one transaction: `commit`
-returns when it is durable, or raises with nothing changed. No reader of this process outlives its call, so the log is
-copied back every 1000 pages and does not grow; only a reader outside can hold it, and `wal_bytes` shows that.
-Position, numbers and everything else are as `DurableState.apply` says; the file's columns are in schema.sql.
+**Durability.** A tick is one transaction. `Store.commit` either returns with all writes durable, or raises with nothing
+changed. The engine sends nothing that depends on a write until `commit` has returned. `DurableState.apply` defines the
+meaning of each write, and schema.sql the tables.
 
-A disk full: `commit` raises StoreFull; the driver gives up the reserve (`release_reserve`), takes no new messages, and
-commits acknowledgements and collection in the room it gave; rows that go leave free pages in the file, which new rows
-take before the file grows. `restore_reserve` makes the reserve again, for which it shrinks the file if need be.
+**Concurrency.** One process, thread and connection write to the store, under the directory's lock. No read in this
+process outlives its call, so the write-ahead log is checkpointed every 1000 pages and does not grow. Only an external
+reader can delay that, which `wal_bytes` shows.
+
+**A full disk.** `commit` raises StoreFull. The driver then calls `release_reserve`, stops accepting messages, and uses
+the freed space to commit acknowledgements and garbage collection. Deleted rows leave free pages, which new rows use
+before the file grows. `restore_reserve` recreates the reserve, shrinking the file if necessary.
 """
 
 from __future__ import annotations
@@ -46,11 +49,11 @@ SPOOL_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM spool_item WHERE id = ?
 
 
 class Store:
-    """An open store. Use `create` once, then `open`."""
+    """An open store. Call `create` once per station, and `open` at each start."""
 
     def __init__(self, directory: Path, connection: sqlite3.Connection) -> None:
-        """Use `open`."""
-        self._collection = RowCollector(connection)
+        """Wrap a connection. Call `open` instead."""
+        self._collector = RowCollector(connection)
         self._directory = directory
         self._path = directory / STORE_NAME
         self._connection = connection
@@ -58,11 +61,11 @@ class Store:
 
     @classmethod
     def create(cls, directory: Path, identity: StationIdentity) -> None:
-        """Make the empty store of a new station, and its reserve where there is room. The caller holds the lock.
+        """Create the empty store of a new station and, if there is space, its reserve. The caller holds the lock.
 
         Raises:
-            StoreExists: there is one already.
-            StoreFull, StoreUnwritable: it cannot be made here.
+            StoreExists: The store already exists.
+            StoreFull, StoreUnwritable: It cannot be created.
         """
         path = directory / STORE_NAME
         _translate_errors(path, lambda: opening.create(path, identity))
@@ -70,13 +73,13 @@ class Store:
 
     @classmethod
     def open(cls, directory: Path, identity: StationIdentity, *, durability: Durability = "power") -> Self:
-        """Open the store of this station, after a check of the whole file. The caller holds the directory's lock.
+        """Check the whole file, migrate it if necessary, and open it. The caller holds the directory's lock.
 
-        On a full disk the reserve is given up at once, so that a station can start.
+        On a full disk the reserve is released, so that the station can start.
 
         Raises:
-            StoreMissing, StoreForeign, StoreVersion, StoreIdentity, StoreDamaged: refused, the file is unchanged.
-            StoreFull, StoreUnwritable, StoreBusy: not now.
+            StoreMissing, StoreForeign, StoreVersion, StoreIdentity, StoreDamaged: The file is refused and unchanged.
+            StoreFull, StoreUnwritable, StoreBusy: The file cannot be opened at present.
         """
         path = directory / STORE_NAME
 
@@ -93,44 +96,44 @@ class Store:
         return _translate_errors(path, lambda: cls(directory, connection))
 
     def set_durability(self, durability: Durability) -> None:
-        """From the next commit on. Raises StoreUnwritable, StoreBusy."""
+        """Set the durability of later commits. Raises StoreUnwritable, StoreBusy."""
         _translate_errors(self._path, lambda: opening.set_durability(self._connection, durability))
 
     def load(self) -> DurableState:
-        """Everything that was committed. Items that are not empty stay in the store: `item` is None (see `load_item`).
+        """Return the committed state, with `item` set to None for non-empty payloads (see `load_item`).
 
         Raises:
-            StoreDamaged: the content is not what was written.
+            StoreDamaged: The content is corrupt.
         """
         collecting = gc.isenabled()
-        gc.disable()  # a million new objects, none of them garbage: its scans would take a third of the time
+        gc.disable()  # with a million new objects and no garbage, collections would take a third of the time
         try:
             return _translate_errors(self._path, lambda: load_state(self._connection))
         finally:
             if collecting:
-                gc.freeze()  # what was loaded lives long: later scans pass it by
+                gc.freeze()  # the loaded objects are long-lived, so exclude them from later collections
                 gc.enable()
 
     def load_tail(self) -> list[PutTail]:
-        """Events of the delivery log that no synced block may hold yet. Raises as `load`."""
+        """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""
         return _translate_errors(self._path, lambda: load_tail(self._connection))
 
     def load_mail(self, own: int) -> MailImage:
-        """All station mail, bodies too. own: slot of this station. Raises as `load`."""
+        """Return all station mail, including bodies. `own` is this station's slot. Raises as `load`."""
         return _translate_errors(self._path, lambda: load_mail(self._connection, own))
 
     def load_mail_lost(self) -> dict[int, tuple[int, ...]]:
-        """By addressee: mail that was given up, of which the station's program was not told yet. Raises as `load`."""
+        """Return the numbers of lost station mail not yet reported, by addressee. Raises as `load`."""
         return _translate_errors(self._path, lambda: load_mail_lost(self._connection))
 
     def load_item(self, slot: int, n: int) -> bytes | None:
-        """Bytes of the item of message (slot, n), from the log or the spools; None if it is in neither (any more).
+        """Return the payload of message (slot, n) from the log or the spools, or None if neither has it.
 
-        A row that was dropped with many others may still give its item for some ticks.
+        After a large garbage collection, a collected payload may remain readable for a few ticks.
 
         Raises:
-            StoreDamaged: the item is not the one that was written; it may go to nobody, and the process must end.
-            StoreUnwritable, StoreBusy: it could not be read.
+            StoreDamaged: The checksum is wrong. The payload must not be delivered, and the process must end.
+            StoreUnwritable, StoreBusy: The payload could not be read.
         """
         key = (columns.message_key(slot, n),)
         execute = self._connection.execute
@@ -143,33 +146,36 @@ class Store:
     def commit(self, writes: Sequence[StoreWrite]) -> None:
         """Make all writes of a tick durable in one transaction.
 
+        On return the writes survive a crash of the process and, with the durability "power", a power loss.
+
         Raises:
-            StoreFull, StoreUnwritable, StoreBusy: rolled back as a whole; may be tried again.
-            StoreDamaged: the file contradicts itself; the process must end.
-            InvariantError: the writes contradict the store: a bug. Rolled back.
+            StoreFull, StoreUnwritable, StoreBusy: The transaction was rolled back and may be retried.
+            StoreDamaged: The file is corrupt. The process must end.
+            InvariantError: The writes contradict the stored state, which is a bug. The transaction was rolled back.
         """
         if writes:
             self._commit(steps(writes))
 
     def remove_dropped(self) -> bool:
-        """Remove some more rows that `DropRows` took away: `commit` does so too, but at most 1000 rows a call.
+        """Delete up to 1000 garbage-collected rows, as every `commit` does.
 
-        For a driver without other writes, above all on a full disk: the room comes free with the removal.
+        Call this when there are no other writes, especially on a full disk, where only the deletion frees space.
 
         Returns:
-            Whether there are still some.
+            Whether more rows remain to be deleted.
 
         Raises:
-            As `commit`.
+            StoreError: As for `commit`.
         """
-        if self._collection.is_behind():
+        if self._collector.is_behind():
             self._commit([Batch(())])
-        return self._collection.is_behind()
+        return self._collector.is_behind()
 
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
-        connection, collection = self._connection, self._collection
+        connection = self._connection
+        collector = self._collector
         floors: dict[int, int] = {}
-        gone: dict[int, int] = {}
+        deleted: dict[int, int] = {}
         try:
             connection.execute("BEGIN IMMEDIATE")
             for part in parts:
@@ -178,10 +184,12 @@ class Store:
                     floors |= part.floors()
                 else:
                     write_snapshot(connection, part)
-            if len(parts) > 1:  # rows and floors are others now
-                collection, floors = RowCollector(connection), {}
-            elif floors or collection.is_behind():
-                gone = collection.remove(connection, floors)
+            if len(parts) > 1:  # a snapshot write has replaced rows and floors, so read them again
+                collector = RowCollector(connection)
+                floors = {}
+            elif floors or collector.is_behind():
+                deleted = collector.remove(connection, floors)
+            # The writes become durable here. With synchronous = FULL, SQLite syncs the write-ahead log first.
             connection.execute("COMMIT")
         except BaseException as error:
             if connection.in_transaction:
@@ -189,18 +197,18 @@ class Store:
             if isinstance(error, sqlite3.Error):
                 raise failure(error, self._path) from error
             raise
-        self._collection = collection
-        if floors or gone:
-            collection.accept(floors, gone)
+        self._collector = collector
+        if floors or deleted:
+            collector.accept(floors, deleted)
 
     def checkpoint(self) -> bool:
-        """Copy the write-ahead log into the file and cut it to nothing, without waiting for anybody.
+        """Copy the write-ahead log into the database and truncate it, without waiting for other connections.
 
         Returns:
-            False if a reader or writer outside holds it; as much as possible is copied.
+            False if another connection prevented this. As much as possible has been copied.
 
         Raises:
-            StoreFull, StoreUnwritable: it could not be copied; the log stays.
+            StoreFull, StoreUnwritable: The log could not be copied and is unchanged.
         """
         return _translate_errors(self._path, self._checkpoint)
 
@@ -213,21 +221,21 @@ class Store:
         return busy == 0
 
     def has_reserve(self) -> bool:
-        """Whether the reserve is held."""
+        """Return whether the reserve file exists at its full size."""
         return self._reserve.is_held()
 
     def release_reserve(self) -> bool:
-        """Give the reserve's room to the store. Returns False if there was none to give."""
+        """Delete the reserve file to free its space. Return False if there was none."""
         return self._reserve.release()
 
     def restore_reserve(self) -> bool:
-        """Make the reserve again if there is room for it and some more; to be called now and then, about once a second.
+        """Recreate the reserve if there is enough space. Call this about once a second.
 
-        Where only the store's own file fills the volume and rows have left enough room in it, each call gives 2 MiB of
-        it back to the volume (about 10 ms).
+        If the volume lacks space but the database has enough free pages, each call returns 2 MiB of them to the volume,
+        which takes about 10 ms.
 
         Returns:
-            Whether it is held now.
+            Whether the reserve exists.
         """
         if self._reserve.restore():
             return True
@@ -239,32 +247,32 @@ class Store:
         return self._reserve.restore()
 
     def _shrink(self) -> None:
-        # A script, for `execute` stops this pragma after its first page.
+        # `execute` would stop this pragma after the first page.
         self._connection.executescript(f"PRAGMA incremental_vacuum({SHRINK_PAGES})")
         self._checkpoint()
 
     def found_count(self) -> int:
-        """Configuration entries that were set aside; `read_found` shows them."""
+        """Return the number of configuration entries in lost+found (see `read_found`)."""
         return _translate_errors(self._path, lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
 
     def free_space(self) -> int:
-        """Bytes that may still be written on the store's volume. Free pages in the file are in `unused_bytes`."""
+        """Return the free bytes on the store's volume, not counting `unused_bytes`."""
         return free_bytes(self._directory)
 
     def log_bytes(self) -> int:
-        """Size of the file in bytes, without the write-ahead log."""
+        """Return the size of the database file in bytes, without the write-ahead log."""
         return self._size_of(STORE_NAME)
 
     def wal_bytes(self) -> int:
-        """Size of the write-ahead log in bytes: about 4 MiB, and at most 64 MiB soon after a reader outside ended."""
+        """Return the write-ahead log's size in bytes: about 4 MiB, or up to 64 MiB after an external reader."""
         return self._size_of(STORE_NAME + "-wal")
 
     def unused_bytes(self) -> int:
-        """Bytes of the file that dropped rows have left; new rows use them first."""
+        """Return the bytes in free pages of the database, which new rows use first."""
         return _translate_errors(self._path, lambda: self._pragma("freelist_count") * self._pragma("page_size"))
 
     def close(self) -> None:
-        """Copy the log back and close. Every commit is already durable without it."""
+        """Checkpoint and close the database. Committed writes are durable even without this call."""
         self._connection.close()
 
     def _pragma(self, name: str) -> int:
@@ -287,34 +295,34 @@ class Store:
 
 
 def read_lan(directory: Path) -> LanImage:
-    """The configuration in a station's store, for a look at it: needs no lock, changes nothing.
+    """Read the replicated configuration from a station's store, without the lock and without changing anything.
 
-    The station may run: then it is what its last commit left. History and lost+found are read by the functions below.
+    If the station is running, the result is the state of its last commit. `read_history` and `read_found` read the rest.
 
     Raises:
-        StoreMissing, StoreForeign, StoreVersion, StoreDamaged: there is nothing to be read here.
-        StoreUnwritable, StoreBusy: not now.
+        StoreMissing, StoreForeign, StoreVersion, StoreDamaged: There is no usable store.
+        StoreUnwritable, StoreBusy: The store cannot be read at present.
     """
     return _read_only(directory, load_lan)
 
 
 def read_tail(directory: Path) -> list[PutTail]:
-    """Events of the delivery log that no synced block may hold yet, and how far it had come then. As `read_lan`."""
+    """Read the delivery log events that may not be in a synced segment yet. Raises as `read_lan`."""
     return _read_only(directory, load_tail)
 
 
 def read_history(directory: Path, key: str) -> list[PutHistory]:
-    """All that a station's store knows of the writes of one key, versions ascending. As `read_lan`."""
+    """Read the recorded writes of one key, oldest version first. Raises as `read_lan`."""
     return _read_only(directory, lambda connection: load_history(connection, key))
 
 
 def read_past(directory: Path, prefix: str) -> list[PutHistory]:
-    """The history of all keys that are `prefix` (it ends with a slash) and a word. As `read_lan`."""
+    """Read the history of the keys directly under `prefix`, which ends with a slash. Raises as `read_lan`."""
     return _read_only(directory, lambda connection: load_past(connection, prefix))
 
 
 def read_found(directory: Path) -> list[PutFound]:
-    """What was set aside at a station, in the order in which it came. As `read_lan`."""
+    """Read the entries in lost+found, oldest first. Raises as `read_lan`."""
     return _read_only(directory, load_found)
 
 
@@ -329,7 +337,7 @@ def _read_only(directory: Path, read: Callable[[sqlite3.Connection], T]) -> T:
 
 
 def _translate_errors(path: Path, work: Callable[[], T]) -> T:
-    """Result of `work`; its errors become those of the store."""
+    """Return the result of `work`, translating SQLite and decoding errors into StoreError."""
     try:
         return work()
     except Error:

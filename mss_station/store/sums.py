@@ -1,4 +1,4 @@
-"""Lines with a checksum of all their columns, for SQLite does not notice a bit that flips in a value."""
+"""Row checksums, which are needed because SQLite does not detect a flipped bit inside a value."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 
 def with_checksum(*columns: Any) -> tuple[Any, ...]:
-    """The columns and their checksum. As JSON, which tells types apart; bytes as a list of their digits."""
+    """Return the columns followed by the CRC-32 of their JSON form, which distinguishes their types."""
     text = json.dumps(columns, default=lambda content: [content.hex()])
     return *columns, zlib.crc32(text.encode())
 
@@ -18,16 +18,19 @@ def with_checksum(*columns: Any) -> tuple[Any, ...]:
 def select_verified(
     connection: sqlite3.Connection, table: str, names: str, rest: str = "", parameters: tuple[Any, ...] = ()
 ) -> Iterator[tuple[Any, ...]]:
-    """Lines of a table whose last column is their checksum, without it.
+    """Yield the verified rows of a table, without their `checksum` column.
 
     Args:
-        names: the other columns, comma-separated.
-        rest: what follows the table in the query.
+        connection: The database.
+        table: The name of the table.
+        names: All columns that the checksum covers, separated by commas.
+        rest: The clauses that follow the table name in the query.
+        parameters: The values of the placeholders in `rest`.
 
     Raises:
-        ValueError: a line is not the one that was written.
+        ValueError: A checksum is wrong.
     """
-    for line in connection.execute(f"SELECT {names}, checksum FROM {table} {rest}", parameters):
-        if with_checksum(*line[:-1]) != line:
-            raise ValueError(f"line {line[0]!r} of {table} is not the one that was written: its checksum is wrong")
-        yield line[:-1]
+    for row in connection.execute(f"SELECT {names}, checksum FROM {table} {rest}", parameters):
+        if with_checksum(*row[:-1]) != row:
+            raise ValueError(f"row {row[0]!r} of {table} is corrupt: its checksum is wrong")
+        yield row[:-1]

@@ -1,7 +1,7 @@
-"""The tail of the delivery log: events whose facts are durable and which no synced block of a segment holds yet.
+"""The tail of the delivery log: committed events that may not be in a synced segment yet.
 
-It lies in the store, so that an event is durable with the fact that it tells, or not at all; the blocks are written
-from memory, and what the tail has beyond them after a crash is written again (`mss_station/log`).
+An event is committed in the same transaction as the fact that it describes, so either both are durable or neither is.
+Segments are written from memory; after a crash, the events that they lack are rewritten from the tail.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from dataclasses import dataclass
 
 @dataclass(slots=True, frozen=True)
 class PutTail:
-    """Events of a tick."""
+    """Append the encoded events of one tick."""
 
     id: int
-    """Ascending."""
+    """Increases with each write."""
     events: bytes
 
 
 @dataclass(slots=True, frozen=True)
 class DropTail:
-    """Synced blocks hold the events of all ids up to this one."""
+    """Delete the events up to the id `upto`, which are in synced segments."""
 
     upto: int
 
@@ -30,7 +30,7 @@ TailWrite = PutTail | DropTail
 
 
 def write_tail(connection: sqlite3.Connection, writes: list[TailWrite]) -> None:
-    """Inside the transaction that the caller has opened. Raises sqlite3.Error."""
+    """Execute tail writes inside the caller's transaction. Raises sqlite3.Error."""
     for write in writes:
         match write:
             case PutTail(id, events):
@@ -40,5 +40,5 @@ def write_tail(connection: sqlite3.Connection, writes: list[TailWrite]) -> None:
 
 
 def load_tail(connection: sqlite3.Connection) -> list[PutTail]:
-    """What is there, ids ascending. Raises sqlite3.Error."""
-    return [PutTail(*line) for line in connection.execute("SELECT id, events FROM log_tail ORDER BY id")]
+    """Return the tail in the order of its ids. Raises sqlite3.Error."""
+    return [PutTail(*row) for row in connection.execute("SELECT id, events FROM log_tail ORDER BY id")]

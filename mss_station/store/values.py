@@ -1,4 +1,4 @@
-"""Last values of topics in the store. Their items lie with the messages, then with the spool's."""
+"""The table last_value: the retained message of each topic. Its payload is in `message`, and later in `spool_item`."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ PUT_VALUE: Final = f"INSERT OR REPLACE INTO last_value ({NAMES}, checksum) VALUE
 
 
 def write_values(connection: sqlite3.Connection, values: Mapping[int, LastValue | None]) -> None:
-    """The last word on each topic; None: it has none any more. Raises sqlite3.Error."""
-    gone = [(topic,) for topic, value in values.items() if value is None]
-    connection.executemany("DELETE FROM last_value WHERE topic = ?", gone)
+    """Set each topic's retained message, or delete it if the value is None. Raises sqlite3.Error."""
+    deleted = [(topic,) for topic, value in values.items() if value is None]
+    connection.executemany("DELETE FROM last_value WHERE topic = ?", deleted)
     connection.executemany(PUT_VALUE, [_columns(value) for value in values.values() if value is not None])
 
 
@@ -27,10 +27,10 @@ def _columns(value: LastValue) -> tuple[int, ...]:
 
 
 def load_values(connection: sqlite3.Connection) -> dict[int, LastValue]:
-    """By topic. Raises sqlite3.Error, ValueError: the store does not hold what was written."""
-    found = {}
+    """Return the retained messages by topic. Raises sqlite3.Error, or ValueError if the table is corrupt."""
+    values = {}
     for topic, first, second, third, message, position, cleared in select_verified(
         connection, "last_value", NAMES, "ORDER BY topic"
     ):
-        found[topic] = LastValue(topic, (first, second, third), *message_id(message), position, bool(cleared))
-    return found
+        values[topic] = LastValue(topic, (first, second, third), *message_id(message), position, bool(cleared))
+    return values

@@ -1,24 +1,12 @@
-"""The lock of a station's directory: one process at a time.
+"""The station's data directory: its lock, rollback detection, and free disk space.
 
-The lock is the kernel's (flock on DIR/lock), not the file's existence: it goes with its process however that ends, so
-the file of a killed process stops nobody. The file is never removed, for two processes could then hold two files.
-
-The note DIR/went-back: a start has shown that this directory is an old copy: nothing may start on it or change it.
-
-It stays: that start has counted itself, so the next one would no more look older to those peers that judge by starts.
-Who has brought back the newer files into the same directory removes the note.
-
-DIR/peers-seen.json: the newest life of each peer that has linked here, kept over restarts (overview section 8).
-
-Its loss weakens one check (a peer's store that went back by a start alone, while this station was down) and nothing
-else; so a damaged file is replaced, with a warning, and a file that cannot be written is only told.
-
-How much logs may hold: what is configured, but a tenth of the disk stays free (overview section 10).
+DIR/lock             held with flock by the one process that may change the directory
+DIR/went-back        marks a directory that was found to be an old copy
+DIR/peers-seen.json  the latest boot of each peer that has linked to this station
 """
 
 from __future__ import annotations
 
-import fcntl
 import json
 import logging
 import os
@@ -31,20 +19,25 @@ from typing import Final, Self
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
 from roamcast.mss_station.system.files import replace_file
-from roamcast.transport.durable_files import sync_file
+from roamcast.transport.durable_files import sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
-ROLLBACK_MARKER = "went-back"
+ROLLBACK_MARKER: Final = "went-back"
 
 
 def mark_rolled_back(path: Path, text: str) -> None:
-    """Leave the note in the directory of a station; on a full disk there is none."""
+    """Record that the directory `path` is an old copy, with `text` as the reason. A full disk prevents this.
+
+    The marker must persist: the start that detected the rollback has increased the count of starts, so the next start
+    would not look older to peers that compare only that count. The operator removes the marker after restoring the
+    newer files.
+    """
     with suppress(KeyFileError):
         replace_file(path / ROLLBACK_MARKER, text + "\n")
 
 
 def rollback_reason(path: Path) -> str | None:
-    """What the note says; None: there is none."""
+    """Return the text of the rollback marker, or None if there is no marker."""
     try:
         return (path / ROLLBACK_MARKER).read_text("utf-8").strip()
     except (OSError, ValueError):
@@ -52,10 +45,10 @@ def rollback_reason(path: Path) -> str | None:
 
 
 def check_not_rolled_back(path: Path) -> None:
-    """Raises StoreWentBack: the directory has the note."""
-    if (text := rollback_reason(path)) is not None:
-        hint = f"If it was brought back into this directory, remove {path / ROLLBACK_MARKER}"
-        raise StoreWentBack(f"{path}: nothing is changed here: {text}. {hint}")
+    """Raise StoreWentBack if the directory has the rollback marker."""
+    if (reason := rollback_reason(path)) is not None:
+        remedy = f"If you have since restored the newer files into this directory, remove {path / ROLLBACK_MARKER}"
+        raise StoreWentBack(f"{path} is marked as rolled back and is left unchanged: {reason}. {remedy}")
 
 
 PEERS_SEEN_FILE: Final = "peers-seen.json"
@@ -64,7 +57,11 @@ _log = logging.getLogger("roamcast.station")
 
 
 class PeersSeen:
-    """Seen lives by slot, read at once, written whole at each change."""
+    """The latest boot of each peer, by slot, kept in peers-seen.json across restarts.
+
+    The file supports one check: whether a peer's store was rolled back by no more than a start while this station was
+    down. A damaged or unwritable file therefore only causes a warning.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / PEERS_SEEN_FILE
@@ -77,31 +74,38 @@ class PeersSeen:
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-            _log.warning("%s is not readable (%s); it is made anew", self._path, error)
+            _log.warning("%s is not readable (%s); it will be replaced", self._path, error)
             return {}
 
     def remember(self, slot: int, seen: Seen) -> None:
-        """Keep `seen` of `slot`, in memory and on the disk."""
+        """Record the boot `seen` for `slot`, and rewrite the file atomically."""
         self.seen[slot] = seen
-        content = {str(at): {"starts": life.starts, "boot": life.boot} for at, life in sorted(self.seen.items())}
-        written = self._path.with_suffix(".new")
+        content = {str(peer): {"starts": boot.starts, "boot": boot.boot} for peer, boot in sorted(self.seen.items())}
+        temporary = self._path.with_suffix(".new")
         try:
-            with open(written, "w", encoding="utf-8") as file:
+            with open(temporary, "w", encoding="utf-8") as file:
                 json.dump(content, file)
                 file.flush()
                 sync_file(file.fileno())
-            os.replace(written, self._path)
+            os.replace(temporary, self._path)
         except OSError as error:
             _log.warning("%s cannot be written: %s", self._path, error.strerror)
 
 
 FREE_SHARE: Final = 10
+"""One part in this many of the disk is kept free."""
 LOG_BYTES_MIN: Final = 64 << 20
-"""On a disk that others have filled the log still gets this much."""
+"""Space that the message log may use even if other files have filled the disk."""
 
 
 def log_limit(directory: Path, held_bytes: int, configured: int) -> int:
-    """Bytes that the log of the station in `directory` may hold now; it holds `held_bytes`."""
+    """Return the number of bytes that the message log may hold, given that a tenth of the disk stays free.
+
+    Args:
+        directory: The station's directory.
+        held_bytes: The current size of the message log.
+        configured: The limit from the setting retain-bytes.
+    """
     try:
         usage = shutil.disk_usage(directory)
     except OSError:
@@ -111,7 +115,7 @@ def log_limit(directory: Path, held_bytes: int, configured: int) -> int:
 
 
 def has_room(directory: Path) -> bool:
-    """Whether a tenth of the disk is free. Raises OSError."""
+    """Return whether at least a tenth of the disk is free. Raises OSError."""
     usage = shutil.disk_usage(directory)
     return usage.free >= usage.total // FREE_SHARE
 
@@ -132,14 +136,18 @@ NETWORK_FILESYSTEMS: Final = (
 
 
 class DirectoryLock:
-    """Exclusive use of a directory, from construction to `release` or the end of the process."""
+    """Exclusive use of a directory, from construction until `release` or the end of the process.
+
+    The kernel releases the lock however the process ends, so a file left by a killed process blocks nothing. The file
+    is never removed, because two processes could then lock two different files.
+    """
 
     def __init__(self, directory: Path) -> None:
-        """Take the lock at once or not at all.
+        """Acquire the lock without waiting.
 
         Raises:
-            DirectoryInUse: another process has it; the text names its process id.
-            StoreUnwritable: the lock file cannot be made or locked here.
+            DirectoryInUse: Another process holds the lock. The message names its process id.
+            StoreUnwritable: The lock file cannot be created or locked.
         """
         path = directory / LOCK_NAME
         try:
@@ -149,25 +157,25 @@ class DirectoryLock:
                 f"{path}: cannot be opened ({error.strerror}); does the directory exist, and may this user write in it?"
             ) from error
         try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            holder = os.pread(self._file, 32, 0).decode("ascii", "replace").strip() or "unknown"
-            os.close(self._file)
-            raise DirectoryInUse(f"{directory} is in use by process {holder}; stop that one first") from None
+            locked = try_lock(self._file)
         except OSError as error:
             os.close(self._file)
             raise StoreUnwritable(f"{path}: cannot be locked ({error.strerror}); use a local file system") from error
+        if not locked:
+            holder = os.pread(self._file, 32, 0).decode("ascii", "replace").strip() or "unknown"
+            os.close(self._file)
+            raise DirectoryInUse(f"{directory} is in use by process {holder}; stop that process first")
         self._write_holder()
 
     def _write_holder(self) -> None:
-        # Fixed width, in place: needs no new block on a full disk. Without it only the name in the message is missing.
+        # Overwriting a fixed width needs no new block on a full disk. The id is only used in an error message.
         try:
             os.pwrite(self._file, f"{os.getpid():<20}\n".encode("ascii"), 0)
         except OSError:
             return
 
     def release(self) -> None:
-        """Give the directory back. Further calls do nothing."""
+        """Release the lock. Further calls do nothing."""
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
@@ -182,21 +190,23 @@ class DirectoryLock:
 
 
 def network_filesystem(directory: Path, mounts: Path = Path("/proc/self/mounts")) -> str | None:
-    """Type of the network file system that holds `directory` ("nfs4", ...), or None if it is local or not known.
+    """Return the type of the network file system that holds `directory`, or None if it is local or unknown.
 
-    SQLite's locks and the write-ahead log do not hold over a network: the station warns.
+    SQLite's locks and write-ahead log are not safe on a network file system, so the station warns about one.
     """
     try:
         lines = mounts.read_text("utf-8", "surrogateescape").splitlines()
     except OSError:
         return None
-    place = str(directory.resolve())
-    best, kind = "", ""
+    resolved = str(directory.resolve())
+    longest_mount = ""
+    kind = ""
     for line in lines:
         fields = line.split(" ")
         if len(fields) < 3:
             continue
-        point = fields[1].replace("\\040", " ").rstrip("/")
-        if (place == point or place.startswith(point + "/")) and len(point) >= len(best):
-            best, kind = point, fields[2]
+        mount = fields[1].replace("\\040", " ").rstrip("/")
+        if (resolved == mount or resolved.startswith(mount + "/")) and len(mount) >= len(longest_mount):
+            longest_mount = mount
+            kind = fields[2]
     return kind if kind in NETWORK_FILESYSTEMS else None

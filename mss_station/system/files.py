@@ -1,33 +1,33 @@
-"""The files of a station's directory that say who it is. Only stations and their commands use this module.
+"""The identity files of a station, and the credentials that it writes for hosts.
 
-    station.toml     id, slot, group, generation, endpoints: edited by the operator, holds no secret
-    curve.key        CURVE pair for the links (0600)
-    signing.key      Ed25519 pair (0600): signs log segments and configuration
+station.toml     id, slot, group, generation and addresses; edited by the operator; contains no secret
+curve.key        CURVE key pair for the links (mode 0600)
+signing.key      Ed25519 key pair that signs log segments and configuration entries (mode 0600)
 
-Who else belongs to the group, and its settings, are in the store (`mss_station.schema`).
+The other stations and the group's settings are in the store (see `mss_station/config/schema.py`).
 
-Every file appears whole or not at all: it is written beside its place and then put there in one step.
+Files are written atomically: to a temporary file first, which is then linked or renamed into place.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import secrets
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+import tomli_w
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.mss_station.system.units import DURATIONS, read_number
 from roamcast.transport.durable_files import sync_file, sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import Credential, read_keys
+from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.identity.endpoints import REACHED_WANTED, BadEndpoint, is_wildcard, normalise
 from roamcast.transport.identity.toml_files import (
@@ -44,34 +44,84 @@ from roamcast.transport.limits import INT64_MAX, PORT_MAX, SLOT_MAX
 STATION_FILE: Final = "station.toml"
 CURVE_FILE: Final = "curve.key"
 SIGNING_FILE: Final = "signing.key"
-STATION_KEYS: Final = (
-    "format", "id", "slot", "group", "generation", "hosts", "stations",
-    "bind-hosts", "bind-stations", "publish-port", "durability", "spacing-us", "routes", "log",
-)  # fmt: skip
-LOG_KEYS: Final = ("upload", "upload-every")
 HEX32: Final = re.compile(r"[0-9a-f]{64}")
 DURABILITY: Final = re.compile(r"power|process")
 DESTINATION: Final = re.compile(r"/.{0,1023}|[a-z][a-z0-9+.-]{1,31}://.{1,1000}")
 UPLOAD_EVERY: Final = 900 * SECOND
-EVERY_LEAST: Final = 10 * SECOND
+UPLOAD_EVERY_MIN: Final = 10 * SECOND
 
-Scalar = str | int | bool
-TomlTable = Mapping[str, Scalar]
+
+@dataclass(frozen=True, slots=True)
+class TomlKey:
+    """One key of station.toml. The parser accepts exactly these keys, and the manual is generated from them."""
+
+    name: str
+    """A key inside a table is written `table.key`."""
+    type: str
+    default: str
+    description: str
+
+
+STATION_TOML_KEYS: Final = (
+    TomlKey("format", "integer", "required", "Version of the file format; always 1."),
+    TomlKey("id", "name", "required", "Id of the station. Written by `init` or `join`; do not edit."),
+    TomlKey("slot", "integer", "required", "Index of the station in vector timestamps. Do not edit."),
+    TomlKey("group", "name", "required", "Name of the group. Do not edit."),
+    TomlKey("generation", "integer", "required", "Random number that ties this file to its store. Do not edit."),
+    TomlKey("hosts", "address", "required", "Address advertised to hosts."),
+    TomlKey("stations", "address", "required", "Address advertised to other stations and in invitations."),
+    TomlKey("bind-hosts", "address", "the value of `hosts`", "Address to listen on for hosts."),
+    TomlKey("bind-stations", "address", "the value of `stations`", "Address to listen on for other stations."),
+    TomlKey("publish-port", "integer", "any free port", "TCP port for PUB/SUB, on the addresses of `bind-stations`."),
+    TomlKey(
+        "durability",
+        "string",
+        "the group's setting",
+        'With "power", commits survive a power loss; with "process", only a crash of the process.',
+    ),
+    TomlKey(
+        "spacing-us",
+        "integer",
+        "the group's setting",
+        "Microseconds between ticks per attached host, 0 to 1,000,000. 0 gives the lowest latency.",
+    ),
+    TomlKey(
+        "routes",
+        "table",
+        "empty",
+        'Lines of the form `ID = "ADDRESS"`: the address at which this station reaches that peer, instead of the '
+        "advertised one. Quote an id that contains a dot.",
+    ),
+    TomlKey(
+        "log.upload",
+        "string",
+        "no upload",
+        "Absolute path of a directory, or an fsspec URL, to which the running station uploads its delivery log.",
+    ),
+    TomlKey(
+        "log.upload-every",
+        "duration",
+        '"15min"',
+        'Interval between uploads, from "10s" to "1d". An upload also follows soon after a segment is closed.',
+    ),
+)
+STATION_KEYS: Final = tuple(dict.fromkeys(key.name.partition(".")[0] for key in STATION_TOML_KEYS))
+LOG_KEYS: Final = tuple(key.name.removeprefix("log.") for key in STATION_TOML_KEYS if key.name.startswith("log."))
 
 
 @dataclass(frozen=True, slots=True)
 class StationInfo:
-    """What others know of a station."""
+    """The public identity and addresses of a station."""
 
     id: str
     slot: int
     group: str
     generation: int
-    """Random, made with the directory: a slot belongs to one generation for ever."""
+    """Random number drawn when the directory is created. A slot belongs to one generation permanently."""
     hosts: str
-    """Endpoint at which hosts reach it."""
+    """Endpoint that hosts connect to."""
     stations: str
-    """Endpoint at which stations reach it."""
+    """Endpoint that other stations connect to."""
     key: str
     """CURVE public key, Z85."""
     signing_key: str
@@ -80,86 +130,77 @@ class StationInfo:
 
 @dataclass(frozen=True, slots=True)
 class LogUpload:
-    """Where the station uploads its delivery log to, and how often."""
+    """The destination and interval of automatic delivery log uploads."""
 
     destination: str
-    """Absolute path of a folder, or a URL that fsspec knows."""
+    """Absolute path of a directory, or a URL that fsspec supports."""
     every: int = UPLOAD_EVERY
-    """Microseconds; also soon after each segment that was closed."""
+    """Interval in microseconds. An upload also follows soon after a segment is closed."""
 
 
 @dataclass(frozen=True, slots=True)
 class StationConfig:
-    """station.toml and the link keys."""
+    """The contents of station.toml, and the CURVE key pair for links between stations."""
 
     info: StationInfo
     keys: CurveKeys
     bind_hosts: str
-    """Endpoint to bind for hosts: that of the card, unless `bind-hosts` says otherwise (0.0.0.0, behind a NAT)."""
+    """Endpoint to listen on for hosts: `bind-hosts` if it is set, otherwise the advertised endpoint."""
     bind_stations: str
     durability: str | None
-    """'power': every commit survives power loss. 'process': only the end of the process. None: as the group has it."""
+    """"power", "process", or None to use the group's setting."""
     spacing_us: int | None
-    """Spacing of ticks per attached host, microseconds (hot-path.md rule 2); 0: least latency. None: as the group."""
+    """Microseconds between ticks per attached host, or None to use the group's setting."""
     routes: dict[str, str]
-    """By station id: endpoint at which this station reaches that one, if not the one that the group knows (a forwarded
-    port, another network)."""
+    """Endpoints by station id that override the advertised ones, for example with a forwarded port."""
     log_upload: LogUpload | None = None
-    """None: the running station does not upload its delivery log."""
+    """None if the running station does not upload its delivery log."""
     publish_port: int | None = None
-    """Port at which it publishes for its peers, beside `bind_stations`; None: any that is free."""
+    """Port for PUB/SUB on the addresses of `bind_stations`, or None for any free port."""
 
 
 # ---- writing ----
 
 
-def toml_text(values: TomlTable, tables: Mapping[str, Sequence[TomlTable]] | None = None) -> str:
-    """Format line, values, then each array of tables."""
-
-    def lines(table: TomlTable) -> list[str]:
-        coded = {key: json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f") for key, value in table.items()}
-        return [f"{key} = {value}" for key, value in coded.items()]
-
-    parts = [[f"format = {FORMAT}", *lines(values)]]
-    for name, rows in (tables or {}).items():
-        parts += [["", f"[[{name}]]", *lines(row)] for row in rows]
-    return "".join(f"{line}\n" for part in parts for line in part)
+def dump_toml(values: Mapping[str, Any]) -> str:
+    """Return `values` as TOML, preceded by the format version."""
+    return tomli_w.dumps({"format": FORMAT, **values})
 
 
 def write_new(path: Path, text: str, mode: int = 0o644) -> None:
-    """Write a file that must not be there yet. Raises KeyFileError."""
+    """Atomically create a file that must not exist yet. Raises KeyFileError."""
     _write(path, text, mode, replace=False)
 
 
 def replace_file(path: Path, text: str, mode: int = 0o644) -> None:
-    """Write a file, in the place of one that is there. Raises KeyFileError."""
+    """Atomically create or replace a file. Raises KeyFileError."""
     _write(path, text, mode, replace=True)
 
 
 def _write(path: Path, text: str, mode: int, *, replace: bool) -> None:
-    draft = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
+    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
-        with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as file:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as file:
             os.fchmod(file.fileno(), mode)
             file.write(text)
             file.flush()
             sync_file(file.fileno())
         if replace:
-            os.replace(draft, path)
+            os.replace(temporary, path)
         else:
-            os.link(draft, path)
+            os.link(temporary, path)
         sync_folder(path.parent)
     except FileExistsError:
-        raise KeyFileError(f"{path} is there already; it is not overwritten") from None
+        raise KeyFileError(f"{path} already exists and is not overwritten") from None
     except OSError as error:
         raise KeyFileError(f"{path} cannot be written: {error.strerror}") from error
     finally:
         with suppress(FileNotFoundError, NotADirectoryError):
-            draft.unlink()
+            temporary.unlink()
 
 
 def typed_endpoint(what: str, typed: str, *, bind: bool = False) -> str:
-    """Return the normal form of the address given for `what`. Raises KeyFileError."""
+    """Return the normal form of the address that was entered for the key `what`. Raises KeyFileError."""
     try:
         return normalise(typed, bind=bind)
     except BadEndpoint as error:
@@ -167,7 +208,7 @@ def typed_endpoint(what: str, typed: str, *, bind: bool = False) -> str:
 
 
 def check_station(*, id: str, group: str, hosts: str, stations: str) -> None:
-    """Raise KeyFileError if a name of a station is not acceptable, or an endpoint is not in normal form."""
+    """Raise KeyFileError if the id or group name is invalid, or an endpoint is not in normal form."""
     for what, name in (("id", id), ("group", group)):
         if not NAME.fullmatch(name):
             raise KeyFileError(f"{what} {name!r} must be {NAME_WANTED}")
@@ -179,13 +220,13 @@ def check_station(*, id: str, group: str, hosts: str, stations: str) -> None:
 
 
 def make_keys(directory: Path) -> tuple[CurveKeys, str]:
-    """Make the directory and the keys of a station; a key that is there already is kept.
+    """Create the directory and the key files of a station, keeping any key that already exists.
 
     Returns:
-        The CURVE pair, and the Ed25519 public key in hexadecimal.
+        The CURVE key pair, and the Ed25519 public key in hexadecimal.
 
     Raises:
-        KeyFileError: they cannot be written, or what is there cannot be read.
+        KeyFileError: A key cannot be written, or an existing one cannot be read.
     """
     directory.mkdir(parents=True, exist_ok=True)
     if not (directory / CURVE_FILE).exists():
@@ -197,39 +238,41 @@ def make_keys(directory: Path) -> tuple[CurveKeys, str]:
 
 
 def pair_text(keys: CurveKeys) -> str:
-    """Content of curve.key."""
-    return toml_text({"public": keys.public, "secret": keys.secret})
+    """Return the content of curve.key."""
+    return dump_toml({"public": keys.public, "secret": keys.secret})
 
 
 def signing_text(key: Ed25519PrivateKey) -> str:
-    """Content of signing.key."""
-    return toml_text({"public": key.public_key().public_bytes_raw().hex(), "secret": key.private_bytes_raw().hex()})
+    """Return the content of signing.key."""
+    return dump_toml({"public": key.public_key().public_bytes_raw().hex(), "secret": key.private_bytes_raw().hex()})
 
 
-def write_station(directory: Path, card: StationInfo, binds: Mapping[str, str] | None = None) -> StationConfig:
-    """Write station.toml, which makes the directory that of a station.
+def write_station(directory: Path, info: StationInfo, binds: Mapping[str, str] | None = None) -> StationConfig:
+    """Write station.toml, which turns `directory` into a station directory, and read it back.
 
     Args:
-        binds: the keys `bind-hosts` and `bind-stations`, as far as they are set.
+        directory: A directory that already has the key files.
+        info: The station's identity and advertised addresses.
+        binds: The keys `bind-hosts` and `bind-stations`, if they are set.
 
     Raises:
-        KeyFileError: a station is there already.
+        KeyFileError: The file already exists or cannot be written.
     """
-    own: TomlTable = {
-        "id": card.id,
-        "slot": card.slot,
-        "group": card.group,
-        "generation": card.generation,
-        "hosts": card.hosts,
-        "stations": card.stations,
+    own = {
+        "id": info.id,
+        "slot": info.slot,
+        "group": info.group,
+        "generation": info.generation,
+        "hosts": info.hosts,
+        "stations": info.stations,
         **(binds or {}),
     }
-    write_new(directory / STATION_FILE, toml_text(own))
+    write_new(directory / STATION_FILE, dump_toml(own))
     return read_station(directory)
 
 
 def new_generation() -> int:
-    """A random generation (see `StationInfo`)."""
+    """Return a random generation (see `StationInfo.generation`)."""
     return secrets.randbits(63) or 1
 
 
@@ -243,49 +286,66 @@ def create_station(
     stations: str,
     binds: Mapping[str, str] | None = None,
 ) -> StationConfig:
-    """Make a station's directory: keys, station.toml (written last).
+    """Create a station's directory with its keys and station.toml, which is written last.
 
     Raises:
-        KeyFileError: a value is not acceptable, or a station is there already.
+        KeyFileError: A value is invalid, or the directory already contains a station.
     """
     check_station(id=id, group=group, hosts=hosts, stations=stations)
     if not 1 <= slot <= SLOT_MAX:
-        raise KeyFileError(f"slot {slot} is not from 1 to {SLOT_MAX}")
+        raise KeyFileError(f"slot must be from 1 to {SLOT_MAX}, not {slot}")
     if (directory / STATION_FILE).exists():
-        raise KeyFileError(f"{directory} holds a station already")
+        raise KeyFileError(f"{directory} already contains a station")
     keys, signing_key = make_keys(directory)
-    card = StationInfo(id, slot, group, new_generation(), hosts, stations, keys.public, signing_key)
-    return write_station(directory, card, binds)
+    info = StationInfo(id, slot, group, new_generation(), hosts, stations, keys.public, signing_key)
+    return write_station(directory, info, binds)
 
 
 def write_credential(path: Path, credential: Credential) -> None:
-    """Write a host's credential, mode 0600. Raises KeyFileError also if the file is there already."""
-    own: TomlTable = {
-        "group": credential.group, "name": credential.name, "public": credential.keys.public,
-        "secret": credential.keys.secret, "last": credential.last,
-    }  # fmt: skip
-    stations = [{name: getattr(station, name) for name in station.__slots__} for station in credential.stations]
-    write_new(path, toml_text(own, {"stations": stations}), 0o600)
+    """Write a host's credential with mode 0600. Raises KeyFileError, also if the file already exists."""
+    values = {
+        "group": credential.group,
+        "name": credential.name,
+        "public": credential.keys.public,
+        "secret": credential.keys.secret,
+        "last": credential.last,
+        "stations": [asdict(station) for station in credential.stations],
+    }
+    write_new(path, dump_toml(values), 0o600)
+
+
+def write_credential_without_secret(
+    path: Path, group: str, name: str, public: str, last: int, stations: Sequence[StationAddress]
+) -> None:
+    """Write a credential to which the host adds the line `secret = "..."`. Raises as `write_credential`.
+
+    The stations are written as inline tables. After a `[[stations]]` header, an appended line would belong to the last
+    station instead of the top level.
+    """
+    text = dump_toml({"group": group, "name": name, "public": public, "last": last})
+    tables = [", ".join(tomli_w.dumps(asdict(station)).splitlines()) for station in stations]
+    text += "stations = [\n" + "".join(f"    {{ {table} }},\n" for table in tables) + "]\n"
+    write_new(path, text, 0o600)
 
 
 # ---- reading ----
 
 
-def _station_card(table: Table, key: str, signing_key: str) -> StationInfo:
+def _station_info(table: Table, key: str, signing_key: str) -> StationInfo:
     return StationInfo(
         table.name("id"),
         table.integer("slot", 1, SLOT_MAX),
         table.name("group"),
         table.integer("generation", 1, INT64_MAX),
-        _reached(table, "hosts"),
-        _reached(table, "stations"),
+        _advertised_endpoint(table, "hosts"),
+        _advertised_endpoint(table, "stations"),
         key,
         signing_key,
     )
 
 
 def _endpoint(table: Table, key: str) -> str:
-    """Read an address in any form that may be typed, or in the looser form that release 0.1.0 accepted."""
+    """Read an address in any form that `init` accepts, or in the looser form that release 0.1.0 accepted."""
     value = table.values.get(key)
     try:
         return normalise(value if isinstance(value, str) else "", bind=True)
@@ -293,7 +353,7 @@ def _endpoint(table: Table, key: str) -> str:
         return table.text(key, ENDPOINT, str(error))
 
 
-def _reached(table: Table, key: str) -> str:
+def _advertised_endpoint(table: Table, key: str) -> str:
     endpoint = _endpoint(table, key)
     if is_wildcard(endpoint):
         raise table.wrong(key, REACHED_WANTED)
@@ -301,17 +361,17 @@ def _reached(table: Table, key: str) -> str:
 
 
 def read_station(directory: Path) -> StationConfig:
-    """The configuration of the station in `directory`. Raises KeyFileError."""
+    """Read station.toml and the keys of the station in `directory`. Raises KeyFileError."""
     table = read_table(directory / STATION_FILE)
     if unknown := [key for key in sorted(table.values) if key not in STATION_KEYS]:
-        raise KeyFileError(f"{table.path}: unknown key {unknown[0]!r}; known are {', '.join(STATION_KEYS)}")
+        raise KeyFileError(f"{table.path}: unknown key {unknown[0]!r}; valid keys are {', '.join(STATION_KEYS)}")
     keys = read_keys(read_table(directory / CURVE_FILE, private=True))
-    card = _station_card(table, keys.public, read_signing_key(directory).public_key().public_bytes_raw().hex())
+    info = _station_info(table, keys.public, read_signing_key(directory).public_key().public_bytes_raw().hex())
     return StationConfig(
-        card,
+        info,
         keys,
-        _endpoint(table, "bind-hosts") if "bind-hosts" in table.values else card.hosts,
-        _endpoint(table, "bind-stations") if "bind-stations" in table.values else card.stations,
+        _endpoint(table, "bind-hosts") if "bind-hosts" in table.values else info.hosts,
+        _endpoint(table, "bind-stations") if "bind-stations" in table.values else info.stations,
         table.text("durability", DURABILITY, "'power' or 'process'") if "durability" in table.values else None,
         table.integer("spacing-us", 0, 1_000_000) if "spacing-us" in table.values else None,
         _routes(table),
@@ -321,7 +381,7 @@ def read_station(directory: Path) -> StationConfig:
 
 
 def _routes(table: Table) -> dict[str, str]:
-    """The table `routes`: station id = endpoint."""
+    """Read the table `routes`, which maps station ids to endpoints."""
     values = table.values.get("routes", {})
     if not isinstance(values, dict):
         raise table.wrong("routes", "a table")
@@ -332,25 +392,25 @@ def _routes(table: Table) -> dict[str, str]:
 
 
 def _log_upload(table: Table) -> LogUpload | None:
-    """The table `log`."""
+    """Read the table `log`."""
     values = table.values.get("log", {})
     if not isinstance(values, dict):
         raise table.wrong("log", "a table")
     log = Table(table.path, values, "log: ")
     if unknown := [key for key in sorted(values) if key not in LOG_KEYS]:
-        raise KeyFileError(f"{table.path}: log: unknown key {unknown[0]!r}; known are {', '.join(LOG_KEYS)}")
+        raise KeyFileError(f"{table.path}: log: unknown key {unknown[0]!r}; valid keys are {', '.join(LOG_KEYS)}")
     if not values:
         return None
     destination = log.text("upload", DESTINATION, "the absolute path of a folder, or a URL")
     if "upload-every" not in values:
         return LogUpload(destination)
     every = read_number(str(values["upload-every"]), DURATIONS)
-    if not isinstance(values["upload-every"], str) or every is None or not EVERY_LEAST <= every <= DAY:
+    if not isinstance(values["upload-every"], str) or every is None or not UPLOAD_EVERY_MIN <= every <= DAY:
         raise log.wrong("upload-every", "a duration from 10s to 1d (30s, 15min, 1h)")
     return LogUpload(destination, every)
 
 
 def read_signing_key(directory: Path) -> Ed25519PrivateKey:
-    """The station's signing key. Raises KeyFileError."""
+    """Read the station's Ed25519 signing key. Raises KeyFileError."""
     table = read_table(directory / SIGNING_FILE, private=True)
     return Ed25519PrivateKey.from_private_bytes(bytes.fromhex(table.text("secret", HEX32, "64 hexadecimal digits")))

@@ -1,4 +1,4 @@
-"""Durations and sizes as an operator writes them: 30d, 250ms, 256MiB. Inside they are whole microseconds and bytes."""
+"""Conversion between text such as 30d, 250ms or 256MiB and integer microseconds or bytes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _NUMBER: Final = re.compile(rf"([0-9]{{1,{DIGITS_MAX}}}) ?([A-Za-z]*)")
 
 
 def read_number(text: str, units: dict[str, int]) -> int | None:
-    """The number in `text` times its unit; without a unit as it stands. None: it is not of that form."""
+    """Parse a number with an optional unit. Return its value in the base unit, or None if it is malformed."""
     match = _NUMBER.fullmatch(text.strip())
     if match is None:
         return None
@@ -23,8 +23,8 @@ def read_number(text: str, units: dict[str, int]) -> int | None:
 
 
 def format_number(number: int, units: dict[str, int]) -> str:
-    """`number` in the largest unit of which it is a whole multiple."""
-    name, factor = max(
-        ((name, factor) for name, factor in units.items() if number % factor == 0), key=lambda unit: unit[1]
-    )
-    return f"{number // factor}{name}" if number else f"0{min(units, key=lambda name: units[name])}"
+    """Format `number` in the largest unit that divides it, or zero in the smallest unit."""
+    if number == 0:
+        return f"0{min(units, key=units.__getitem__)}"
+    unit = max((unit for unit, factor in units.items() if number % factor == 0), key=units.__getitem__)
+    return f"{number // units[unit]}{unit}"
