@@ -298,7 +298,7 @@ class Batch:
             image = self._records[key]
             if image is None:
                 raise InvariantError(f"lastseq written for record {key} after it was dropped")
-            self._records[key] = replace(image, lastseq=write.lastseq, last_id=write.last_id)
+            self._records[key] = replace(image, last_number=write.last_number, last_id=write.last_id)
         else:
             self._lastseqs[key] = write.last_number, write.last_id
 
