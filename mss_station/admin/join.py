@@ -142,7 +142,11 @@ def _already_joined(directory: Path, station: NewStation | Rejoin, token: Token)
     except (KeyFileError, StoreError):  # reported by the later steps
         return None
     info = config.info
-    named = station == NewStation(info.id, info.hosts, info.stations) if isinstance(station, NewStation) else station.id == info.id
+    named = (
+        station == NewStation(info.id, info.hosts, info.stations)
+        if isinstance(station, NewStation)
+        else station.id == info.id
+    )
     signing = [key for record in registry.members() if record.id == token.sponsor for key in record.signing]
     return config if named and info.group == token.group and token.signing_key in signing else None
 
@@ -310,7 +314,9 @@ class _Asking:
             try:
                 frame = decode_join_answer(b"".join(parts))
             except DecodeError as error:
-                raise JoinError(f"{self._token.sponsor} sent an answer that this release cannot read: {error.text}") from None
+                raise JoinError(
+                    f"{self._token.sponsor} sent an answer that this release cannot read: {error.text}"
+                ) from None
             match frame:
                 case Joined():
                     return frame

@@ -36,12 +36,12 @@ from roamcast.mss_station.system.files import (
     StationConfig,
     StationInfo,
     check_station,
+    dump_toml,
     make_keys,
     new_generation,
     read_signing_key,
     read_station,
     replace_file,
-    dump_toml,
     write_new,
     write_station,
 )
@@ -106,9 +106,7 @@ def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
     """
     check_station(id=id, group=id, hosts=hosts, stations=stations)
     if (directory / STATION_FILE).exists():
-        raise KeyFileError(
-            f"{directory} already contains a station; if that station was declared lost, use --rejoin"
-        )
+        raise KeyFileError(f"{directory} already contains a station; if that station was declared lost, use --rejoin")
     key, signing_key = make_keys(directory)
     generation, _ = _generation(directory, "")
     return Draft(id, hosts, stations, generation, key.public, read_host_keys(directory).public, signing_key)

@@ -50,7 +50,9 @@ def add_parsers(commands: Commands) -> None:
     parser = add_command(group, "get", get, "Show one entry, or the default of a setting.", example=example)
     parser.add_argument("key", metavar="KEY", help=key_help)
 
-    parser = add_command(group, "set", put, "Write an entry. It is replicated to every station.", example=f"{example} 14d")
+    parser = add_command(
+        group, "set", put, "Write an entry. It is replicated to every station.", example=f"{example} 14d"
+    )
     parser.add_argument("key", metavar="KEY", help=key_help)
     parser.add_argument(
         "value",

@@ -59,7 +59,9 @@ def add_parsers(commands: Commands) -> None:
         "its secret key to the credential.",
     )
 
-    add_command(group, "list", list_hosts, "List the hosts of the group, including revoked ones.", example="/var/lib/s1")
+    add_command(
+        group, "list", list_hosts, "List the hosts of the group, including revoked ones.", example="/var/lib/s1"
+    )
 
     parser = add_command(
         group,

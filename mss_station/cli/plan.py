@@ -40,7 +40,9 @@ def add_parsers(commands: Commands) -> None:
         example="--stations 100",
         directory=None,
     )
-    parser.add_argument("--stations", type=int, required=True, metavar="N", help=f"Number of stations, 1 to {SLOT_MAX}.")
+    parser.add_argument(
+        "--stations", type=int, required=True, metavar="N", help=f"Number of stations, 1 to {SLOT_MAX}."
+    )
     parser.add_argument(
         "--rate",
         type=float,

@@ -80,7 +80,9 @@ def add_parsers(commands: Commands) -> None:
         directory="Directory for the new station. It is created if necessary.",
         json=None,
     )
-    parser.add_argument("token", metavar="TOKEN", help="Token printed by `invite`, or - to read it from standard input.")
+    parser.add_argument(
+        "token", metavar="TOKEN", help="Token printed by `invite`, or - to read it from standard input."
+    )
     parser.add_argument("--id", help=f"Id of the station: {NAME_RULE}. Required without --rejoin.")
     _add_addresses(parser, required=False)
     parser.add_argument(
@@ -184,7 +186,9 @@ def join_group(options: argparse.Namespace) -> str:
         wall=wall,
         tell=lambda text: sys.stderr.write(f"{text}\n"),
     ).info
-    return f"station {info.id} joined group {info.group} in slot {info.slot}; start it with: mss-station run {directory}"
+    return (
+        f"station {info.id} joined group {info.group} in slot {info.slot}; start it with: mss-station run {directory}"
+    )
 
 
 def rotate(options: argparse.Namespace) -> str:

@@ -77,7 +77,9 @@ def add_parsers(commands: Commands) -> None:
         action="store_true",
         help="With --lost: stop keeping messages for the station's hosts. Can also be used later, in a second call.",
     )
-    parser.add_argument("--force", action="store_true", help="With --lost: proceed even if the station is still linked.")
+    parser.add_argument(
+        "--force", action="store_true", help="With --lost: proceed even if the station is still linked."
+    )
 
 
 # ---- list ----

@@ -117,7 +117,9 @@ def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
 
 
 def _delivery_log_lines(log: Json) -> Iterator[str]:
-    line = f"delivery log: segment {log['segment']}, {counted(log['events'], 'event')}, {log['waiting']} not written yet"
+    line = (
+        f"delivery log: segment {log['segment']}, {counted(log['events'], 'event')}, {log['waiting']} not written yet"
+    )
     yield line + (f"; it cannot be written: {log['problem']}" if log["problem"] else "")
     if (upload := log["upload"]) is not None:
         last = f"last upload {upload['last'][:19]}" if upload["last"] else "no upload yet"
@@ -156,7 +158,9 @@ def _live_lines(status: Json) -> Iterator[str]:
     delivered = counts.pop("given", 0)
     dropped = ", ".join(f"{count} {cause}" for cause, count in counts.items())
     if accepted or delivered or dropped:
-        yield f"live messages: {accepted} accepted, {delivered} delivered" + (f"; dropped: {dropped}" if dropped else "")
+        yield f"live messages: {accepted} accepted, {delivered} delivered" + (
+            f"; dropped: {dropped}" if dropped else ""
+        )
     if status["live_refused"]:
         yield f"live messages are refused: {status['live_refused']}"
 
@@ -281,7 +285,9 @@ def _links_table(links: list[Json]) -> str:
 
 
 def _streams_table(streams: list[Json], names: Names) -> str:
-    rows = [[names.get(stream["origin"], stream["origin"]), *(stream[key] for key in _STREAM_KEYS)] for stream in streams]
+    rows = [
+        [names.get(stream["origin"], stream["origin"]), *(stream[key] for key in _STREAM_KEYS)] for stream in streams
+    ]
     return format_table(["origin", "stored", "delivered", "waiting", "stable", "known", "collected"], rows, ROWS_SHOWN)
 
 

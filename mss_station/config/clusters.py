@@ -12,7 +12,7 @@ from roamcast.mss_station.errors import SchemaError
 
 
 class ClusterRegistry:
-    """The current meaning of the setting `clusters`, computed lazily because station records arrive one by one.
+    """The layout for the setting `clusters`, computed lazily because station records arrive one by one.
 
     A station that has left the group keeps its slot, so naming it is harmless. A station without a record is omitted. If
     that makes the layout invalid, the group is flat until the record arrives or the setting is corrected.

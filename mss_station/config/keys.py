@@ -39,10 +39,10 @@ from roamcast.mss_station.system.files import (
     HEX32,
     SIGNING_FILE,
     StationInfo,
+    dump_toml,
     pair_text,
     replace_file,
     signing_text,
-    dump_toml,
     write_new,
 )
 from roamcast.transport.durable_files import sync_folder

@@ -408,7 +408,9 @@ class ConfigRegistry:
         return changes + self._topics_changed()
 
     def _apply_list(self, key: str, value: bytes | None, changes: list[Change]) -> None:
-        names = self._read(key, value, topic_schema.read_names, changes, "the list counts as empty until it is corrected")
+        names = self._read(
+            key, value, topic_schema.read_names, changes, "the list counts as empty until it is corrected"
+        )
         self.topic_registry.put_list(key, () if names is None and value is not None else names)
 
     def _topics_changed(self) -> list[Change]:

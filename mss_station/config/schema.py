@@ -297,8 +297,8 @@ def role(key: str, value: bytes | None) -> tuple[str, bool] | None:
 def author_keys(entry: Entry, entries: Mapping[str, Entry]) -> tuple[bytes, ...]:
     """Return the public keys (32 bytes each) with which the author of `entry` may have signed it.
 
-    The first record of an unknown station is verified with the keys that it contains. That is safe because it was received
-    from a member, and there is no existing station of that id to impersonate.
+    The first record of an unknown station is verified with the keys that it contains. That is safe because it
+    came from a member, and there is no existing station of that id to impersonate.
     """
     known = entries.get(station_key(entry.version.node))
     if known is None and entry.key == station_key(entry.version.node):

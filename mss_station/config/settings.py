@@ -45,7 +45,7 @@ UNITS: Final = {Kind.DURATION: DURATIONS, Kind.BYTES: SIZES}
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """The definition of one setting. `about`, `wanted` and `effect` are also keys of `config list --settings --json`."""
+    """One setting. `about`, `wanted` and `effect` are also keys of `config list --settings --json`."""
 
     name: str
     kind: Kind
@@ -171,7 +171,9 @@ SETTINGS: Final = {
             "disk is free.",
             MIB,
         ),
-        _core("retain-rows", Kind.COUNT, "Number of entries in a station's message log at which senders must wait.", 1_000),
+        _core(
+            "retain-rows", Kind.COUNT, "Number of entries in a station's message log at which senders must wait.", 1_000
+        ),
         _core(
             "attach-interval",
             Kind.DURATION,

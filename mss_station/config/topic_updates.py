@@ -82,7 +82,9 @@ class TopicUpdates:
         self._numbers: set[int] | None = None
         self.commands: dict[str, Callable[[Mapping[str, Any]], NewVersions]] = {
             "topics add": lambda request: self.add(request["name"], request["send"], request["receive"]),
-            "topics grant": lambda request: self.grant(request["name"], request["right"], request["who"], request["only"]),
+            "topics grant": lambda request: self.grant(
+                request["name"], request["right"], request["who"], request["only"]
+            ),
             "topics revoke": lambda request: self.revoke(request["name"], request["right"], request["who"]),
             "topics remove": lambda request: self.remove(request["name"]),
             "groups set": lambda request: self.set_group(request["name"], request["hosts"]),
@@ -106,7 +108,9 @@ class TopicUpdates:
             raise SchemaError(f"there are {TOPICS_MAX} topics, which is the limit: remove or combine topics")
         arguments = dict(zip(PERMISSIONS, (send, receive), strict=True))
         lists = {
-            permission: check_names(permission_key(name, permission), members) for permission, members in arguments.items() if members is not None
+            permission: check_names(permission_key(name, permission), members)
+            for permission, members in arguments.items()
+            if members is not None
         }
         record = TopicRecord(name, self._new_number(), tuple(lists))
         written = {topic_key(name): self._put(topic_key(name), topic_value(record))}
@@ -139,7 +143,7 @@ class TopicUpdates:
             return self._put_list(record, permission, requested)
         if current is None:
             raise SchemaError(
-                f"every host may already {permission} on {name!r}; use --only to restrict this to {', '.join(requested)}"
+                f"every host may already {permission} on {name!r}; use --only to allow only {', '.join(requested)}"
             )
         return self._put_list(record, permission, {*current, *requested})
 

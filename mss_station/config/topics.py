@@ -141,7 +141,10 @@ class TopicRegistry:
 
     def unknown_names(self) -> dict[str, tuple[str, ...]]:
         """Return, by list key, the names that match no group and no current or revoked host."""
-        found = {key: tuple(name for name in members if self._is_unknown(name)) for key, members in sorted(self._lists.items())}
+        found = {
+            key: tuple(name for name in members if self._is_unknown(name))
+            for key, members in sorted(self._lists.items())
+        }
         return {key: names for key, names in found.items() if names}
 
     def _is_unknown(self, name: str) -> bool:

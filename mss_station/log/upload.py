@@ -113,7 +113,9 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
     size = path.stat().st_size
     if path.name in sizes:
         if sizes[path.name] != size:
-            raise ConflictingFile(f"{target}: a different file has this name; closed segments never change, so move it away")
+            raise ConflictingFile(
+                f"{target}: a different file has this name; closed segments never change, so move it away"
+            )
         return THERE, size
     data = path.read_bytes()
     if not end_of(data)[2]:

@@ -79,7 +79,9 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
         PUT_ENTRY, [with_checksum(*_entry_columns(entry)) for entry in entries.values() if entry is not None]
     )
     if found:
-        connection.executemany(PUT_FOUND, [with_checksum(*_entry_columns(record.entry), record.wall) for record in found])
+        connection.executemany(
+            PUT_FOUND, [with_checksum(*_entry_columns(record.entry), record.wall) for record in found]
+        )
         connection.execute(PRUNE_FOUND)
     if history:
         connection.executemany(PUT_HISTORY, [_history_columns(record) for record in history.values()])

@@ -168,7 +168,9 @@ def write_mail(connection: sqlite3.Connection, writes: Sequence[MailStoreWrite])
         _write_ends(connection, batch)
     if batch.acked:
         known = dict(select_verified(connection, "mail_acked", "slot, number"))
-        execute_many(PUT_ACKED, [with_checksum(slot, max(number, known.get(slot, 0))) for slot, number in batch.acked.items()])
+        execute_many(
+            PUT_ACKED, [with_checksum(slot, max(number, known.get(slot, 0))) for slot, number in batch.acked.items()]
+        )
     for slot, numbers in batch.lost.items():
         if numbers is None:
             connection.execute("DELETE FROM mail_lost WHERE slot = ?", (slot,))

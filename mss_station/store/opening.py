@@ -176,9 +176,7 @@ def _examine_header(path: Path) -> None:
 
 def _examine_format(path: Path, application: int, version: int) -> None:
     if application != APPLICATION_ID:
-        raise StoreForeign(
-            f"{path}: an SQLite file of another program. Move it away and restore the station's store"
-        )
+        raise StoreForeign(f"{path}: an SQLite file of another program. Move it away and restore the station's store")
     if version != SCHEMA_VERSION and version not in MIGRATIONS:
         newer = "newer than" if version > SCHEMA_VERSION else "not known to"
         raise StoreVersion(

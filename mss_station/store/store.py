@@ -297,7 +297,7 @@ class Store:
 def read_lan(directory: Path) -> LanImage:
     """Read the replicated configuration from a station's store, without the lock and without changing anything.
 
-    If the station is running, the result is the state of its last commit. `read_history` and `read_found` read the rest.
+    At a running station, the result is the state of the last commit. `read_history` and `read_found` read the rest.
 
     Raises:
         StoreMissing, StoreForeign, StoreVersion, StoreDamaged: There is no usable store.
