@@ -31,14 +31,14 @@ class Retirement:
         """A station is to end in order; heir None: the first that serves and is linked. Raises WrongUse."""
         record = self._record(id)
         if record.state != ACTIVE:
-            raise UsageError(f"{id} is {record.state} already" + (f", with heir {record.heir}" if record.heir else ""))
+            raise UsageError(f"{id} is already {record.state}" + (f", successor {record.heir}" if record.heir else ""))
         heirs = [one.id for one in self._directory.members() if one.state == ACTIVE and one.id != id]
         if not heirs:
-            raise UsageError(f"{id} is the last station of the group: nobody could take its place")
+            raise UsageError(f"{id} is the last station of the group, so it would have no successor")
         if heir is None:
             heir = self._first_heir(id)
         elif heir not in heirs:
-            raise UsageError(f"{heir!r} cannot take the place of {id}; these can: {', '.join(heirs)}")
+            raise UsageError(f"{heir!r} cannot be the successor of {id}; choose one of: {', '.join(heirs)}")
         self._write(replace(record, state=RETIRING, heir=heir))
         linked, parts = self._is_there(record), self._parts(record.slot)
         return {"id": id, "state": RETIRING, "heir": heir, "linked": linked, "parts": parts}
@@ -47,20 +47,20 @@ class Retirement:
         for name, slot, _, _ in self._server.core.ledger.stations:
             if name != id and (slot == self._slot or self._server.peers.links.is_linked(slot)):
                 return name
-        raise UsageError(f"no station is linked here that could take the place of {id}; name one with --heir")
+        raise UsageError(f"no linked station can be the successor of {id}; name one with --heir")
 
     def declare_lost(self, id: str, release: bool, force: bool) -> Json:
         """A station is lost for good; release: its hosts are not waited for. Raises WrongUse."""
         record = self._record(id)
         if record.slot == self._slot:
-            raise UsageError(f"{id} is this station, and it runs; give it up at another one, or retire it in order")
+            raise UsageError(f"{id} is this station; declare it lost at another station, or retire it without --lost")
         if record.state == RETIRED or (record.state == LOST and (record.released or not release)):
-            more = "; its hosts are not waited for" if record.released else ""
-            raise UsageError(f"{id} is {record.state} already{more}")
+            more = "; its retention hold is released" if record.released else ""
+            raise UsageError(f"{id} is already {record.state}{more}")
         if record.state != LOST and self._is_there(record) and not force:
             raise UsageError(
-                f"{id} is linked with this station, so it lives: retire it in order, without --lost, or stop it first; "
-                "--force gives it up all the same"
+                f"{id} is still running and linked: retire it without --lost, or stop it first; "
+                "--force declares it lost anyway"
             )
         self._write(replace(record, state=LOST, heir=None, released=release or None))
         parts = self._parts(record.slot)

@@ -65,7 +65,7 @@ def operator(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Operator:
 def test_a_new_group_knows_its_first_station(operator: Operator) -> None:
     (station,) = operator.json("stations list")
     assert (station["id"], station["slot"], station["state"], station["own"]) == ("s1", 1, "active", True)
-    assert "s1" in operator.told("stations list") and "this one" in operator.told("stations list")
+    assert "s1" in operator.told("stations list") and "this station" in operator.told("stations list")
     (entry,) = operator.json("config list")
     assert (entry["key"], entry["by"]) == ("stations/s1", "s1")
 
@@ -73,13 +73,13 @@ def test_a_new_group_knows_its_first_station(operator: Operator) -> None:
 def test_a_setting_is_set_shown_and_goes_back(operator: Operator) -> None:
     assert operator.told("config get", AWAY) == "30d (default)\n"
     said = operator.told("config set", AWAY, "14d")
-    assert said == f"{AWAY} is 14d\ntakes effect at every station as soon as it has arrived there\n"
+    assert said == f"{AWAY} is 14d\ntakes effect at each station as soon as it arrives there\n"
     assert operator.told("config get", AWAY) == "14d\n"
     assert operator.json("config get", AWAY)["value"] == 14 * DAY
     assert f"{AWAY}  14d" in operator.told("config list", "settings/")
     assert "it replaces 14d, written at s1 on " in operator.told("config set", AWAY, "7d")
     said = operator.told("config delete", AWAY)
-    assert said.startswith(f"{AWAY} goes back to 30d\nit replaces 7d, written at s1 on ")
+    assert said.startswith(f"{AWAY} is reset to 30d\nit replaces 7d, written at s1 on ")
     assert operator.told("config get", AWAY) == "30d (default)\n"
     assert operator.told("config list", "settings/") == "no entries\n"
     states = [(line["value"], line["state"]) for line in operator.json("config history", AWAY)]
@@ -90,16 +90,16 @@ def test_a_setting_is_set_shown_and_goes_back(operator: Operator) -> None:
 def test_clusters_are_set_shown_and_go_back(operator: Operator) -> None:
     assert operator.told("config get", "settings/clusters") == "flat (default)\n"
     said = operator.told("config set", "settings/clusters", "a: s1/b:s1")
-    assert said == "settings/clusters is a: s1 / b: s1\ntakes effect at every station as soon as it has arrived there\n"
+    assert said == "settings/clusters is a: s1 / b: s1\ntakes effect at each station as soon as it arrives there\n"
     assert operator.json("config get", "settings/clusters")["value"] == "a: s1 / b: s1"
     assert "a: s1 / b: s1" in operator.told("config list", "--settings")
     assert "settings/clusters is flat\n" in operator.told("config set", "settings/clusters", "")
-    assert operator.told("config delete", "settings/clusters").startswith("settings/clusters goes back to flat\n")
+    assert operator.told("config delete", "settings/clusters").startswith("settings/clusters is reset to flat\n")
 
 
 def test_when_it_takes_effect_is_said(operator: Operator) -> None:
     assert "at the next start of each station" in operator.told("config set", "settings/durability", "process")
-    assert "as soon as it has arrived" in operator.told("config set", "settings/live-delta", "100ms")
+    assert "as soon as it arrives" in operator.told("config set", "settings/live-delta", "100ms")
 
 
 def test_all_settings_are_listed_with_their_meaning(operator: Operator) -> None:
@@ -107,7 +107,7 @@ def test_all_settings_are_listed_with_their_meaning(operator: Operator) -> None:
     listed = {one["name"]: one for one in operator.json("config list", "--settings")}
     assert listed["away-max"]["value"] == 14 * DAY and listed["away-max"]["default"] == 30 * DAY
     assert all(one["about"] and one["effect"] and one["wanted"] for one in listed.values())
-    assert "how long a host may be away" in operator.told("config list", "--settings")
+    assert "Time that a host may be absent" in operator.told("config list", "--settings")
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_all_settings_are_listed_with_their_meaning(operator: Operator) -> None:
         ("config set", (AWAY, "-1d"), "a duration from 1s to 366d (30d, 10s, 250ms), not '-1d'"),
         ("config set", (AWAY, "-1d", "--json"), "a duration from 1s to 366d (30d, 10s, 250ms), not '-1d'"),
         ("config set", (AWAY, "--", "-1d"), "a duration from 1s to 366d (30d, 10s, 250ms), not '-1d'"),
-        ("config history", ("\udcff",), "no text in UTF-8"),
+        ("config history", ("\udcff",), "not valid UTF-8"),
         ("config set", (AWAY, "10s"), "ephemeral-away-max must not be above away-max"),
         (
             "config set",
@@ -140,7 +140,7 @@ def test_all_settings_are_listed_with_their_meaning(operator: Operator) -> None:
         ("config set", ("stations/s1", "[" * 4_000), "one JSON object"),
         ("config set", ("stations/s1", "{}"), "slot cannot be changed by hand"),
         ("config set", ("hosts/ann", "{}"), "hosts enrol"),
-        ("config delete", ("stations/s1",), "only settings, topics, rights and groups can"),
+        ("config delete", ("stations/s1",), "only settings, topics, permissions and groups can"),
         ("config delete", (AWAY,), "is not set"),
         ("config delete", ("settings/awaymax",), "did you mean away-max"),
         ("config get", ("logs/s1",), "there is no entry"),
@@ -186,11 +186,11 @@ def test_a_host_is_enrolled_given_a_new_key_and_revoked(operator: Operator, tmp_
     assert directory.host(key) is not None and directory.host(card["key"]) is None
     bobs = operator.json("config get", "hosts/bob")["value"]["key"]
     code, _, err = operator.run("config set", "hosts/ann", json.dumps({**card, "key": bobs}))
-    assert code == 2 and "is that of 'bob'" in err
+    assert code == 2 and "belongs to 'bob'" in err
     operator.told("hosts revoke", "ann")
     operator.told("hosts revoke", "ann")
     assert [host["revoked"] for host in operator.json("hosts list")] == [True, False]
-    for name, said in (("ann", "enrol it again under a new name"), ("bob", "is enrolled already")):
+    for name, said in (("ann", "enrol it again under a new name"), ("bob", "is already enrolled")):
         code, _, err = operator.run("hosts enrol", name, "--out", str(tmp_path / "again.toml"))
         assert code == 2 and said in err and not (tmp_path / "again.toml").exists()
 
@@ -202,9 +202,9 @@ def write_of(author: str, value: int, time: int, after: Version | None = None) -
 def test_a_write_that_was_overruled_unseen_is_said_at_every_turn(operator: Operator) -> None:
     lost, won = write_of("s2", 7 * DAY, 1_700_000_000_000_000), write_of("s3", 9 * DAY, 1_700_000_001_000_000)
     operator.put(PutEntry(won), PutHistory(won, 2), PutHistory(lost, 1, won.version))
-    overruled = "which overruled 7d, written at s2 on 2023-11-14 22:13:20 UTC, without having seen it"
+    overruled = "which overrode the concurrent write 7d, written at s2 on 2023-11-14 22:13:20 UTC"
     assert operator.told("config get", AWAY) == f"9d\n{overruled}\n"
-    assert "lost to the write of s3 at 2023-11-14 22:13:21" in operator.told("config history", AWAY)
+    assert "lost to the concurrent write of s3 at 2023-11-14 22:13:21" in operator.told("config history", AWAY)
     (told,) = [line for line in operator.json("config history", AWAY) if line["state"] == "lost"]
     assert told["by"] == "s2" and told["lost_to"] == list(won.version)
     said = operator.told("config set", AWAY, "14d")
@@ -245,7 +245,7 @@ def test_the_status_of_what_is_no_station_is_told(tmp_path: Path, capsys: pytest
     for path, more, said in (
         (tmp_path / "nowhere", ["--json"], f"there is no directory {tmp_path / 'nowhere'}"),
         (tmp_path / "nowhere", [], f"there is no directory {tmp_path / 'nowhere'}"),
-        (tmp_path, [], f"{tmp_path} is not the directory of a station"),
+        (tmp_path, [], f"{tmp_path} is not a station directory"),
     ):
         assert main(["status", str(path), *more]) == 2
         assert said in capsys.readouterr().err

@@ -65,7 +65,7 @@ def test_no_answer_keeps_the_key_and_the_same_command_enrols_with_it(
         for _ in range(2):
             code, said = enrol("ann", out)
             assert code == 3 and "does not answer" in said
-            assert f"it is not known whether host ann is enrolled; its key is in {out}: give the same" in said
+            assert f"host ann may or may not be enrolled; its key is in {out}: run the same" in said
     kept = out.read_text()
     assert card_of(station, "ann") is None
     for _ in range(2):  # enrolled by the first one, found enrolled by the second one
@@ -86,7 +86,7 @@ def test_an_interrupted_command_keeps_the_key(
     with monkeypatch.context() as patch:
         patch.setattr(client, "ask", interrupt)
         code, said = enrol("ann", tmp_path / "ann.toml")
-    assert code == 3 and "interrupted: it is not known" in said
+    assert code == 3 and "interrupted: host ann may or may not be enrolled" in said
     assert enrol("ann", tmp_path / "ann.toml")[0] == 0
 
 
@@ -129,14 +129,14 @@ def test_a_file_that_is_there_is_left_alone_unless_it_is_this_hosts(
     with silence(station, monkeypatch):
         enrol("ann", ann)
     kept = ann.read_text()
-    for name, out, why in (("bob", bob, "it is not valid TOML"), ("bob", ann, "for it is that of host ann of group g")):
+    for name, out, why in (("bob", bob, "it is not valid TOML"), ("bob", ann, "it belongs to host ann of group g")):
         code, said = enrol(name, out)
-        assert code == 2 and f"{out} is there already; it is not overwritten" in said and why in said
+        assert code == 2 and f"{out} already exists and is not overwritten" in said and why in said
     assert enrol("ann", other)[0] == 0
     code, said = enrol("ann", ann)
-    assert code == 2 and f"host 'ann' is enrolled already, with another key than that in {ann}" in said
+    assert code == 2 and f"host 'ann' is already enrolled with a different key than the one in {ann}" in said
     code, said = enrol("ann", tmp_path / "third.toml")
-    assert code == 2 and "is enrolled already" in said and not (tmp_path / "third.toml").exists()
+    assert code == 2 and "is already enrolled" in said and not (tmp_path / "third.toml").exists()
     assert main(["hosts", "revoke", str(station), "ann"]) == 0
     code, said = enrol("ann", other)
     assert code == 2 and "was revoked" in said and other.exists()
@@ -154,10 +154,10 @@ def test_a_name_that_no_host_can_have_is_told_before_anything_is_written(enrol: 
 @pytest.mark.parametrize(
     ("command", "arguments", "how"),
     [
-        ("config set", ["settings/away-max", "14d"], "look with mss-station config get DIR settings/away-max"),
-        ("config delete", ["settings/away-max"], "look with mss-station config get DIR settings/away-max"),
-        ("hosts revoke", ["ann"], "give the same command again"),
-        ("keys rotate", [], "look with mss-station config history DIR stations/ID"),
+        ("config set", ["settings/away-max", "14d"], "check with mss-station config get DIR settings/away-max"),
+        ("config delete", ["settings/away-max"], "check with mss-station config get DIR settings/away-max"),
+        ("hosts revoke", ["ann"], "run the same command again"),
+        ("keys rotate", [], "check with mss-station config history DIR stations/ID"),
     ],
 )
 def test_a_change_without_an_answer_says_how_to_find_out(
@@ -171,4 +171,4 @@ def test_a_change_without_an_answer_says_how_to_find_out(
     with silence(station, monkeypatch):
         assert main([*command.split(), str(station), *arguments]) == 3
     said = capsys.readouterr().err
-    assert "does not answer" in said and "it is not known whether" in said and how.replace("DIR", str(station)) in said
+    assert "does not answer" in said and "may or may not" in said and how.replace("DIR", str(station)) in said

@@ -62,10 +62,10 @@ def test_the_setting_is_ready_to_use(capsys: pytest.CaptureFixture[str], station
 
 def test_a_person_reads_a_table(capsys: pytest.CaptureFixture[str]) -> None:
     text = told(capsys, "--stations", "100", "--rate", "2.3")
-    assert text.startswith("100 stations: 10 clusters of about 19, any two with a gateway and a standby; ")
+    assert text.startswith("100 stations: 10 clusters of about 19, each pair joined by a gateway and a standby; ")
     assert re.search(r"^one flat cluster +every station +3\.30 +660 +1 / 2 / 3$", text, re.M)
-    assert re.search(r"^10 clusters +a station +1\.44 +171 +2 / 4 / 6$", text, re.M)
-    assert re.search(r"^ +a gateway, a standby +2\.87 +344$", text, re.M)
+    assert re.search(r"^10 clusters +station +1\.44 +171 +2 / 4 / 6$", text, re.M)
+    assert re.search(r"^ +gateway or standby +2\.87 +344$", text, re.M)
     flat = told(capsys, "--stations", "1")
     assert flat.startswith("1 station: one flat cluster, which is the default") and "config set" not in flat
 

@@ -20,7 +20,7 @@ from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import read_station
 
 LATE = 1 << 60
-ARRIVES = "every station takes it over as soon as it has arrived there\n"
+ARRIVES = "takes effect at each station as soon as it arrives there\n"
 
 
 class Operator:
@@ -85,8 +85,8 @@ def test_a_topic_is_made_listed_and_removed(operator: Operator) -> None:
     assert "no topics" in operator.told("topics list")
     said = operator.told("topics add weather --send ann,@crew")
     assert said.splitlines() == [
-        "topic weather is made", "who may send on weather: @crew, ann", "who may receive on weather: *",
-        "nobody has that name yet: @crew", ARRIVES.strip(),
+        "topic weather is created", "may send on weather: @crew, ann", "may receive on weather: *",
+        "no such host or group yet: @crew", ARRIVES.strip(),
     ]  # fmt: skip
     operator.told("topics add news")
     assert operator.json("topics list") == [
@@ -94,7 +94,7 @@ def test_a_topic_is_made_listed_and_removed(operator: Operator) -> None:
         {"name": "weather", "send": ["@crew", "ann"], "receive": None},
     ]
     listed = operator.told("topics list")
-    assert "weather  @crew, ann  *" in listed and "presence is off" in listed and "does not run" in listed
+    assert "weather  @crew, ann  *" in listed and "presence is off" in listed and "the station is stopped" in listed
     said = operator.told("topics remove weather")
     assert said == f"topic weather is deleted: every subscription to it ends\n{ARRIVES}"
     assert [topic["name"] for topic in operator.json("topics list")] == ["news"]
@@ -126,25 +126,25 @@ def test_granting_and_revoking_on_a_list(operator: Operator) -> None:
     operator.told("topics add news", "--send", "")
     assert operator.permitted("news", "send") == () and operator.json("topics list")[0]["send"] == []
     said = operator.told("topics grant news send bob ann,@crew")
-    assert said.startswith("who may send on news: @crew, ann, bob\nit replaces nobody, written at s1 on ")
-    assert operator.told("topics grant news send ann") == "nothing has changed: it was so before\n"
+    assert said.startswith("may send on news: @crew, ann, bob\nit replaces nobody, written at s1 on ")
+    assert operator.told("topics grant news send ann") == "nothing to change\n"
     operator.told("topics revoke news send bob zoe")
     assert operator.permitted("news", "send") == ("@crew", "ann"), "zoe could not anyway"
     operator.told("topics revoke news send *")
     assert operator.permitted("news", "send") == ()
     operator.told("topics grant news send *")
     assert operator.permitted("news", "send") is None
-    assert operator.told("topics grant news send *") == "nothing has changed: it was so before\n"
+    assert operator.told("topics grant news send *") == "nothing to change\n"
 
 
 def test_the_first_list_of_an_open_topic_has_to_be_meant(operator: Operator) -> None:
     operator.told("topics add news")
     said = operator.refused("topics grant news receive ann")
-    assert "every host may receive on 'news' as it is; with --only nobody may but ann" in said
+    assert "every host may already receive on 'news'; use --only to allow only ann" in said
     said = operator.refused("topics revoke news receive ann")
-    assert "first say who may" in said and "topics grant DIR news receive --only WHO" in said
+    assert "first create one" in said and "topics grant DIR news receive --only WHO" in said
     said = operator.told("topics grant news receive ann --only")
-    assert said.splitlines() == ["who may receive on news: ann", ARRIVES.strip()]
+    assert said.splitlines() == ["may receive on news: ann", ARRIVES.strip()]
     assert operator.permitted("news", "receive") == ("ann",)
     told = topic_schema.read_topic("topics/news", operator.held()["topics/news"])
     assert told.lists == ("receive",) and operator.permitted("news", "send") is None
@@ -162,7 +162,7 @@ def test_who_has_a_right_by_a_group_is_not_revoked_alone(operator: Operator) -> 
     operator.told("groups set crew ann bob")
     operator.told("topics add news --receive @crew")
     said = operator.refused("topics revoke news receive ann")
-    assert "ann may receive on 'news' as one of @crew" in said and "groups drop DIR crew ann" in said
+    assert "ann may receive on 'news' as a member of @crew" in said and "groups drop DIR crew ann" in said
     operator.told("topics revoke news receive @crew")
     assert operator.permitted("news", "receive") == ()
 
@@ -170,28 +170,28 @@ def test_who_has_a_right_by_a_group_is_not_revoked_alone(operator: Operator) -> 
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("topics add news", "there is a topic 'news' already"),
-        ("topics add a/b", "not acceptable as a topic"),
-        ("topics add $presence", "not acceptable as a topic"),
-        ("topics add x --send a/b", "topics/x/send: 'a/b' is not the name of a host, @ and a group, or '*'"),
+        ("topics add news", "topic 'news' already exists"),
+        ("topics add a/b", "not a valid topic name"),
+        ("topics add $presence", "not a valid topic name"),
+        ("topics add x --send a/b", "topics/x/send: 'a/b' is not a host name, @GROUP or '*'"),
         ("topics grant x send ann", "there is no topic 'x'"),
-        ("topics grant news send a/b", "is not the name of a host"),
+        ("topics grant news send a/b", "is not a host name"),
         ("topics revoke x send ann", "there is no topic 'x'"),
         ("topics remove x", "there is no topic 'x'"),
-        ("groups set a/b ann", "not acceptable as a group"),
-        ("groups set crew @other", "groups/crew: '@other' is not the name of a host"),
-        ("groups set crew *", "groups/crew: '*' is not the name of a host"),
+        ("groups set a/b ann", "not a valid group name"),
+        ("groups set crew @other", "groups/crew: '@other' is not a host name"),
+        ("groups set crew *", "groups/crew: '*' is not a host name"),
         ("groups drop crew ann", "there is no group 'crew'"),
         ("groups delete crew", "there is no group 'crew'"),
         ("config set topics/x {}", "there is no topic 'x'"),
         ("config set topics/x/send ann", "there is no topic 'x'"),
         ("config set topics/news/see ann", "must be topics/<topic>, topics/<topic>/send or topics/<topic>/receive"),
-        ("config set topics/news/send [1]", "must hold names only"),
-        ("config set topics/news/send [", "no JSON list"),
-        ("config set topics/news/send a/b", "is not the name of a host"),
+        ("config set topics/news/send [1]", "must contain only names"),
+        ("config set topics/news/send [", "not a JSON list"),
+        ("config set topics/news/send a/b", "is not a host name"),
         ("config set topics/news 7", "must be one JSON object"),
-        ("config set topics/news {}", "number cannot be changed by hand: it is drawn when the topic is added"),
-        ("config set groups/a/b ann", "not acceptable as a group"),
+        ("config set topics/news {}", "number cannot be changed by hand: it is chosen at random when the topic"),
+        ("config set groups/a/b ann", "not a valid group name"),
         ("config delete topics/x", "there is no entry 'topics/x': nothing to delete"),
         ("config delete topics/news/send", "nothing to delete"),
         ("config delete groups/crew", "nothing to delete"),
@@ -225,17 +225,17 @@ def test_topics_are_bounded(operator: Operator, monkeypatch: pytest.MonkeyPatch)
 def test_a_group_is_set_changed_listed_and_deleted(operator: Operator) -> None:
     assert operator.told("groups list") == "no groups\n"
     said = operator.told("groups set crew ann zoe")
-    assert said == f"hosts of group crew: ann, zoe\nnobody has that name yet: zoe\n{ARRIVES}"
-    assert operator.told("groups add crew ann") == "nothing has changed: it was so before\n"
+    assert said == f"hosts of group crew: ann, zoe\nno such host or group yet: zoe\n{ARRIVES}"
+    assert operator.told("groups add crew ann") == "nothing to change\n"
     operator.told("groups add @crew bob")
     operator.told("groups drop crew zoe eve")
     operator.told("groups add deck ann")
     operator.told("groups set shore")
     assert operator.json("groups list") == {"crew": ["ann", "bob"], "deck": ["ann"], "shore": []}
-    assert operator.told("groups list").splitlines()[1:] == ["crew   ann, bob", "deck   ann", "shore  nobody"]
+    assert operator.told("groups list").splitlines()[1:] == ["crew     ann, bob", "deck     ann", "shore    nobody"]
     operator.told("groups drop deck ann")
     said = operator.told("groups delete crew")
-    assert said == f"group crew is deleted: where a list names it, it stands for nobody\n{ARRIVES}"
+    assert said == f"group crew is deleted: in permission lists it matches no host\n{ARRIVES}"
     assert operator.json("groups list") == {"deck": [], "shore": []}
 
 
@@ -257,10 +257,10 @@ def test_rights_and_groups_are_entries_of_the_configuration(operator: Operator) 
     listed = operator.told("config list")
     assert "topics/news/receive  nobody" in listed and "groups/crew          ann, bob" in listed
     assert operator.permitted("news", "receive") == () and operator.permitted("news", "send") == ("ann",)
-    assert "has lists of rights: `mss-station topics remove" in operator.refused("config delete topics/news")
+    assert "has permission lists; use `mss-station topics remove" in operator.refused("config delete topics/news")
     for right in topic_schema.PERMISSIONS:
         said = operator.told(f"config delete topics/news/{right}")
-        assert said.startswith(f"topics/news/{right} is deleted: every host has the right\nit replaces ")
+        assert said.startswith(f"topics/news/{right} is deleted: every host has this permission\nit replaces ")
         assert operator.permitted("news", right) is None
     assert operator.told("config delete topics/news").startswith("topics/news is deleted\n")
     assert operator.told("config delete groups/crew").startswith("groups/crew is deleted\n")
@@ -292,8 +292,8 @@ def test_what_a_change_overrules_is_told(operator: Operator) -> None:
     loser = Entry(lines.key, Version(LATE - 1, 0, "s3", 5), topic_schema.names_value(["eve"]), first, bytes(64))
     operator.put(PutEntry(winner), PutHistory(winner, 1), PutHistory(loser, 1, winner.version))
     said = operator.told("topics grant news send ann")
-    assert "who may send on news: ann, bob\nit replaces bob, written at s2 on " in said
-    assert "which overruled eve, written at s3 on " in said and "without having seen it" in said
+    assert "may send on news: ann, bob\nit replaces bob, written at s2 on " in said
+    assert "which overrode the concurrent write eve, written at s3 on " in said
     told = operator.json("topics revoke news send bob")
     assert told == {"name": "news", "written": ["topics/news/send"], "unseen": {}, "lacking": {}}
 
@@ -303,7 +303,7 @@ def test_what_a_removal_overrules_is_told(operator: Operator) -> None:
     winner = Entry("topics/news", Version(LATE, 0, "s2", 5), own, Version(1, 0, "s1", 1), bytes(64))
     loser = Entry("topics/news", Version(LATE - 1, 0, "s3", 5), None, Version(1, 0, "s1", 1), bytes(64))
     operator.put(PutEntry(winner), PutHistory(winner, 1), PutHistory(loser, 1, winner.version))
-    assert "which overruled (deleted), written at s3" in operator.told("topics remove news")
+    assert "which overrode the concurrent write (deleted), written at s3" in operator.told("topics remove news")
 
 
 def test_a_list_that_cannot_be_read_is_put_right_by_config_and_goes_with_its_topic(operator: Operator) -> None:

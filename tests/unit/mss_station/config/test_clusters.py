@@ -71,17 +71,17 @@ def test_what_a_text_means() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("north", "'north' names no cluster; write it as "),
+        ("north", "'north' has no cluster name; write it as "),
         ("north: a b", "there is only one cluster: name two or more, or none; write it as "),
-        ("standbys: a", "a is a standby and in no cluster; put it into those of its gateway too"),
-        ("north: a b / south: b c /", "'' names no cluster"),
-        ("north: a b / south:", "south has no station; name some, or leave it out"),
+        ("standbys: a", "a is a standby but in no cluster; add it to the clusters of its gateway"),
+        ("north: a b / south: b c /", "'' has no cluster name"),
+        ("north: a b / south:", "south has no station; add stations or remove the cluster"),
         ("north: a b / south: b c / standbys:", "standbys has no station"),
-        ("north: a b b / south: b c", "b stands twice in north; name it once"),
-        ("north: a b / south: b c / standbys: d d", "d stands twice in standbys"),
-        ("north: a b / north: b c", "north stands there twice; write its stations in one part"),
-        ("north: a b! / south: b c", "'b!' is no name of a cluster or a station; it must be a name of at most 64"),
-        ("no rth: a b / south: b c", "'no rth' is no name of a cluster or a station"),
+        ("north: a b b / south: b c", "b appears twice in north; list it once"),
+        ("north: a b / south: b c / standbys: d d", "d appears twice in standbys"),
+        ("north: a b / north: b c", "north appears twice; list its stations in one part"),
+        ("north: a b! / south: b c", "'b!' is not a valid cluster name or station id; it must be a name of at most 64"),
+        ("no rth: a b / south: b c", "'no rth' is not a valid cluster name or station id"),
         (
             "north: a b / south: c d",
             "no station in both of clusters north and south: any two share exactly one gateway",
@@ -89,10 +89,10 @@ def test_what_a_text_means() -> None:
         ("north: a b c / south: b c d", "b and c in both of clusters north and south: any two share exactly one"),
         ("a: x g / b: y g h / c: z h", "no station in both of clusters a and c"),
         ("north: a b / south: b c / standbys: b", "no station in both of clusters north and south"),
-        ("north: a b / south: b c / standbys: d", "d is a standby and in no cluster"),
+        ("north: a b / south: b c / standbys: d", "d is a standby but in no cluster"),
         ("north: a b d / south: b c / standbys: d", "standby d is not in exactly the clusters of a gateway; "),
         ("a: x g d / b: y g d / c: z g / standbys: d", "standby d is not in exactly the clusters of a gateway; "),
-        (" / ".join(f"c{i}: s1" for i in range(65)), "there are more than 64; make fewer and larger ones"),
+        (" / ".join(f"c{i}: s1" for i in range(65)), "there are more than 64 clusters; use fewer and larger ones"),
         ("a" * TEXT_BYTES_MAX + ": x", f"must not be longer than {TEXT_BYTES_MAX} bytes"),
     ],
 )
@@ -126,7 +126,7 @@ def test_stations_that_are_no_members_are_refused() -> None:
     check_members("", found.record)
     for state in ("retired", "lost"):
         found.apply(station("pier", 5, state))
-        with pytest.raises(SchemaError, match=f"pier is {state} and no member any more; leave it out"):
+        with pytest.raises(SchemaError, match=f"pier is {state} and not a member; remove it from the setting"):
             check_members(TWO, found.record)
 
 
@@ -163,7 +163,7 @@ def test_a_station_that_is_not_known_yet_is_left_out_and_told() -> None:
     found = directory(station("mast", 2), station("dome", 4))
     found.apply(set_to(TWO))
     assert found.layout() == Layout(((3, 2, 4), (4, 2)), frozenset({2}))
-    assert found.faults == ["settings/clusters names pier, of which this station knows nothing yet"]
+    assert found.faults == ["settings/clusters names pier, which this station does not know yet"]
 
 
 def test_a_value_that_another_station_wrote_and_cannot_be_is_no_layout() -> None:

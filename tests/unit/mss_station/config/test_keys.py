@@ -119,7 +119,7 @@ def test_secrets_are_for_the_owner_alone_and_do_not_show(rotating: Rotating) -> 
 
 def test_one_rotation_at_a_time(rotating: Rotating) -> None:
     begin(rotating.directory, rotating.record)
-    with pytest.raises(KeyFileError, match="a rotation is under way; mss-station status names who is waited for"):
+    with pytest.raises(KeyFileError, match="a rotation is in progress; mss-station status shows what it waits for"):
         begin(rotating.directory, rotating.record)
 
 

@@ -73,7 +73,7 @@ def test_what_is_no_name_is_no_key(key: str) -> None:
 
 @pytest.mark.parametrize("value", [b"", b"\xff", b"\x80", b"\xa1\x01\x01", b"\xbf\xff", encode_map({}) + b"\0"])
 def test_bytes_that_are_no_map_are_refused(value: bytes) -> None:
-    with pytest.raises(SchemaError, match="no map"):
+    with pytest.raises(SchemaError, match="not a map"):
         schema.read_map("stations/s1", value)
 
 

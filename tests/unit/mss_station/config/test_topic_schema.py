@@ -41,7 +41,7 @@ def test_fields_that_are_not_known_here_survive_a_change_of_the_rest() -> None:
     ids=str,
 )  # fmt: skip
 def test_a_wrong_field_of_a_topic_is_named(wrong: dict[str, Any]) -> None:
-    with pytest.raises(SchemaError, match=f"topics/weather: {next(iter(wrong))} must be"):
+    with pytest.raises(SchemaError, match=f"topics/weather: {next(iter(wrong))} (must be|may only contain)"):
         schema.read_topic("topics/weather", encode_map(decode_map(schema.topic_value(CARD)) | wrong))
 
 
@@ -49,9 +49,9 @@ def test_a_wrong_field_of_a_topic_is_named(wrong: dict[str, Any]) -> None:
 def test_a_name_that_no_topic_or_group_can_have(name: str) -> None:
     with pytest.raises(SchemaError):
         schema.read_topic(schema.topic_key(name), schema.topic_value(CARD))
-    with pytest.raises(SchemaError, match="not acceptable"):
+    with pytest.raises(SchemaError, match="not a valid topic name"):
         schema.check_topic(name)
-    with pytest.raises(SchemaError, match="not acceptable"):
+    with pytest.raises(SchemaError, match="not a valid group name"):
         schema.check_group(name)
 
 
@@ -84,7 +84,7 @@ def test_groups_and_everybody_stand_in_rights_only() -> None:
     assert schema.check_names("topics/t/send", ["bob", "@crew", "bob"]) == ("@crew", "bob")
     assert schema.check_names("topics/t/send", ["bob", "*"]) == ("*",)
     for name in ("@crew", "*"):
-        with pytest.raises(SchemaError, match="is not the name of a host"):
+        with pytest.raises(SchemaError, match="is not a host name"):
             schema.check_names("groups/all", ["ann", name])
 
 

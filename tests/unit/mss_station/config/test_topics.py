@@ -106,7 +106,7 @@ def test_a_list_that_cannot_be_read_lets_nobody_in(value: bytes) -> None:
     changes = found.apply(entry(permission_key("t", SEND), value))
     assert may(found.topics(), 7) == ("", "bc") and TopicsChanged() in changes
     (fault,) = [change for change in changes if isinstance(change, Fault)]
-    assert "topics/t/send" in fault.text and "nobody stands in it until it is put right" in fault.text
+    assert "topics/t/send" in fault.text and "the list counts as empty until it is corrected" in fault.text
     found.apply(entry(group_key("g"), value))
     assert may(found.topics(), 7) == ("", "c")
     found.apply(right("t", SEND, "b"))
@@ -122,15 +122,15 @@ def test_a_topic_that_cannot_be_read_is_none() -> None:
 def test_names_of_nobody_are_told_and_count_once_there_is_somebody() -> None:
     found = directory(*HOSTS, topic("t", 7, SEND), right("t", SEND, "a", "d", "@g"))
     assert may(found.topics(), 7)[0] == "a"
-    assert found.faults == ["topics/t/send names @g, d: there is nobody of that name yet"]
+    assert found.faults == ["topics/t/send names @g, d: no such host or group yet"]
     assert TopicsChanged() in found.apply(host("d"))
     assert may(found.topics(), 7)[0] == "ad"
     found.apply(group("g", "b", "x"))
     assert may(found.topics(), 7)[0] == "abd"
-    assert found.faults == ["groups/g names x: there is nobody of that name yet"]
+    assert found.faults == ["groups/g names x: no such host or group yet"]
     found.apply(gone(group("g")))
     assert may(found.topics(), 7)[0] == "ad"
-    assert found.faults == ["topics/t/send names @g: there is nobody of that name yet"]
+    assert found.faults == ["topics/t/send names @g: no such host or group yet"]
 
 
 def test_a_revoked_host_has_no_rights_and_is_no_fault() -> None:
@@ -170,7 +170,7 @@ def test_a_removed_topic_is_still_called_by_its_name_and_one_added_later_is_anot
 
 def test_a_list_without_its_topic_is_told() -> None:
     found = directory(*HOSTS, right("t", SEND, "a"))
-    assert found.faults == ["topics/t/send is there without its topic"] and len(found.topics()) == 0
+    assert found.faults == ["topics/t/send exists without its topic"] and len(found.topics()) == 0
     found.apply(topic("t", 7, SEND))
     assert found.faults == [] and may(found.topics(), 7)[0] == "a"
 

@@ -80,7 +80,7 @@ def test_it_asks_again_and_tells_once_who_is_waited_for(sponsor: Any, newcomer: 
     sponsor.waits = 3
     newcomer.join(sponsor.invite())
     assert len(sponsor.joins) == 4
-    assert newcomer.told == ["hill is reached, and asked", "waiting for glen to confirm slot 3"]
+    assert newcomer.told == ["connected to hill, asking to join", "waiting for glen to confirm slot 3"]
 
 
 def test_a_lost_answer_is_asked_for_again_and_is_the_same(sponsor: Any, newcomer: Newcomer) -> None:
@@ -92,7 +92,7 @@ def test_a_lost_answer_is_asked_for_again_and_is_the_same(sponsor: Any, newcomer
 def test_a_door_that_is_busy_is_tried_again(sponsor: Any, newcomer: Newcomer) -> None:
     sponsor.busy = 2
     newcomer.join(sponsor.invite())
-    assert "not now" in newcomer.told[0] and newcomer.told[-1] == "hill is reached, and asked"
+    assert "not now" in newcomer.told[0] and newcomer.told[-1] == "connected to hill, asking to join"
 
 
 # ---- interrupted ----
@@ -104,7 +104,7 @@ def test_an_interrupted_join_goes_on_as_the_same_newcomer_even_after_the_tokens_
     token = sponsor.invite()
     sponsor.waits = 1_000
     newcomer.on_tell = lambda text: interrupt() if "confirm" in text else None
-    with pytest.raises(JoinError, match="interrupted; the same command"):
+    with pytest.raises(JoinError, match="interrupted; run the same command"):
         newcomer.join(token)
     assert not (newcomer.directory / "station.toml").exists()
     sponsor.waits = 0
@@ -142,7 +142,7 @@ def test_other_endpoints_than_those_that_were_counted_in_are_told(sponsor: Any, 
     newcomer.on_fill = interrupt
     with pytest.raises(JoinError, match="interrupted"):
         newcomer.join(token)
-    with pytest.raises(JoinError, match=f"--hosts {NAMES.hosts} --stations {NAMES.stations}: give these"):
+    with pytest.raises(JoinError, match=f"--hosts {NAMES.hosts} --stations {NAMES.stations}: use these"):
         newcomer.join(token, replace(NAMES, hosts="tcp://10.0.0.4:9999"))
 
 
@@ -156,20 +156,20 @@ def test_another_newcomer_cannot_use_a_used_token(sponsor: Any, newcomer: Newcom
     with pytest.raises(JoinError, match="hill refuses: another station has used this token"):
         other.join(token, replace(NAMES, id="glen"))
     sponsor.invitations.arrived([sponsor.joins[0].generation])
-    with pytest.raises(JoinError, match="does not let this token in"):
+    with pytest.raises(JoinError, match="rejects this token"):
         other.join(token, replace(NAMES, id="glen"))
 
 
 def test_a_token_that_has_expired_at_the_sponsor_is_told_with_its_time(sponsor: Any, newcomer: Newcomer) -> None:
     token = sponsor.invite()
     sponsor.wall = token.expires_s * SECOND
-    with pytest.raises(JoinError, match=r"expired there \(it was good until 2025-11-28 04:20:00 UTC\)"):
+    with pytest.raises(JoinError, match=r"expired \(it was valid until 2025-11-28 04:20:00 UTC\)"):
         newcomer.join(token)
 
 
 def test_an_id_that_is_taken_is_refused_with_the_sponsors_words(sponsor: Any, newcomer: Newcomer) -> None:
     token = sponsor.invite()
-    with pytest.raises(JoinError, match=r"hill is active in this group, .* take another id; the keys .* are kept: put"):
+    with pytest.raises(JoinError, match=r"hill is active in this group, .* take another id; the keys .* are kept: cor"):
         newcomer.join(token, replace(NAMES, id="hill"))
     newcomer.join(token)
     assert sponsor.joins[0].key == sponsor.joins[1].key
@@ -177,7 +177,7 @@ def test_an_id_that_is_taken_is_refused_with_the_sponsors_words(sponsor: Any, ne
 
 def test_another_station_at_the_sponsors_endpoint_is_found_out(sponsor: Any, newcomer: Newcomer) -> None:
     token = replace(sponsor.invite(), key=curve.generate().public)
-    with pytest.raises(JoinError, match=f"at {sponsor.endpoint} there is not the hill of this token"):
+    with pytest.raises(JoinError, match=f"at {sponsor.endpoint} does not have the key in this token: it is not hill"):
         newcomer.join(token)
 
 
@@ -186,7 +186,7 @@ def test_a_sponsor_that_is_not_there_is_told_and_waited_for_until_the_time_is_ov
 ) -> None:
     token = replace(sponsor.invite(), endpoint="tcp://127.0.0.1:1")
     with pytest.raises(
-        JoinError, match=r"not counted in within 0\.5 s: hill at tcp://127\.0\.0\.1:1: unreachable; the s"
+        JoinError, match=r"not admitted within 0\.5 s: hill at tcp://127\.0\.0\.1:1: unreachable; run the s"
     ):
         newcomer.join(token, timeout_s=0.5)
     assert newcomer.told == ["hill at tcp://127.0.0.1:1: unreachable"]
@@ -212,7 +212,7 @@ def test_a_bad_token_or_name_makes_no_directory_that_hinders(newcomer: Newcomer,
 
 def test_a_directory_that_holds_a_station_is_left_alone(newcomer: Newcomer, sponsor: Any) -> None:
     config = create_station(newcomer.directory, id="x", slot=1, group="g", hosts="tcp://a:1", stations="tcp://a:2")
-    with pytest.raises(KeyFileError, match="holds a station already"):
+    with pytest.raises(KeyFileError, match="already contains a station"):
         newcomer.join(sponsor.invite())
     assert read_station(newcomer.directory) == config and sponsor.joins == []
 
@@ -270,5 +270,5 @@ def test_an_answer_that_cannot_be_read_is_told(
     sponsor: Any, newcomer: Newcomer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(join_client, "decode_join_answer", lambda _: decode_join_answer(b"nonsense"))
-    with pytest.raises(JoinError, match="answers what this release cannot read"):
+    with pytest.raises(JoinError, match="sent an answer that this release cannot read"):
         newcomer.join(sponsor.invite())

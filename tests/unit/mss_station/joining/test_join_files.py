@@ -59,7 +59,7 @@ def test_keys_and_generation_stay_the_same_until_the_join_has_come_to_its_end(tm
     assert config == read_station(tmp_path) and not has_begun(tmp_path)
     assert (config.info.slot, config.info.group, config.info.generation) == (4, "fleet", draft.generation)
     assert (config.info.key, config.info.signing_key) == (draft.key, draft.signing_key)
-    with pytest.raises(KeyFileError, match=r"holds a station already; .* --rejoin makes another of it"):
+    with pytest.raises(KeyFileError, match=r"already contains a station; .* use --rejoin"):
         begin(tmp_path)
 
 

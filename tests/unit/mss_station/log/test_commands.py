@@ -48,22 +48,22 @@ def test_the_end_cannot_be_hidden(run: Run, home: Path, gone: tuple[int, ...]) -
     """BL-69"""
     for seq in gone:
         segment_path(home, seq).unlink()
-    assert set(problems(run)) >= {3} and all(problems(run)[seq] == "the file is not here" for seq in gone[-1:])
+    assert set(problems(run)) >= {3} and all(problems(run)[seq] == "the file is missing" for seq in gone[-1:])
 
 
 def test_what_is_missing_altered_swapped_or_cut_is_named(run: Run, home: Path) -> None:
     path = segment_path(home, 2)
     data = path.read_bytes()
     path.unlink()
-    assert problems(run) == {2: "the file is not here"}
+    assert problems(run) == {2: "the file is missing"}
     path.write_bytes(data[:-60] + bytes(10) + data[-50:])
     assert 2 in problems(run)
     shutil.copy(segment_path(home, 1), path)
-    assert problems(run)[2] == "it says that it is segment 1 of s1 in g"
+    assert problems(run)[2] == "its header identifies it as segment 1 of s1 in g"
     path.write_bytes(data)
     assert not problems(run)
     os.truncate(segment_path(home, 3), segment_path(home, 3).stat().st_size - 20)
-    assert problems(run) == {3: "it does not end as this station has told the others"}
+    assert problems(run) == {3: "its end differs from the head that this station announced"}
 
 
 def test_an_upload_is_whole_and_goes_on_where_it_was(run: Run, home: Path, tmp_path: Path) -> None:

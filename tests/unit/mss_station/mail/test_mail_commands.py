@@ -77,7 +77,7 @@ def test_message_ends_with_4_if_nobody_knows_what_became_of_it(
 ) -> None:
     assert main(["message", str(station.path), "s2", "x"]) == 4
     told = capsys.readouterr()
-    assert told.out == "" and "hung up: it is not known whether the mail was taken" in told.err
+    assert told.out == "" and "hung up: the message may or may not have been accepted" in told.err
 
 
 @pytest.mark.parametrize(("wrong_use", "code"), [(True, 2), (False, 3)])
@@ -192,7 +192,7 @@ def test_an_output_that_cannot_be_written_is_told_and_nothing_is_acknowledged(
 @pytest.mark.parametrize("to", [to for to, _ in OUTPUTS])
 def test_a_mail_that_was_taken_is_so_although_that_cannot_be_written(station: FakeStation, to: str) -> None:
     station.script = lambda request: {"ok": True, "number": 3}
-    told = "mss-station: mail 3 of this station is on its way to s2; the output cannot be written\n"
+    told = "mss-station: message 3 accepted for delivery to s2; the output cannot be written\n"
     assert told_by(station, f"message . s2 x {to}") == (0, told)
 
 
@@ -227,7 +227,7 @@ def test_lost_mail_is_told_on_stderr_and_acknowledged(station: FakeStation, caps
     station.script = lambda request: answers.pop(0)
     assert main(["messages", str(station.path)]) == 0
     told = capsys.readouterr()
-    assert told.out == "" and "30 mails to s3 are lost, for it has ended: numbers 1, 2, 3" in told.err
+    assert told.out == "" and "lost 30 messages to s3, which left the group: numbers 1, 2, 3" in told.err
     assert station.asked[1] == {"command": "messages taken", "upto": 0, "lost": [3]}
 
 

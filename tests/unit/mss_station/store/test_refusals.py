@@ -103,7 +103,7 @@ def test_create_goes_over_what_a_killed_one_left(tmp_path: Path, identity: Stati
 def test_a_missing_store_is_not_made_anew(directory: Path, identity: StationIdentity) -> None:
     (directory / STORE_NAME).unlink()
     text = refused(directory, identity, StoreMissing)
-    assert "never made in its place" in text and REMEDY in text
+    assert "an empty one is not created" in text and REMEDY in text
     assert not (directory / STORE_NAME).exists()
 
 
@@ -155,7 +155,7 @@ def test_a_damaged_page(directory: Path, identity: StationIdentity, make_row: Ca
         file.seek(path.stat().st_size // 2)
         file.write(random.Random(0).randbytes(8192))
     text = refused(directory, identity, StoreDamaged)
-    assert "do not start with an empty or an older one" in text and REMEDY in text
+    assert "Do not start with an empty or older store" in text and REMEDY in text
 
 
 def test_a_cut_file(directory: Path, identity: StationIdentity, make_row: Callable[..., Row]) -> None:
@@ -232,7 +232,7 @@ def test_a_flipped_bit_of_an_item_is_never_given_out(
         with pytest.raises(StoreDamaged) as caught:
             store.load_item(1, 3)
     text = str(caught.value)
-    assert "message (1, 3)" in text and str(directory / STORE_NAME) in text and "Put back an undamaged copy" in text
+    assert "message (1, 3)" in text and str(directory / STORE_NAME) in text and "Restore an undamaged copy" in text
 
 
 COLUMNS = "topic first second third message position cleared checksum"

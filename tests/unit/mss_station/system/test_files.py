@@ -18,9 +18,9 @@ from roamcast.mss_station.system.files import (
     LogUpload,
     StationConfig,
     create_station,
+    dump_toml,
     read_signing_key,
     read_station,
-    toml_text,
     write_credential,
     write_new,
 )
@@ -101,7 +101,7 @@ def test_what_only_looks_like_a_wildcard_is_taken(tmp_path: Path) -> None:
 
 def test_a_station_is_not_made_twice_in_one_place(tmp_path: Path) -> None:
     config = create(tmp_path)
-    with pytest.raises(KeyFileError, match="holds a station already"):
+    with pytest.raises(KeyFileError, match="already contains a station"):
         create(tmp_path)
     assert read_station(tmp_path) == config
 
@@ -145,7 +145,7 @@ def test_what_the_operator_may_add_to_station_toml(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "text"),
     [
-        ("slot = 3", "slot = 3\nsolt = 4", "unknown key 'solt'; known are format, id"),
+        ("slot = 3", "slot = 3\nsolt = 4", "unknown key 'solt'; valid keys are format, id"),
         ("slot = 3", "slot = ", r"no TOML file \(at line 3, column 8\)"),
         ("slot = 3", "", "slot must be an integer"),
         ("slot = 3", "slot = 3\nroutes = 1", "routes must be a table"),
@@ -158,7 +158,7 @@ def test_what_the_operator_may_add_to_station_toml(tmp_path: Path) -> None:
         ("slot = 3", 'slot = 3\nlog = { upload-every = "1h" }', "log: upload must be"),
         ("slot = 3", 'slot = 3\nlog = { upload = "/x", upload-every = 15 }', "upload-every must be a duration"),
         ("slot = 3", 'slot = 3\nlog = { upload = "/x", upload-every = "2d" }', "must be a duration from 10s"),
-        ("slot = 3", 'slot = 3\nlog = { uplaod = "/x" }', "log: unknown key 'uplaod'; known are upload"),
+        ("slot = 3", 'slot = 3\nlog = { uplaod = "/x" }', "log: unknown key 'uplaod'; valid keys are upload"),
         ("format = 1", "format = 9", "belongs to another release"),
     ],
 )
@@ -174,7 +174,7 @@ def test_a_credential_is_written_for_its_owner_alone_and_not_over_another(tmp_pa
     credential = Credential("fleet", "ann", curve.generate(), 3, (address, replace(address, id="dale", slot=4)))
     write_credential(tmp_path / "ann", credential)
     assert read_credential(tmp_path / "ann") == credential
-    with pytest.raises(KeyFileError, match="is there already"):
+    with pytest.raises(KeyFileError, match="already exists"):
         write_credential(tmp_path / "ann", replace(credential, name="bob"))
     assert read_credential(tmp_path / "ann") == credential
     assert [path.name for path in tmp_path.iterdir()] == ["ann"], "no draft is left"
@@ -192,4 +192,4 @@ def test_every_text_survives_the_toml_writer(tmp_path: Path) -> None:
     import tomllib
 
     text = "".join(map(chr, range(1, 0x250))) + '"""\'\\\u2028\U0001f4e1'
-    assert tomllib.loads(toml_text({"a": text, "b": -1, "c": True})) == {"format": 1, "a": text, "b": -1, "c": True}
+    assert tomllib.loads(dump_toml({"a": text, "b": -1, "c": True})) == {"format": 1, "a": text, "b": -1, "c": True}

@@ -37,7 +37,7 @@ def test_second_process_ends_at_once_and_the_first_goes_on(tmp_path: Path) -> No
     first = start(tmp_path)
     assert first.stdout and first.stdout.readline() == "locked\n"
     _, text = start(tmp_path).communicate(timeout=30)
-    assert f"DirectoryInUse: {tmp_path} is in use by process {first.pid}; stop that one first" in text
+    assert f"DirectoryInUse: {tmp_path} is in use by process {first.pid}; stop that process first" in text
     with pytest.raises(DirectoryInUse):
         DirectoryLock(tmp_path)
     assert first.poll() is None
