@@ -100,7 +100,7 @@ def test_one_other_value_and_the_store_is_refused(
     with pytest.raises(StoreDamaged) as caught:
         READERS[table](directory)
     assert table in str(caught.value) and "checksum is wrong" in str(caught.value)
-    assert "Put back an undamaged copy" in str(caught.value)
+    assert "Restore an undamaged copy" in str(caught.value)
     if table == "lan_entry":
         with Store.open(directory, identity) as store, pytest.raises(StoreDamaged, match=table):
             store.load()

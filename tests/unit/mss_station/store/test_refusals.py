@@ -198,7 +198,7 @@ def test_a_schema_that_nobody_wrote(
         store.commit([PutRow(make_row(1), 1)])
 
 
-ITEM = b"head" + bytes(range(256)) * 20 + b"body"
+ITEM = b"HEAD" + bytes(range(256)) * 20 + b"BODY"
 
 
 def flip_a_bit(directory: Path, part: bytes) -> None:
@@ -210,7 +210,7 @@ def flip_a_bit(directory: Path, part: bytes) -> None:
     path.write_bytes(content)
 
 
-@pytest.mark.parametrize("part", [b"head", b"body"])
+@pytest.mark.parametrize("part", [b"HEAD", b"BODY"])
 @pytest.mark.parametrize("where", ["log", "spools", "copied to the spools"])
 def test_a_flipped_bit_of_an_item_is_never_given_out(
     directory: Path, identity: StationIdentity, make_row: Callable[..., Row], where: str, part: bytes

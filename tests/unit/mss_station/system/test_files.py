@@ -146,7 +146,7 @@ def test_what_the_operator_may_add_to_station_toml(tmp_path: Path) -> None:
     ("old", "new", "text"),
     [
         ("slot = 3", "slot = 3\nsolt = 4", "unknown key 'solt'; valid keys are format, id"),
-        ("slot = 3", "slot = ", r"no TOML file \(at line 3, column 8\)"),
+        ("slot = 3", "slot = ", r"not valid TOML \(at line 3, column 8\)"),
         ("slot = 3", "", "slot must be an integer"),
         ("slot = 3", "slot = 3\nroutes = 1", "routes must be a table"),
         ("slot = 3", 'slot = 3\nroutes = { dale = "10.0.0.4" }', "routes: dale must be of the form tcp://"),
