@@ -87,7 +87,7 @@ def join(
     *,
     fill: Fill,
     wall: int,
-    tell: Callable[[str], object],
+    progress: Callable[[str], object],
     timeout_s: float = TIMEOUT_S,
 ) -> StationConfig:
     """Turn `directory` into a station that is a member of the token's group.
@@ -98,7 +98,7 @@ def join(
         station: The new station's id and addresses, or a request to rejoin.
         fill: Creates the store once the station is a member.
         wall: The current time in UTC microseconds.
-        tell: Shows the operator a line of progress.
+        progress: Shows the operator a line of progress.
         timeout_s: Seconds after which to give up. The join can be resumed later.
 
     Raises:
@@ -119,7 +119,7 @@ def join(
             return finished
         draft = _prepare(directory, station, token, wall)
         try:
-            joined = _Asking(token, draft, tell).ask(timeout_s)
+            joined = _JoinClient(token, draft, progress).ask(timeout_s)
             sponsor = check_answer(token, draft, joined)
             return complete(
                 directory,
@@ -196,10 +196,10 @@ def check_answer(token: Token, draft: Draft, joined: Joined) -> StationRecord:
     return sponsor
 
 
-class _Asking:
+class _JoinClient:
     """The exchange with the sponsor, over as many connections as it takes."""
 
-    def __init__(self, token: Token, draft: Draft, tell: Callable[[str], object]) -> None:
+    def __init__(self, token: Token, draft: Draft, progress: Callable[[str], object]) -> None:
         self._token = token
         self._join = encode_join(
             Join(
@@ -213,7 +213,7 @@ class _Asking:
                 draft.signing_key,
             )
         )
-        self._show = tell
+        self._show = progress
         self._last_progress = f"{token.sponsor} at {token.endpoint} has not been reached"
         self._up = False
         self._reached = False
@@ -280,7 +280,7 @@ class _Asking:
                     with suppress(zmq.Again):  # the connection has just ended, which the monitor reports
                         dealer.send(self._join, zmq.NOBLOCK)
             poller.poll(1 + int(1_000 * (min(self._due, end) - now)))
-            if (joined := self._hear(dealer)) is not None:
+            if (joined := self._receive_answer(dealer)) is not None:
                 return joined
             for change in monitor.changes():
                 if change != UP:
@@ -305,7 +305,7 @@ class _Asking:
                 "changed its key, or has just stopped; try once more, then ask for a new token"
             )
 
-    def _hear(self, dealer: zmq.Socket[bytes]) -> Joined | None:
+    def _receive_answer(self, dealer: zmq.Socket[bytes]) -> Joined | None:
         while True:
             try:
                 parts = dealer.recv_multipart(zmq.NOBLOCK)

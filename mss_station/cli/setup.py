@@ -184,7 +184,7 @@ def join_group(options: argparse.Namespace) -> str:
         station,
         fill=partial(fill, directory, wall=wall),
         wall=wall,
-        tell=lambda text: sys.stderr.write(f"{text}\n"),
+        progress=lambda text: sys.stderr.write(f"{text}\n"),
     ).info
     return (
         f"station {info.id} joined group {info.group} in slot {info.slot}; start it with: mss-station run {directory}"

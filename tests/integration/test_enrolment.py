@@ -38,7 +38,7 @@ def test_a_station_that_stands_still_enrols_the_host_later(
     with monkeypatch.context() as patch:
         patch.setattr(control, "ANSWER_TIMEOUT_S", 1.0)
         assert main(command) == 3
-    assert "it is not known whether host ann is enrolled" in capsys.readouterr().err and out.exists()
+    assert "host ann may or may not be enrolled" in capsys.readouterr().err and out.exists()
     station.thaw()
     until(lambda: knows(station, "ann"), "the request that nobody waits for any more is served")
     assert main(command) == 0
@@ -55,7 +55,7 @@ def test_a_station_that_dies_at_the_commit_leaves_the_host_its_key(
     station.wait_ready()
     command = ("mss-station", "hosts", "enrol", station.directory, "ann", "--out", bench.home / "ann.toml")
     done = run_command(*command)
-    assert done.returncode == 3 and "it is not known whether host ann is enrolled" in done.stderr, done
+    assert done.returncode == 3 and "host ann may or may not be enrolled" in done.stderr, done
     assert station.wait_end() == -9
     assert knows(station, "ann") == enrolled
     if enrolled:

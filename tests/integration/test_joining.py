@@ -65,7 +65,7 @@ def test_a_sponsor_that_dies_in_mid_join_goes_on_with_it(
     assert sponsor.wait_end() == -9, f"{point}:{commit} was not reached:\n{sponsor.output()}"
     sponsor.start()
     assert joining.wait(PATIENCE_S) == 0, third.output()
-    assert "slot 3 of group" in third.output()
+    assert "in slot 3; start it" in third.output()
     third.start()
     until(lambda: serves(third), "the newcomer serves")
     bench.hosts(PLACES)

@@ -208,7 +208,7 @@ def test_a_station_that_lives_is_not_given_up_by_mistake(make_bench: Callable[..
     bench.hosts({"a": "s1", "c": "s3"})
     first = bench.station("s1").directory
     done = run_command("mss-station", "stations", "retire", first, "s3", "--lost")
-    assert done.returncode == 2 and "it lives" in done.stderr
+    assert done.returncode == 2 and "is still running and linked" in done.stderr
     assert seen(bench, "s1", "s3")["state"] == "active"
     bench.load(["a", "c"], rate=20)
     bench.run_for(0.5)

@@ -163,7 +163,7 @@ def test_flipped_bit_in_a_stored_message_ends_the_station(make_bench: Callable[.
     station.start()
     bench.ask("b", "resume")
     assert station.wait_end() == 3
-    assert f"stopped: {file}: damaged (the item of message (1, {key & 0xFFFF})" in station.output()
+    assert f"stopped: {file}: damaged (the payload of message (1, {key & 0xFFFF})" in station.output()
 
 
 def test_wiped_store_is_refused(make_bench: Callable[..., Bench]) -> None:

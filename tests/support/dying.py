@@ -25,8 +25,8 @@ def die_once_asked(asking: Any, dealer: Any) -> None:
 
 STAGES: dict[str, tuple[Any, str, Any]] = {
     "keys": (join_files, "_generation", die),
-    "generation": (join, "_Asking", die),
-    "asked": (join._Asking, "_hear", die_once_asked),
+    "generation": (join, "_JoinClient", die),
+    "asked": (join._JoinClient, "_receive_answer", die_once_asked),
     "answered": (join, "complete", die),
     "store": (init, "_put", die),
     "filled": (join_files, "write_station", die),

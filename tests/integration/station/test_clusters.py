@@ -43,18 +43,18 @@ def test_clusters_that_lose_their_only_gateway(
     assert [item.body for _, item in reader.given()] == [b"past it"]
     capsys.readouterr()
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
-    assert "s2 is the last gateway of two clusters" in capsys.readouterr().out
+    assert "s2 is the last gateway between two clusters" in capsys.readouterr().out
     until(lambda: all(each.status()["clusters"]["parted"] == [["north", "south"]] for each in (one, three)))
     capsys.readouterr()
     assert main(["status", str(group.path("s3"))]) == 0
     shown = capsys.readouterr().out
-    assert "alarm: north and south are parted, their gateways have ended" in shown
+    assert "alarm: north and south have no gateway left" in shown
     assert re.search(r"notice\.clusters-parted +1", shown)
     sender.broadcast(3, b"flat")
     assert [item.body for _, item in reader.given()] == [b"flat"]
 
     assert main(["config", "set", str(group.path("s3")), "settings/clusters", NO_STANDBY]) == 2
-    assert "s2 is lost and no member any more; leave it out" in capsys.readouterr().err
+    assert "s2 is lost and not a member; remove it from the setting" in capsys.readouterr().err
     configure(group, clusters="north: s1 s3 / south: s3")
     until(lambda: [each.status()["clusters"]["parted"] for each in (one, three)] == [[], []])
     sender.broadcast(4, b"other clusters")

@@ -190,11 +190,13 @@ def test_two_writes_at_once_have_one_winner_and_the_loser_is_shown(
     group.start("s1")
     group.start("s2")
     until(lambda: equal(group))
-    assert told(capsys, group, "s1", "config get", WINDOW).startswith("9\nwhich overruled 7, written at s1")
+    assert told(capsys, group, "s1", "config get", WINDOW).startswith(
+        "9\nwhich overrode the concurrent write 7, written at s1"
+    )
     lines = json.loads(told(capsys, group, "s1", "config history", WINDOW, "--json"))
     assert [(line["value"], line["by"], line["state"]) for line in lines] == [(9, "s2", "holds"), (7, "s1", "lost")]
     said = told(capsys, group, "s1", "config set", WINDOW, "11")
-    assert "it replaces 9, written at s2" in said and "which overruled 7, written at s1" in said
+    assert "it replaces 9, written at s2" in said and "which overrode the concurrent write 7, written at s1" in said
 
 
 @pytest.mark.parametrize("stations", [2, 3])

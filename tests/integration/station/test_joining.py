@@ -54,7 +54,7 @@ def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGrou
     assert host.hear(Uack).last_number == 1
     newcomer = JoiningStation(group, "s2").join(invite(group))
     assert newcomer.done().info.slot == 2
-    assert newcomer.told == ["s1 is reached, and asked"]
+    assert newcomer.told == ["connected to s1, asking to join"]
     second = group.start("s2")
     until(lambda: serving(second))
     assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
@@ -221,7 +221,7 @@ def test_the_commands_say_what_they_do(
     assert table.count("invitation open, until ") == 2
     newcomer = JoiningStation(group, "s2")
     code, out, err = said(capsys, ["join", str(newcomer.path), token, *newcomer.options()])
-    assert (code, err) == (0, "s1 is reached, and asked\n") and "slot 2 of group g" in out
+    assert (code, err) == (0, "connected to s1, asking to join\n") and "joined group g in slot 2" in out
     for arguments in (["--rejoin", "--hosts", newcomer.hosts], ["--id", "s3"], []):
         assert said(capsys, ["join", str(newcomer.path), token, *arguments])[0] == 2
 
@@ -244,14 +244,14 @@ def test_a_token_is_good_once_for_its_time_and_whole(
     group.start("s2")
     until(lambda: running.status()["invitations"] == [])
     code, _, err = said(capsys, [token if word == "TOKEN" else word for word in command])
-    assert code == 3 and "does not let this token in" in err
+    assert code == 3 and "rejects this token" in err
     short = invite(group, valid_us=MINUTE_US)
     now = Clock.wall
     monkeypatch.setattr(Clock, "wall", lambda self: now(self) + 2 * MINUTE_US)
     until(lambda: running.status()["invitations"] == [])
     shutil.rmtree(other.path)  # a join that has begun leaves the time to its sponsor
     code, _, err = said(capsys, [short if word == "TOKEN" else word for word in command])
-    assert code == 2 and "was good until" in err
+    assert code == 2 and "was valid until" in err
 
 
 def test_a_retiring_station_lets_nobody_in(make_group: MakeGroup, until: Until) -> None:

@@ -87,7 +87,7 @@ def test_a_station_that_is_away_is_waited_for_also_after_a_restart(
     first = group.running["s1"]
     until(lambda: first.status()["rotation_waits_for"] == ["s3"])
     assert main(["status", str(group.path("s1"))]) == 0
-    assert "new keys wait for s3" in capsys.readouterr().out
+    assert "key rotation waits for s3" in capsys.readouterr().out
     assert main(["keys", "rotate", str(group.path("s1"))]) == 2
     first.stop()
     first = group.start("s1")
@@ -128,7 +128,7 @@ def test_the_key_for_hosts_is_another_one_at_once_and_the_links_stay(
     host = group.host(ann, 1)
     host.say(Ack(1, host.attach().at))
     assert main(["keys", "rotate", str(group.path("s1")), "--hosts"]) == 0
-    assert "without a new credential" in capsys.readouterr().out
+    assert "needs a new credential" in capsys.readouterr().out
     key = read_host_keys(group.path("s1")).public
     refused = group.host(ann, 1)
     assert until(lambda: next(iter(refused.monitor.changes()), "")) == WRONG_KEY

@@ -112,7 +112,7 @@ def test_a_station_whose_clock_is_off_has_no_live_service_and_all_else(
     until(lambda: " ms ahead of those of the others" in (one.status()["live_refused"] or ""))
     capsys.readouterr()
     assert main(["status", str(one.path)]) == 0
-    assert "none are taken: the clock of this station is " in capsys.readouterr().out
+    assert "live messages are refused: the clock of this station is " in capsys.readouterr().out
     heard(group.bob, group.cat, b"theirs")
     group.ann.broadcast(b"durable")
     until(lambda: any(item.body == b"durable" for _, item in group.cat.host.given()))

@@ -85,7 +85,7 @@ def test_the_commands_send_print_and_acknowledge(
     assert code == 3 and "no peer has answered" in error
     group.start("s2")
     linked(group, until)
-    assert run("message", first, "s2", "one\ttwo\nthree") == (0, "mail 1 of this station is on its way to s2\n", "")
+    assert run("message", first, "s2", "one\ttwo\nthree") == (0, "message 1 accepted for delivery to s2\n", "")
     assert run("message", first, "s2", "h\u00e4", "--json") == (0, '{"number": 2}\n', "")
     assert run("message", first, "nobody", "x")[0] == 2
     until(lambda: group.running["s2"].status()["mail"]["inbox"]["mails"] == 2)
@@ -101,7 +101,7 @@ def test_the_commands_send_print_and_acknowledge(
     assert station.receive(0) is None
     code, _, error = run("messages", second)
     assert code == 3 and "is read by the program in which this station runs" in error
-    assert "nobody reads" in run("status", first)[1] and "0 (0 B of 64 MiB) not taken yet" in run("status", second)[1]
+    assert "no reader" in run("status", first)[1] and "0 unread (0 B of 64 MiB)" in run("status", second)[1]
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:
@@ -198,7 +198,7 @@ def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
     capsys.readouterr()
     assert main(["messages", str(group.path("s2"))]) == 0
     told = capsys.readouterr()
-    assert told.out == "s1\tgo on\n" and "1 mails to s3 are lost" in told.err
+    assert told.out == "s1\tgo on\n" and "lost 1 message to s3" in told.err
     group.running["s1"].stop()
     assert group.start("s1").station.receive(0.1) is None, "it was told and does not come again"
 

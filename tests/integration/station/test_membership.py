@@ -93,9 +93,9 @@ def test_a_host_is_told_of_all_stations_that_serve(make_group: MakeGroup, until:
         (["s2", "--heir", "s9"], "cannot take the place"),
         (["s1", "--lost"], "s1 is this station, and it runs"),
         (["s2", "--lost"], "s2 is linked with this station, so it lives"),
-        (["s2", "--lost", "--heir", "s1"], "has no heir"),
-        (["s2", "--release"], "go with --lost"),
-        (["s2", "--force"], "go with --lost"),
+        (["s2", "--lost", "--heir", "s1"], "has no successor"),
+        (["s2", "--release"], "require --lost"),
+        (["s2", "--force"], "require --lost"),
     ],
     ids=str,
 )
@@ -117,9 +117,9 @@ def test_the_last_station_is_not_retired(make_group: MakeGroup, until: Until, ca
     assert retire(group, "s1", "s2", "--lost", "--json") == 0
     capsys.readouterr()
     assert retire(group, "s1", "s1") == 2 and "s1 is the last station" in capsys.readouterr().err
-    assert retire(group, "s1", "s2", "--lost") == 2 and "s2 is lost already" in capsys.readouterr().err
+    assert retire(group, "s1", "s2", "--lost") == 2 and "s2 is already lost" in capsys.readouterr().err
     assert retire(group, "s1", "s2", "--lost", "--release") == 0
-    assert "are not waited for" in capsys.readouterr().out
+    assert "Messages are not kept for its hosts" in capsys.readouterr().out
     assert retire(group, "s1", "s2", "--lost", "--release") == 2
     assert record(group, "s1", "s2").released is True
 
@@ -127,7 +127,7 @@ def test_the_last_station_is_not_retired(make_group: MakeGroup, until: Until, ca
 def test_it_is_said_to_a_station_that_runs(make_group: MakeGroup, capsys: Capture) -> None:
     group = make_group(2)
     assert retire(group, "s1", "s2") == 3
-    assert "say it at a station of the group that runs" in capsys.readouterr().err
+    assert "run this command at a running station of the group" in capsys.readouterr().err
 
 
 def test_a_station_that_is_down_begins_when_it_runs(make_group: MakeGroup, until: Until, capsys: Capture) -> None:
@@ -135,8 +135,8 @@ def test_a_station_that_is_down_begins_when_it_runs(make_group: MakeGroup, until
     start(group, until, "s1", "s2")
     assert retire(group, "s1", "s3") == 0
     told = capsys.readouterr().out
-    assert "its heir is s1" in told and "s3 is not linked: it begins when it runs" in told
-    assert retire(group, "s1", "s3") == 2 and "s3 is retiring already, with heir s1" in capsys.readouterr().err
+    assert "its successor is s1" in told and "s3 is not linked, so the retirement starts when it runs again" in told
+    assert retire(group, "s1", "s3") == 2 and "s3 is already retiring, successor s1" in capsys.readouterr().err
     assert isinstance(group.start("s3").join(), RetirementDone)
     until(lambda: listed(group, "s2", capsys)["s3"]["end"] == "final")
 
@@ -161,9 +161,9 @@ def test_list_and_status_show_what_an_orderly_retirement_waits_for(
     assert one["obstacles"] == ["ann is not spooled yet"]
     assert main(["stations", "list", str(group.path("s2"))]) == 0
     told = capsys.readouterr().out
-    assert "retiring, heir s1" in told and "s2 waits: ann is not spooled yet" in told
+    assert "retiring, successor s1" in told and "s2 waits: ann is not spooled yet" in told
     assert main(["status", str(group.path("s2"))]) == 0
-    assert "retiring, heir s1: its hosts move" in capsys.readouterr().out
+    assert "retiring, successor s1: moving hosts to other stations" in capsys.readouterr().out
     assert first.status()["group"]["ended"] == []
 
 
@@ -321,7 +321,7 @@ def test_a_newcomer_without_its_sponsor_says_whom_it_waits_for(make_group: MakeG
     assert second.status()["group"]["joining"] == {"sponsor": "s1", "rows": 0}
     capsys.readouterr()
     assert main(["status", str(group.path("s2"))]) == 0
-    assert "joining from s1: 0 rows so far" in capsys.readouterr().out
+    assert "joining: 0 log entries copied from s1 so far" in capsys.readouterr().out
 
 
 def test_who_has_founded_the_group_is_kept_from_the_first_start_on(make_group: MakeGroup, until: Until) -> None:

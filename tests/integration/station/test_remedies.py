@@ -72,7 +72,7 @@ def test_a_join_that_is_done_is_told_so_when_it_is_given_again(
     newcomer = JoiningStation(group, "s2")
     token = invite(group, valid_us=MINUTE_US)
     command = ["join", str(newcomer.path), token, *newcomer.options()]
-    done = f"station s2 in {newcomer.path} is counted in: slot 2 of group g; start it: run\n"
+    done = f"station s2 joined group g in slot 2; start it with: mss-station run {newcomer.path}\n"
     code, told = said(capsys, command)
     assert code == 0 and told.startswith(done)
     assert said(capsys, command) == (0, done)
@@ -96,4 +96,4 @@ def test_the_founder_of_another_group_of_that_name_is_not_taken_for_a_member(
     alone = JoiningStation(group, "s2")
     assert main(["init", str(alone.path), "--group", "g", *alone.options()]) == 0
     code, told = said(capsys, ["join", str(alone.path), invite(group), *alone.options()])
-    assert code == 2 and "holds a station already" in told
+    assert code == 2 and "already contains a station" in told

@@ -193,7 +193,7 @@ def test_a_store_that_went_back_ends_with_the_remedy(make_group: MakeGroup, unti
     error = group.start("s1").join()
     assert isinstance(error, StoreWentBack) and "newer directory" in str(error) and "newer copy" in str(error)
     until(lambda: second.status()["counters"].get("notice.peer_store_went_back"))
-    with pytest.raises(StoreWentBack, match="nothing is changed here"), stopped_station(group.path("s1")):
+    with pytest.raises(StoreWentBack, match="is marked as rolled back"), stopped_station(group.path("s1")):
         pytest.fail("an old copy was opened for a change")
     second.stop()
     note = group.path("s1") / "went-back"

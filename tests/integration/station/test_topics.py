@@ -77,7 +77,7 @@ def test_a_right_that_is_taken_back_at_one_station_ends_the_subscription_at_anot
     assert listed["subscribers"] == 1 and listed["receive"] == ["@crew", "ann"]
     told = group.running["s2"].status()["topics"]
     assert told == {"topics": 1, "last_values": 1, "subscriptions": 1, "presence": False}
-    assert "1 last values, 1 subscriptions of hosts attached here" in command(two, "status")
+    assert "1 retained message, 1 subscription of attached hosts" in command(two, "status")
 
     command(one, "groups drop crew bob")
     ended = bob.host.hear(Unsubscribed).ended

@@ -52,35 +52,35 @@ def test_a_true_answer_is_taken_with_other_stations_and_former_ones(answer: Answ
 def test_an_answer_for_another_group_slot_or_newcomer_is_refused(answer: Answer) -> None:
     with pytest.raises(JoinError, match="for group 'convoy'"):
         answer.check(group="convoy")
-    with pytest.raises(JoinError, match="has not counted in dale"):
+    with pytest.raises(JoinError, match="has not admitted dale"):
         answer.check(slot=5)
     for changes in ({"generation": 78}, {"state": LOST}, {"slot": 5}):
-        with pytest.raises(JoinError, match="has not counted in dale"):
+        with pytest.raises(JoinError, match="has not admitted dale"):
             answer.check(*answer.with_own(**changes))
     with pytest.raises(JoinError, match="with other keys"):
         answer.check(*answer.with_own(signing=("cc" * 32,)))
-    with pytest.raises(JoinError, match="has not counted in dale"):
+    with pytest.raises(JoinError, match="has not admitted dale"):
         answer.check(answer.group.entries()[0])
 
 
 def test_records_that_contradict_the_token_or_each_other_are_refused(answer: Answer) -> None:
     hill, dale = answer.group.entries()
-    with pytest.raises(JoinError, match="one record twice"):
+    with pytest.raises(JoinError, match="a record twice"):
         answer.check(hill, dale, dale)
-    with pytest.raises(JoinError, match="does not name the keys of the token"):
+    with pytest.raises(JoinError, match="does not contain the keys of the token"):
         answer.check(dale, *[answer.group.entry(replace(answer.group.records["hill"], keys=answer.own.keys))])
-    with pytest.raises(JoinError, match="two stations with one slot"):
+    with pytest.raises(JoinError, match="two stations with the same slot"):
         answer.check(hill, dale, answer.group.entry(replace(answer.own, id="glen")))
 
 
 def test_what_is_no_signed_record_of_a_station_is_refused(answer: Answer) -> None:
     hill, dale = answer.group.entries()
-    with pytest.raises(JoinError, match="does not bear the signature of hill"):
+    with pytest.raises(JoinError, match="is not signed by hill"):
         answer.check(hill, replace(dale, signature=bytes(64)))
-    with pytest.raises(JoinError, match="does not bear the signature of glen"):
+    with pytest.raises(JoinError, match="is not signed by glen"):
         answer.check(hill, replace(dale, version=dale.version._replace(node="glen")))
     for entry in (replace(dale, value=None), replace(dale, key="hosts/ann")):
-        with pytest.raises(JoinError, match="no record of a station"):
+        with pytest.raises(JoinError, match="not a station record"):
             answer.check(hill, entry)
     with pytest.raises(JoinError, match="cannot read"):
         answer.check(hill, replace(dale, value=b"\xff"))

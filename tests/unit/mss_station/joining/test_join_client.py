@@ -39,7 +39,7 @@ class Newcomer:
 
     def join(self, token: Token | str, who: NewStation | Rejoin = NAMES, timeout_s: float = 20) -> StationConfig:
         text = token if isinstance(token, str) else token.secret_text()
-        return join(self.directory, text, who, fill=self._fill, wall=NOW, tell=self._tell, timeout_s=timeout_s)
+        return join(self.directory, text, who, fill=self._fill, wall=NOW, progress=self._tell, timeout_s=timeout_s)
 
     def _tell(self, text: str) -> None:
         self.told.append(text)

@@ -73,7 +73,7 @@ def test_the_last_entries_of_a_killed_station_are_missed(life: Life, gone: int, 
     else:
         path.write_bytes(without_last(path.read_bytes(), gone))
     if not goes_on:
-        told = {1: "the file is not here"} if gone == 20 else {1: f"events {20 - gone} to 19 are not here any more"}
+        told = {1: "the file is missing"} if gone == 20 else {1: f"events {20 - gone} to 19 are missing"}
         assert problems(life) == told
         return
     life.start()
@@ -84,7 +84,7 @@ def test_the_last_entries_of_a_killed_station_are_missed(life: Life, gone: int, 
     second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
     assert second.header.note == f"segment 1: events {20 - gone} to 19 are not here any more"
     if gone < 20:
-        assert problems(life)[1].startswith("it has no end: whole up to byte")
+        assert problems(life)[1].startswith("it was not closed: intact up to byte")
     assert list(second.columns("closed")["slot"]) == [100] and set(problems(life)) <= {1, 2}
 
 
@@ -105,9 +105,9 @@ def test_the_last_segments_of_a_stopped_station_are_missed(life: Life, gone: int
         stop(life)
         assert segments(life.directory)[-1] == 21
     if gone == 20 and goes_on:
-        assert problems(life) == {21: "it follows none, though 20 came before it"}
+        assert problems(life) == {21: "it is not chained to segment 20"}
     else:
-        assert problems(life) == dict.fromkeys(range(21 - gone, 21), "the file is not here")
+        assert problems(life) == dict.fromkeys(range(21 - gone, 21), "the file is missing")
     assert life.metrics.counters.get("notice.log_incomplete", 0) == goes_on
 
 
@@ -117,7 +117,7 @@ def test_a_segment_that_ended_by_its_age_is_missed_too(life: Life) -> None:
     life.log.look()
     life.tick()
     segment_path(life.directory, 1).unlink()
-    assert problems(life) == {1: "the file is not here"}
+    assert problems(life) == {1: "the file is missing"}
 
 
 # ---- BL-71 ----
@@ -134,7 +134,7 @@ def test_a_log_that_is_written_killed_or_started_again_is_never_called_damaged(l
         return [one.status for one in told]
 
     blocks(life, 1, 2)
-    assert fine() == ["open"] and verdicts(life)[0].note.startswith("incomplete: whole up to byte ")
+    assert fine() == ["open"] and verdicts(life)[0].note.startswith("incomplete: intact up to byte ")
     path = segment_path(life.directory, 1)
     whole = path.read_bytes()
     for cut in (1, 5, 9, 40):  # killed within a block

@@ -15,10 +15,11 @@ from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import Beyond, Claims
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState
+from roamcast.mss_station.cli.status import cluster_lines
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import StationRecord
-from roamcast.mss_station.services.clusters import ClusterMonitor, lines
+from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
@@ -72,7 +73,7 @@ class Bench:
         return told
 
     def text(self) -> str:
-        return "\n".join(lines(self.port.status()))
+        return "\n".join(cluster_lines(self.port.status()))
 
 
 def test_a_flat_group_has_nothing_to_tell() -> None:
@@ -184,7 +185,7 @@ def test_what_lies_beyond_a_gateway_is_told_as_the_gateway_knows_it() -> None:
     assert den == {"station": "den", "rows": None, "live": False}
     by_gateway = {one["gateway"]: (one["rows"], one["silent"]) for one in bench.status()["beyond"]}
     assert by_gateway["bay"] == (3, ["den"])
-    assert "beyond bay: some stations lack messages, 3 at most; den not heard" in bench.text()
+    assert "beyond bay: some stations lack messages, 3 at most; den silent" in bench.text()
 
 
 def test_parted_clusters_are_an_alarm() -> None:
@@ -195,5 +196,5 @@ def test_parted_clusters_are_an_alarm() -> None:
     assert bench.status()["parted"] == [] and bench.status()["joints"][0]["gateways"] == ["cap"]
     bench.end(3)
     assert bench.status()["parted"] == [["north", "south"]]
-    assert "alarm: north and south are parted, their gateways have ended" in bench.text()
+    assert "alarm: north and south have no gateway left" in bench.text()
     assert "clusters: not in use, see the alarm; by the setting this station is" in bench.text()
