@@ -1,18 +1,23 @@
-"""Errors of the protocol cores: our caller's fault, a peer's fault, our own bug."""
+"""Errors of the protocol cores, classified by who is at fault: the caller, a remote party, or Roamcast itself."""
 
 from __future__ import annotations
 
 
 class Error(Exception):
-    """Root of every error that Roamcast raises."""
+    """The base class of every error that Roamcast raises."""
 
 
 class LocalProtocolError(Error):
-    """The caller of a core broke its rules; nothing has changed in the core."""
+    """The caller used a core incorrectly. The core's state is unchanged."""
 
 
 class RemoteProtocolError(Error):
-    """A peer or a host broke the protocol; carries the code that goes on the wire."""
+    """A peer or a host violated the protocol.
+
+    Attributes:
+        code: the reason code, as sent on the wire.
+        text: the explanation, for people.
+    """
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(f"{code}: {text}")
@@ -21,10 +26,10 @@ class RemoteProtocolError(Error):
 
 
 class InvariantError(Error):
-    """One of our own invariants fell: a bug. The process stops rather than guess."""
+    """An internal invariant is violated, which indicates a bug. The process stops instead of guessing."""
 
 
 def ensure(condition: object, why: str) -> None:
-    """Raise InvariantError with `why` unless `condition` holds (kept under ``python -O``)."""
+    """Raise `InvariantError(why)` unless `condition` is true. Unlike `assert`, this also runs under `python -O`."""
     if not condition:
         raise InvariantError(why)

@@ -1,4 +1,7 @@
-"""What the LAN update layer keeps and sends: entries with versions, packets (lan-update.md C.b)."""
+"""Data types of the replicated configuration: versioned entries, packets, and durable writes.
+
+`lan_update.node` explains the protocol. A *node* is a station in its role as a replica.
+"""
 
 from __future__ import annotations
 
@@ -7,63 +10,65 @@ from typing import NamedTuple
 
 
 class Version(NamedTuple):
-    """Of one key's entry; compared as a tuple, so that of two entries of a key every node names the same newer one."""
+    """The version of one key's entry. Versions compare as tuples, so all nodes agree on which of two is newer."""
 
     time: int
-    """Hybrid clock of the KEY: the author's UTC microseconds, or the time of the version before it if that is later."""
+    """The key's hybrid clock: the author's UTC microseconds, or the previous version's time if that is later."""
     count: int  # type: ignore[assignment]
-    """Above the version before it where the time is the same."""
+    """A counter that exceeds the previous version's if the times are equal."""
     node: str
-    """The author: id of the station where the entry was made."""
+    """The author's station id."""
     boot: int
-    """64 random bits of the author's start: a store that went back in time never makes one version twice."""
+    """64 random bits of the author's process, so that a rolled-back store never issues a version twice."""
 
 
 @dataclass(slots=True, frozen=True)
 class Entry:
-    """One key's content. Everything but `holders` is fixed for ever and signed by the author."""
+    """One version of a key. All fields but `holders` are immutable and signed by the author."""
 
     key: str
     version: Version
     value: bytes | None
-    """None: the key is deleted (a tombstone)."""
+    """The encoded value; None for a tombstone, which marks the key as deleted."""
     after: Version | None = None
-    """What the author had of this key when it wrote; None: nothing."""
+    """The version of this key that the author had when it wrote; None if it had none."""
     signature: bytes = b""
-    """Ed25519 of the author, 64 bytes."""
+    """The author's Ed25519 signature, 64 bytes."""
     holders: frozenset[str] = frozenset()
-    """Of a tombstone: nodes known to have it durably. Only grows for one version; not signed. Else empty."""
+    """For a tombstone, the nodes known to have stored it; otherwise empty. It only grows within a version."""
 
 
 def has_seen(entry: Entry, version: Version) -> bool:
-    """Whether the author of `entry` had `version` of its key, or a newer one, when it wrote."""
+    """Return whether the author of `entry` had `version` of the key, or a newer one, when it wrote."""
     return entry.after is not None and entry.after >= version
 
 
 @dataclass(slots=True, frozen=True)
 class LanPacket:
-    """One packet of the exchange; any part may be empty. At most one is in flight to a peer."""
+    """One step of an anti-entropy session. Any part can be empty. At most one packet is in flight to each peer."""
 
     number: int
-    """Names it in its LanAck; never given twice by one process."""
+    """The packet's id, which `LanAck` echoes. It is unique within the sender's process."""
     stale: bool
-    """The sender may have slept longer than tombstones are kept (C.b, stale rule): it speaks without authority."""
+    """True if the sender may have been down for longer than tombstones are kept. Its entries may then have been deleted
+    since, and a key that it lacks may still exist."""
     wall: int
-    """The sender's clock, UTC microseconds."""
+    """The sender's clock, in UTC microseconds."""
     sums: tuple[int, ...] = ()
-    """BUCKETS sums mod 2^64 over all that the sender holds; or empty: not said."""
+    """The sender's digest: for each of the `BUCKETS` buckets, the sum of its entries' hashes modulo 2^64. Or empty."""
     described: tuple[int, ...] = ()
-    """Buckets of which `versions` names every key that the sender holds."""
+    """The buckets for which `versions` lists every key that the sender has."""
     versions: tuple[tuple[str, Version, frozenset[str]], ...] = ()
-    """(key, version, holders)."""
+    """(key, version, holders) of each entry in those buckets."""
     want: tuple[str, ...] = ()
-    """Keys whose entries are asked for."""
+    """The keys whose entries the sender requests."""
     entries: tuple[Entry, ...] = ()
+    """Entries for the receiver to merge."""
 
 
 @dataclass(slots=True, frozen=True)
 class LanAck:
-    """Packet `number` was taken, and all that it changed is durable."""
+    """The answer to the packet `number`, sent once all changes that it caused are durable."""
 
     number: int
 
@@ -71,64 +76,70 @@ class LanAck:
 LanFrame = LanPacket | LanAck
 
 BUCKETS = 256
+"""The number of hash buckets in a digest."""
 
 
 @dataclass(slots=True, frozen=True)
 class PutEntry:
-    """Insert or replace the entry of its key."""
+    """Insert or replace the entry of a key."""
 
     entry: Entry
 
 
 @dataclass(slots=True, frozen=True)
 class DropEntry:
-    """The entry of the key goes without a trace: a tombstone that all members hold, or a stale one set aside."""
+    """Delete a key's entry: a tombstone that all members have, or a stale entry that moves to lost+found."""
 
     key: str
 
 
 @dataclass(slots=True, frozen=True)
 class PutAlive:
-    """The own clock (UTC microseconds) at the last moment this node was known to be fresh."""
+    """Store the last time at which this node was known to be fresh, in UTC microseconds of its own clock."""
 
     wall: int
 
 
 @dataclass(slots=True, frozen=True)
 class PutFound:
-    """lost+found: an entry set aside, because a fresh peer had forgotten the key while this node was away."""
+    """Add an entry to lost+found: a fresh peer lacks its key, which may have been deleted while this node was down."""
 
     entry: Entry
     wall: int
+    """The time at which the entry was set aside, in UTC microseconds."""
 
 
 @dataclass(slots=True, frozen=True)
 class PutHistory:
-    """An entry that held here, or lost. One line per key and version; a later one for the same version replaces it."""
+    """Insert or replace the history line of one version of a key, whether that version won or lost."""
 
     entry: Entry
     wall: int
-    """When this node came to know it, UTC microseconds."""
+    """The time at which this node learned of the version, in UTC microseconds."""
     lost_to: Version | None = None
-    """Of the newer entry whose author had not seen this one (two concurrent writes); None: it lost to none so far."""
+    """The newer, concurrent version that overwrote this one without having seen it; otherwise None."""
 
 
 LanWrite = PutEntry | DropEntry | PutAlive | PutFound | PutHistory
 
 HISTORY_MAX = 50
-"""Lines kept per key; the oldest versions go first."""
+"""The history lines kept per key. The oldest versions are deleted first."""
 FOUND_MAX = 10_000
-"""Entries kept in lost+found; the oldest go first."""
+"""The entries kept in lost+found. The oldest are deleted first."""
 
 
 @dataclass(slots=True)
 class LanImage:
-    """Everything durable of the layer at one node. `apply` is the reference meaning of every write."""
+    """The durable state of the configuration at one node. `apply` defines the meaning of every write."""
 
     entries: dict[str, Entry] = field(default_factory=dict)
+    """The current entry of each key."""
     alive: int = 0
+    """The time stored by `PutAlive`."""
     found: list[PutFound] = field(default_factory=list)
+    """lost+found, oldest first."""
     history: dict[str, dict[Version, PutHistory]] = field(default_factory=dict)
+    """The history lines, by key and version."""
 
     def apply(self, write: LanWrite) -> None:
         """Apply one write."""
@@ -148,11 +159,13 @@ class LanImage:
                     del lines[version]
 
     def forget(self, key: str) -> None:
-        """Keep of the history of `key` only what a node still asks for; the rest is for people, who read the store.
+        """Drop the history lines of `key` that the protocol does not need. Operators read the rest from the store.
 
-        That is: versions that the author of its entry had not seen; of a key without an entry the newest.
+        The protocol needs the versions that the author of the current entry had not seen, or the newest version if the
+        key has no entry.
         """
-        lines, entry = self.history.pop(key, {}), self.entries.get(key)
+        lines = self.history.pop(key, {})
+        entry = self.entries.get(key)
         kept = {version: line for version, line in lines.items() if entry is not None and not has_seen(entry, version)}
         if lines and entry is None:
             newest = max(lines)

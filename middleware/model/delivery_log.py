@@ -1,8 +1,10 @@
-"""The events of delivery logs and journals: what they are called, their columns, and how a core tells one.
+"""The events of station delivery logs and agent journals: their names and columns.
 
-Source: audit.md R2 and section 3; docs/reference/delivery-log.md. A core appends `Logged` to its effects before the
-`Persist` that makes the same fact durable; the driver makes both durable together. `ACK` alone has no such fact: it
-goes with the next one, and a crash may lose it, for the host says it again in its next HELLO.
+The names are part of the file format, which docs/reference/delivery-log.md describes column by column. In column names,
+`e` is an epoch, `le` the last epoch and `c` a cursor, as on the host link.
+
+A core emits `Logged` before the `Persist` that stores the same fact, and the driver makes both durable together. `ACK`
+has no `Persist` of its own and goes with the next one. A crash can lose it, but the host's next HELLO repeats it.
 """
 
 from __future__ import annotations
@@ -10,35 +12,92 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-INT, WORD, TEXT, INTS = "q", "Q", "text", "ints"
-"""Types of columns: signed and unsigned 64 bits; text; a list of signed 64 bits for each row."""
+# ---- column types ----
 
-ORDER, SESSION, ACK, MEMBER, HANDOFF, CLOSED, HOST = "order", "session", "ack", "member", "handoff", "closed", "host"
+INT = "q"
+"""A signed 64-bit integer."""
+WORD = "Q"
+"""An unsigned 64-bit integer."""
+TEXT = "text"
+INTS = "ints"
+"""A list of signed 64-bit integers."""
+
+# ---- events of a station ----
+
+ORDER = "order"
+"""A log entry received its position."""
+SESSION = "session"
+"""A session began."""
+ACK = "ack"
+"""A host acknowledged its stream up to a position."""
+MEMBER = "member"
+"""A host was enrolled or left, or its custody expired."""
+HANDOFF = "handoff"
+"""Custody was promised to another station."""
+CLOSED = "closed"
+"""The removal of a station became final."""
+HOST = "host"
+"""The name that belongs to a host number."""
 ENDED = "ended"
-"""The SUB (slot, n) of a host was ended by a right that went; (0, 0): all of its SUBs that its station has, of whatever
-topic. By then it had acknowledged position `c` of session `e`, and the order had come to `last` there: what stands
-between it may have been given still. Both BEFORE: ended before that session began."""
+"""The station ended the subscription (slot, n), or with (0, 0) all subscriptions of the host. The host had acknowledged
+position `c` of session `e` and the log ended at `last`; messages in between may still have been delivered. Both are
+`BEFORE` if the subscription ended before that session began."""
 SUBSCRIBED = "subscribed"
-"""The log begins, and the host has been subscribed by the SUB (slot, n) since before that: its base covers it."""
-POSTED, ARRIVED = "posted", "arrived"
-"""Station mail: taken from a program here; delivered here."""
-LIVE, HANDED, MISSED, UNTOLD = "live", "handed", "missed", "untold"
-"""Live messages, named (slot of the station that took it, stamp): taken from a host here; handed down to hosts here;
-not handed down, by cause, added up; taken and handed down without being told one by one, for there were too many."""
-GIVEN, SENT, GAP, LOST = "given", "sent", "gap", "lost"
-HEARD = "heard"
-"""The application was given a live message."""
+"""The subscription (slot, n) predates the delivery log. The base of the host's session covers it."""
+POSTED = "posted"
+"""Station mail was accepted from a local program."""
+ARRIVED = "arrived"
+"""Station mail was delivered to the inbox."""
+LIVE = "live"
+"""A live message was accepted from a host. Its id is (this station's slot, `stamp`)."""
+HANDED = "handed"
+"""A live message was sent to this station's hosts."""
+MISSED = "missed"
+"""The number of live messages that were refused or dropped for one cause."""
+UNTOLD = "untold"
+"""The number of `LIVE` and `HANDED` events that exceeded the rate limit and were not logged individually."""
 
 LIVE_EVENTS = frozenset({LIVE, HANDED, MISSED})
-"""What a core tells of live messages. It is no fact of the store: nothing waits for it, and a crash may lose it."""
+"""The events that a core emits for live messages. They are not committed to the store, so a crash can lose them."""
+
+# ---- events of an agent's journal ----
+
+GIVEN = "given"
+"""The application received and acknowledged a message."""
+SENT = "sent"
+"""The application sent a message."""
+GAP = "gap"
+"""The application acknowledged a discontinuity."""
+LOST = "lost"
+"""The agent's state was lost, and a new incarnation began."""
+HEARD = "heard"
+"""The application received a live message."""
 
 STATION_EVENTS: dict[str, dict[str, str]] = {
     ORDER: {
-        "position": INT, "slot": INT, "n": INT, "kind": INT, "host": INT, "incarnation": WORD, "number": INT,
-        "hlc": INT, "taken_e": INT, "taken_c": INT, "addressee": INT, "size": INT, "stamp": INTS,
+        "position": INT,
+        "slot": INT,
+        "n": INT,
+        "kind": INT,
+        "host": INT,
+        "incarnation": WORD,
+        "number": INT,
+        "hlc": INT,
+        "taken_e": INT,
+        "taken_c": INT,
+        "addressee": INT,
+        "size": INT,
+        "stamp": INTS,
     },
     SESSION: {
-        "host": INT, "incarnation": WORD, "e": INT, "at": INT, "le": INT, "c": INT, "gap": INT, "base": INTS,
+        "host": INT,
+        "incarnation": WORD,
+        "e": INT,
+        "at": INT,
+        "le": INT,
+        "c": INT,
+        "gap": INT,
+        "base": INTS,
         "spool": INTS,
     },
     ACK: {"host": INT, "incarnation": WORD, "e": INT, "c": INT},
@@ -47,20 +106,38 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     CLOSED: {"slot": INT, "heir": INT, "cut": INT},
     HOST: {"host": INT, "name": TEXT},
     ENDED: {
-        "host": INT, "incarnation": WORD, "topic": INT, "slot": INT, "n": INT, "e": INT, "c": INT, "last": INT,
+        "host": INT,
+        "incarnation": WORD,
+        "topic": INT,
+        "slot": INT,
+        "n": INT,
+        "e": INT,
+        "c": INT,
+        "last": INT,
     },
     SUBSCRIBED: {"host": INT, "incarnation": WORD, "topic": INT, "slot": INT, "n": INT},
     POSTED: {"number": INT, "addressee": INT, "after": INT, "size": INT, "vector": INTS},
     ARRIVED: {"position": INT, "slot": INT, "number": INT},
     LIVE: {
-        "stamp": INT, "host": INT, "incarnation": WORD, "e": INT, "number": INT, "kind": INT, "addressee": INT,
-        "delta": INT, "deadline": INT, "size": INT, "horizon": INT, "past": INTS, "floor": INTS,
+        "stamp": INT,
+        "host": INT,
+        "incarnation": WORD,
+        "e": INT,
+        "number": INT,
+        "kind": INT,
+        "addressee": INT,
+        "delta": INT,
+        "deadline": INT,
+        "size": INT,
+        "horizon": INT,
+        "past": INTS,
+        "floor": INTS,
     },
     HANDED: {"slot": INT, "stamp": INT, "position": INT, "reading": INT, "hosts": INT},
     MISSED: {"cause": INT, "slot": INT, "count": INT},
     UNTOLD: {"taken": INT, "handed": INT},
-}  # fmt: skip
-"""Event -> column -> type; `seq` and `wall` stand before them in every event."""
+}
+"""The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 
 JOURNAL_EVENTS: dict[str, dict[str, str]] = {
     GIVEN: {"e": INT, "c": INT, "slot": INT, "n": INT, "host32": INT, "number": INT},
@@ -73,28 +150,42 @@ JOURNAL_EVENTS: dict[str, dict[str, str]] = {
 EVENTS = {**STATION_EVENTS, **JOURNAL_EVENTS}
 
 ENROLLED, EXPIRED, LEFT = 0, 1, 2
-"""`what` of MEMBER."""
+"""The values of the column `what` of `MEMBER`."""
 
 CAUSES = (
-    "other", "unfounded", "refused", "quiet", "delta", "ahead", "late", "duplicate", "overtaken", "full", "behind",
-    "expired", "unready",
-)  # fmt: skip
-"""`cause` of MISSED is the place in here: new ones come behind. Source: docs/internals/delta-causal.md."""
+    "other",
+    "unfounded",
+    "refused",
+    "quiet",
+    "delta",
+    "ahead",
+    "late",
+    "duplicate",
+    "overtaken",
+    "full",
+    "behind",
+    "expired",
+    "unready",
+)
+"""The column `cause` of `MISSED` is an index into this tuple, so append new causes at the end. They are described in
+docs/internals/delta-causal.md."""
 
 PLACE_SHIFT = 40
 PLACE_ZERO = 1 << 39
 BEFORE = 1 - PLACE_ZERO
-"""A position before all of a session."""
+"""A position that precedes every position of a session."""
 
 
-def place(e: int, position: int) -> int:
-    """Where something stands at its host: after all of earlier sessions, in the order of positions of this one."""
-    return (e << PLACE_SHIFT) | (position + PLACE_ZERO)
+def place(epoch: int, position: int) -> int:
+    """Return a sort key for a position in a host's history: first by session `epoch`, then by `position`."""
+    return (epoch << PLACE_SHIFT) | (position + PLACE_ZERO)
 
 
 @dataclass(slots=True, frozen=True)
 class Logged:
-    """An event for the delivery log; `values` in the order of the event's columns."""
+    """Append an event to the delivery log, and make it durable together with the next `Persist`."""
 
     event: str
+    """The event's name."""
     values: tuple[Any, ...]
+    """The values, in the order of the event's columns."""

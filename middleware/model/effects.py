@@ -1,8 +1,9 @@
-"""What a core asks of its driver. Effects are an ordered list and order is meaning.
+"""Effects: the instructions that a station core returns to its driver.
 
-The driver's one duty (overview section 5): a `Persist` must be durable before anything behind it in the list leaves
-the process. Group commit does that for a whole tick: first all `Persist` of the list in one transaction, then the rest.
-A `Logged` becomes durable with the next `Persist` behind it, in this tick or a later one.
+Effects form an ordered list, and the driver must keep one rule: a `Persist` must be durable before any later effect
+leaves the process. Group commit satisfies it for a whole tick: commit every `Persist` of the list in one transaction,
+then perform the other effects in order. A `Logged` becomes durable with the next `Persist` after it, in this tick or a
+later one.
 """
 
 from __future__ import annotations
@@ -18,33 +19,36 @@ from roamcast.middleware.model.station_frames import PeerFrame
 from roamcast.middleware.model.writes import Write
 
 Channel = Hashable
-"""One connection of one host, as the driver names it (the ROUTER's random routing id)."""
+"""The driver's identifier of one connection. A station uses the ROUTER socket's random routing id."""
 
 
 @dataclass(slots=True)
 class Persist:
-    """Apply all writes in one atomic, durable step."""
+    """Apply `writes` atomically, and make them durable before any later effect leaves the process.
+
+    If the commit fails, discard the later effects and rebuild the core from the store.
+    """
 
     writes: tuple[Write, ...]
 
 
 @dataclass(slots=True)
 class Deliver:
-    """One MSG frame for many hosts at once: encode once, send to each channel in order.
+    """Encode one MSG frame and send it to each of `channels`. `prev` and `last` are as in `Msg`.
 
-    A channel that cannot take it is reported back by `channel_full` or `channel_lost`.
+    Report a channel that cannot accept the frame with `StationCore.channel_full` or `StationCore.channel_lost`.
     """
 
     channels: Sequence[Channel]
     prev: int
     last: int
     entries: Sequence[tuple[int, Row | SpoolItem]]
-    """(position, holder of the encoded item); `holder.item` None: load it from the store by (slot, n)."""
+    """(position, message) pairs. If a message's `item` is None, load it from the store by (slot, n)."""
 
 
 @dataclass(slots=True)
 class SendHost:
-    """One frame for one host."""
+    """Send `frame` to one host. Report a full or lost channel as for `Deliver`."""
 
     channel: Channel
     frame: DownFrame
@@ -52,8 +56,10 @@ class SendHost:
 
 @dataclass(slots=True)
 class SendLive:
-    """One live frame for many hosts: encode once. A channel that cannot take it, or has refused a frame in this tick,
-    gets none, and nobody is told."""
+    """Encode one live frame and send it to each of `channels`.
+
+    Silently skip a channel that cannot accept the frame, or that has refused another frame in this tick.
+    """
 
     channels: Sequence[Channel]
     frame: LiveMsg
@@ -61,7 +67,10 @@ class SendLive:
 
 @dataclass(slots=True)
 class SendPeer:
-    """One frame for one station; rows and spool items without bytes are loaded before it is encoded."""
+    """Send `frame` to the station `slot`, after loading any payloads that are not in memory.
+
+    The frame may be dropped if the link is down or full, because the cores retransmit.
+    """
 
     slot: int
     frame: PeerFrame
@@ -69,65 +78,76 @@ class SendPeer:
 
 @dataclass(slots=True)
 class Broadcast:
-    """One frame for several stations: encode once."""
+    """Encode `frame` once and send it to several stations, as for `SendPeer`."""
 
     frame: PeerFrame
     to: tuple[int, ...] | None = None
-    """Slots; None: every peer."""
+    """The receivers' slots; None for all peers."""
 
 
 @dataclass(slots=True)
 class CloseChannel:
-    """Put the channel on the drop list after what was sent before."""
+    """Close a host's connection after the frames that precede this effect."""
 
     channel: Channel
     reason: str
+    """The cause, for the station's log."""
 
 
 @dataclass(slots=True)
 class Reject:
-    """A host's or peer's frame was refused; counted by code. `source` is a Channel, or a slot for a peer."""
+    """Count and log a frame that the core has refused. Any answer is a separate effect."""
 
     source: Channel
+    """The host's channel, or the peer's slot."""
     code: str
+    """The reason code, by which refusals are counted."""
     text: str
+    """The explanation, for people."""
 
 
 @dataclass(slots=True)
 class Notice:
-    """A fact an operator wants: level 'info' | 'warning' | 'alarm'."""
+    """Write an event to the operator's log."""
 
     level: str
+    """'info', 'warning' or 'alarm'."""
     event: str
+    """The event's name. Operators match on it, so it must stay stable."""
     fields: dict[str, Any]
+    """The event's details, by name."""
 
 
 @dataclass(slots=True)
 class Halt:
-    """This station has ended: it was retired, or never became a member. It must stop and not start again."""
+    """Stop the station and refuse later starts: it was removed from the group, or never became a member."""
 
     text: str
+    """The explanation for the operator."""
 
 
 @dataclass(slots=True)
 class SlotGiven:
-    """Every station has confirmed that `slot` is for the station `id` of this generation: `sponsor` may follow."""
+    """Admit a joining station with `StationCore.sponsor`: every station has confirmed the reservation of `slot`."""
 
     id: str
+    """The joining station's id."""
     generation: int
+    """The random number that identifies its data directory."""
     slot: int
 
 
 @dataclass(slots=True)
 class HandedOver:
-    """A retiring station has nothing left that anybody needs: its retirement may be told to all."""
+    """Publish this station's retirement in the configuration: it holds nothing that the group still needs."""
 
     heir: int
+    """The slot of the successor, which has taken over the custody records."""
 
 
 @dataclass(slots=True)
 class Renew:
-    """This newcomer has its sponsor's snapshot: a core made anew from the store is a member."""
+    """Rebuild the core from the store. This joining station has its sponsor's snapshot, so the new core is a member."""
 
 
 GroupEffect = Renew | Halt | SlotGiven | HandedOver

@@ -1,4 +1,13 @@
-"""Frames between an agent and its station (overview section 7). Up = agent to station."""
+"""Frames of the host link, between an agent and its station.
+
+Up frames go from the agent to the station, down frames the other way. docs/reference/host-link.md describes the
+protocol, and transport/wire.cddl the encoding, which follows the order of the fields. Many frames share these terms:
+
+- `epoch` numbers a host's attach attempts. Only the host increments it. A session has the epoch of its attempt.
+- A *position* is an index in the stream that the station sends during one session. A `cursor` is a position.
+- A *sequence number* (`number`) counts the messages that a host sends during one incarnation, from 1.
+- (slot, n) is a message id: the slot of the origin station and the number in that station's stream.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +17,7 @@ from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Item, Kind
 
 PROTOCOL_VERSION = (1, 1)
-"""(major, minor). A peer of another major version is refused and told so."""
+"""(major, minor) of the basic host link. A station answers another major version with REFUSED."""
 
 EXTENDED_VERSION = (1, 2)
 """The version of a host link with FRAGMENT, PROGRESS, LINK_OPTIONS, LIVE_FLOW and REJECTED. An agent offers it in
@@ -16,71 +25,81 @@ HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends 
 
 
 JOINED_AT = -(1 << 32)
-"""`at` of a WELCOME that opens the first session of a new incarnation of a name that had an older one (O-3): far below
-zero, so that whatever waits for the older one fits behind it."""
+"""The value of `Welcome.at` in the first session of an incarnation that replaces an older one. It is far below zero, so
+that the older incarnation's whole backlog fits between it and position 0."""
 
 
-# ---- up ----
+# ---- agent to station ----
 
 
 @dataclass(slots=True, frozen=True)
 class Hello:
-    """Attach: one attempt, numbered by the host's epoch."""
+    """An attach attempt: the agent's first frame on every connection."""
 
     version: tuple[int, int]
+    """The highest (major, minor) version that the agent supports."""
     name: str
+    """The host's enrolled name."""
     incarnation: int
+    """64 random bits that identify the agent's state. An agent that loses its state draws new ones."""
     ephemeral: bool
+    """True if the agent keeps no state, so that its custody expires after `Settings.ephemeral_away_max`."""
     epoch: int
-    """Epoch of this attempt; only the host counts it."""
+    """The epoch of this attempt."""
     last: int
-    """Slot of the last session's station (first HELLO of an incarnation: the slot that enrolled the host)."""
+    """The slot of the previous session's station; in an incarnation's first HELLO, of the enrolling station."""
     last_epoch: int
-    """Epoch of the last session whose WELCOME was received; 0 = none in this incarnation."""
+    """The epoch of the last session whose WELCOME arrived; 0 if this incarnation has had none."""
     cursor: int
-    """Last position acknowledged by the application in session le, cumulative."""
+    """The position up to which the application has acknowledged everything in session `last_epoch`."""
     first_unacked: int
-    """Lowest own number not acknowledged by a station."""
+    """The lowest sequence number that no station has acknowledged."""
     ping_s: int
-    """Announced ping interval, seconds."""
+    """The agent's ping interval in seconds. The station derives its silence timeout from it."""
 
 
 @dataclass(slots=True, frozen=True)
 class Ack:
-    """Everything up to position c is acknowledged by the application, cumulative."""
+    """A cumulative acknowledgement. The agent sends it in batches, and once to confirm each WELCOME."""
 
     epoch: int
     cursor: int
+    """The position up to which the application has acknowledged everything."""
 
 
 @dataclass(slots=True, frozen=True)
 class Data:
-    """One message of the host. `c` = last position given to the application when the call was made."""
+    """A broadcast or direct message. The agent resends it in later sessions until a station acknowledges it."""
 
     epoch: int
     number: int
+    """The message's sequence number."""
     cursor: int
+    """The last position delivered to the application before it sent this message. It acknowledges nothing."""
     to: str | None
-    """Name of the addressee; None = broadcast to all."""
+    """The recipient's name; None for a broadcast."""
     body: bytes
 
 
 @dataclass(slots=True, frozen=True)
 class TopicData:
-    """As DATA, on a topic. It has one of the host's own numbers as well: one outbox, one order."""
+    """A publication or a change of subscription. It shares the outbox and the sequence numbers with `Data`."""
 
     epoch: int
     number: int
+    """The message's sequence number."""
     cursor: int
+    """As in `Data`."""
     kind: Kind
-    """TOPIC, RETAINED (an empty body clears the last value), SUB or UNSUB."""
+    """TOPIC, RETAINED, SUB or UNSUB. RETAINED with an empty body clears the topic's retained message."""
     topic: str
+    """The topic's name."""
     body: bytes
 
 
 @dataclass(slots=True, frozen=True)
 class Ping:
-    """Are you there? Acknowledges like ACK."""
+    """The agent's keepalive, answered by PONG. It also acknowledges up to `cursor`, like `Ack`."""
 
     epoch: int
     cursor: int
@@ -88,243 +107,264 @@ class Ping:
 
 @dataclass(slots=True, frozen=True)
 class Detach:
-    """Away at once; custody stays."""
+    """The agent ends the session. The host counts as away at once, and the station keeps custody."""
 
     epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Leave:
-    """End membership; answered LEFT when durable."""
+    """The agent ends the host's membership for good. The station answers LEFT once that is durable."""
 
     epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Seen:
-    """Answer to ASK: what the host itself knows, where the station that knew it is lost (composition.md L1, L8)."""
+    """The agent's answer to ASK: the host's own record of its progress, which replaces that of a lost station."""
 
     epoch: int
     seen: tuple[tuple[int, int], ...]
-    """(slot, n): of that slot's messages to this host all up to n were acknowledged by the application or not owed;
-    () = no station has said yet where the host stands."""
+    """(slot, n) pairs: each message of that slot up to n is acknowledged by the application or is not for this host.
+    Empty if no station has reported `passed` yet."""
     ack: int
-    """Own numbers up to this were acknowledged by a station, or came back."""
+    """The sequence number up to which a station has acknowledged the host's messages, or delivered them back to it."""
     highest_sent: int
-    """Highest own number that was ever put on a link."""
+    """The highest sequence number that the agent has ever transmitted."""
     stored: tuple[int, ...]
-    """Own numbers <= ack that are not known to be stored at every station (the newest STORED_MAX of them)."""
+    """The newest `STORED_MAX` sequence numbers up to `ack` that are not known to be stored at every station."""
 
 
 @dataclass(slots=True, frozen=True)
 class Heard:
-    """Answer to UNSUBSCRIBED in session e: all that was said by then need not be said again."""
+    """The agent's acknowledgement of UNSUBSCRIBED. The station stops repeating what it has reported so far."""
 
     epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class LiveData:
-    """A live message of the host: taken and passed on at once, or not at all. Not answered but for LIVE_REFUSED."""
+    """A live message. The station forwards it at once or not at all, and answers only with LIVE_REFUSED."""
 
     epoch: int
     number: int
-    """The last own number that was given before: what the message follows."""
+    """The sequence number of the host's last durable message, which this live message follows."""
     to: str | None
-    """Name of the addressee, or of the topic; None = broadcast to all."""
+    """The name of the recipient or topic; None for a broadcast."""
     is_topic: bool
+    """True if `to` names a topic."""
     deadline: int
-    """Nobody is given it later than this, microseconds."""
+    """The message's lifetime in microseconds. It is never delivered later."""
     body: bytes
     tag: int = 0
-    """For a LIVE_REFUSED; 0: none is wanted of what the station drops later."""
+    """A value that LIVE_REFUSED echoes. With 0, the station reports only an immediate refusal, not a later drop."""
 
 
 LIVE_BYTES_MAX = 64 << 10
-"""Of a live body."""
+"""The largest body of a live message, in bytes."""
 STORED_MAX = 1_000
+"""The most sequence numbers in `Seen.stored`."""
 
 
-# ---- down ----
+# ---- station to agent ----
 
 
 @dataclass(slots=True, frozen=True)
 class Welcome:
-    """The session of attempt e is open. Nothing else on the channel counts before it."""
+    """The station's acceptance of a HELLO, which opens the session. The agent ignores messages that precede it."""
 
     version: tuple[int, int]
+    """The station's (major, minor) version."""
     epoch: int
     last_number: int
-    """Highest own number of the host that is durable in the system."""
+    """The highest sequence number of this host that the group has stored durably."""
     gap: bool
-    """Messages were missed (expiry)."""
+    """True if messages for this host were discarded, for example because its custody expired."""
     at: int
-    """Where the session's positions start: the host's c becomes `at`. Spool entries have negative positions."""
+    """The position at which the session starts: the agent's new cursor. Spooled messages have negative positions."""
     message_bytes_max: int
+    """The largest message body that the station accepts, in bytes."""
     window_entries: int
+    """The most entries that the station sends without an acknowledgement."""
     stations: tuple[tuple[str, int, str, bytes], ...] = ()
-    """(id, slot, endpoint, CURVE public key Z85) of every station that serves hosts now; () = no news."""
+    """(id, slot, endpoint, CURVE public key in Z85) of every station that serves hosts; empty for no update."""
     passed: tuple[tuple[int, int], ...] = ()
-    """(slot, n): of that slot's messages nothing up to n is owed any more; () = no statement."""
+    """(slot, n) pairs: no message of that slot up to n is pending for this host. Empty if not reported."""
     absent: tuple[int, ...] = ()
-    """Own numbers <= lastseq that no living station has, after a station was lost. Those acknowledged before are lost;
-    the fate of the others is unknown, and they must not be sent again."""
+    """Sequence numbers up to `last_number` that disappeared with a lost station. Those that had been acknowledged are
+    lost; the fate of the others is unknown. The agent must not resend any of them."""
     ended: tuple[tuple[int, int, str], ...] = ()
-    """Subscriptions that have ended without the host's doing, until it is known to know: (slot, n) of the SUB, and the
-    topic; '' = all of them, whatever their ids."""
+    """(slot, n of the SUB, topic) of subscriptions that the station has ended, repeated until the host is known to have
+    received them. An empty topic stands for all subscriptions, whatever their ids."""
     reading: int = 0
-    """What the station's clock reads, as in LIVE_MSG; 0 = no statement."""
+    """The station's clock, as in `LiveMsg.at`; 0 if not reported."""
 
 
 @dataclass(slots=True, frozen=True)
 class Msg:
-    """Every entry in (prev, last] that this host is owed. Taken iff prev = the host's c in hand."""
+    """A batch from the station: every entry for this host at the positions (prev, last].
+
+    The agent accepts the frame only if `prev` is the last position that it has received, so it cannot skip a lost
+    frame.
+    """
 
     prev: int
     last: int
     entries: tuple[tuple[int, Item], ...]
-    """(position, item), positions increasing in (prev, last]. Two have one position only if the first is a SUB: the
-    second is the last value of its topic."""
+    """(position, payload) pairs in ascending order. Two entries share a position only if the first is a SUB and the
+    second is the retained message of its topic."""
 
 
 @dataclass(slots=True, frozen=True)
 class Uack:
-    """Own numbers up to `lastseq` are durable; the message `lastseq` is row (slot, n)."""
+    """The station's cumulative acknowledgement of the host's messages, sent after the commit."""
 
     epoch: int
     last_number: int
+    """The sequence number up to which the host's messages are durable. That message has the id (`slot`, `n`)."""
     slot: int
     n: int
 
 
 @dataclass(slots=True, frozen=True)
 class Pong:
-    """Answer to PING. `sent` = last position sent in this session; the host has less in hand: a frame was lost."""
+    """The station's answer to PING."""
 
     sent: int
+    """The last position sent in this session. If the agent has received less, a frame was lost."""
     safe: int = 0
-    """Own numbers up to this are stored at every station; 0 = no statement."""
+    """The sequence number up to which the host's messages are stored at every station; 0 if not reported."""
     passed: tuple[tuple[int, int], ...] = ()
-    """(slot, n): of that slot's messages nothing up to n is owed any more; () = no statement."""
+    """As in `Welcome`."""
 
 
 @dataclass(slots=True, frozen=True)
 class Ask:
-    """A station is lost for good: say SEEN, in attempt or session e."""
+    """The station's request for SEEN after another station was lost, during the attempt or session `epoch`."""
 
     epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Fates:
-    """Answer to SEEN in an open session: the `stored` numbers that no living station has. They are lost."""
+    """The station's answer to SEEN during an open session."""
 
     epoch: int
     absent: tuple[int, ...]
+    """The numbers of `Seen.stored` that no remaining station has. These messages are lost."""
 
 
 @dataclass(slots=True, frozen=True)
 class Unsubscribed:
-    """Subscriptions have ended in session e without the host's doing (a right was taken back): as `Welcome.ended`.
+    """The station's report that it has ended subscriptions, for example because a permission was revoked.
 
-    All that was not answered by HEARD yet; said again with every PONG.
+    The station repeats it with every PONG until the agent answers HEARD.
     """
 
     epoch: int
     ended: tuple[tuple[int, int, str], ...]
+    """All unacknowledged reports, in the form of `Welcome.ended`."""
 
 
 @dataclass(slots=True, frozen=True)
 class Move:
-    """This station is being retired, or serves nobody yet: attach at another one."""
+    """The station's request to attach elsewhere, because it is retiring or does not serve hosts yet."""
 
     stations: tuple[tuple[str, int, str, bytes], ...]
-    """As in Welcome; () = no news."""
+    """As in `Welcome`."""
 
 
 @dataclass(slots=True, frozen=True)
 class Wait:
-    """The station is working on it; no timeout of the host runs for 15 s."""
+    """The station's notice that an attach or a send is delayed. The agent suspends its timeouts for 15 s."""
 
     reason: str
+    """The cause of the delay, for people."""
     station: int
-    """Slot concerned, 0 = none."""
+    """The slot of the station that causes the delay; 0 for none."""
     since: int
-    """UTC microseconds since when, 0 = unknown."""
+    """The start of the delay in UTC microseconds; 0 if unknown."""
 
 
 @dataclass(slots=True, frozen=True)
 class Reset:
-    """Attempt e: the session named is unknown here; take a new incarnation."""
+    """The station's answer to a HELLO that names an unknown session. The agent must start a new incarnation."""
 
     epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Stale:
-    """The epoch of a HELLO is not above `highest`."""
+    """The station's answer to a HELLO whose epoch is too low."""
 
     highest: int
+    """The highest epoch that the stations have seen. The next attempt must exceed it."""
 
 
 @dataclass(slots=True, frozen=True)
 class Replaced:
-    """Session or attempt e ended: a newer attachment (e), or a newer incarnation (e = 0: for good)."""
+    """The station's notice that a newer attachment has ended this session or attempt."""
 
     epoch: int
+    """The session or attempt that has ended; 0 if a newer incarnation has replaced this one for good."""
 
 
 @dataclass(slots=True, frozen=True)
 class Refused:
-    """A frame was refused. Codes: see docs/reference/host-link.md."""
+    """The station's refusal of a frame."""
 
     code: str
+    """A reason code from docs/reference/host-link.md."""
     text: str
+    """The explanation, for people."""
 
 
 @dataclass(slots=True, frozen=True)
 class NoSession:
-    """A frame other than HELLO on a channel without a session."""
+    """The station's answer to any frame but HELLO on a connection without a session."""
 
 
 @dataclass(slots=True, frozen=True)
 class Left:
-    """LEAVE is durable."""
+    """The station's answer to LEAVE, sent once the end of the membership is durable."""
 
 
 @dataclass(slots=True, frozen=True)
 class LiveMsg:
-    """A live message, behind all that the host was sent before. Never repeated."""
+    """A live message from the station, ordered after everything sent before it. It is never retransmitted."""
 
     last: int
-    """Position of the last frame before it. The host has less in hand: a frame was lost."""
+    """The last position sent before this frame. If the agent has received less, a frame was lost."""
     id: tuple[int, int]
-    """(stamp, slot of the station that took it): its name everywhere."""
+    """(timestamp, slot of the origin station), which is unique in the group."""
     sender: str
+    """The sending host's name."""
     incarnation32: int
-    """Low 32 bits of the sender's incarnation."""
+    """The low 32 bits of the sender's incarnation."""
     kind: Kind
     """BROADCAST, MAIL or TOPIC."""
     topic: str
-    """'': on none."""
+    """The topic's name; empty unless `kind` is TOPIC."""
     left: int
-    """The application is given it within this, microseconds from `at`, or not at all."""
+    """The remaining lifetime at `at`, in microseconds. The agent drops the message after that."""
     at: int
-    """Reading of the station's clock when it was handed down, microseconds; only differences mean anything."""
+    """The station's clock when it sent this frame, in microseconds. Only differences are meaningful."""
     body: bytes
 
 
 @dataclass(slots=True, frozen=True)
 class LiveRefused:
-    """A live message of this session was not taken, or later not given to the hosts of this station; all else goes on.
+    """The station's notice that it refused a live message of this session, or dropped it later.
 
-    Codes: docs/internals/delta-causal.md. Others may have been given it.
+    The session continues. Hosts at other stations may still have received the message.
     """
 
     code: str
+    """A reason code from docs/internals/delta-causal.md."""
     text: str
+    """The explanation, for people."""
     tag: int = 0
-    """That of the LIVE_DATA."""
+    """The message's `LiveData.tag`."""
 
 
 # ---- host link 1.2 ----
@@ -332,14 +372,14 @@ class LiveRefused:
 
 @dataclass(slots=True, frozen=True)
 class LiveFlow:
-    """Up: pause or resume live messages on this connection, whose queue has grown too long for them."""
+    """The agent's request to pause or resume live messages, because the connection's queue is too long for them."""
 
     paused: bool
 
 
 @dataclass(slots=True, frozen=True)
 class LinkOptions:
-    """Down, just before WELCOME: the station accepts version 1.2."""
+    """The station's acceptance of version 1.2, sent just before WELCOME."""
 
     window_bytes: int
     """The station waits for an ACK once this many bytes are unacknowledged."""
@@ -347,18 +387,22 @@ class LinkOptions:
 
 @dataclass(slots=True, frozen=True)
 class Progress:
-    """Down: fragments, or a long run of ACKs, have reached the station. This acknowledges no message."""
+    """The station's notice that fragments, or a long run of ACKs, have arrived. It acknowledges no message."""
 
 
 @dataclass(slots=True, frozen=True)
 class Rejected:
-    """Down, before the UACK that covers `number`: the station refused that message, and logged this as (slot, n)."""
+    """The station's refusal of the message `number`, sent before the UACK that covers it.
+
+    The refusal is itself a log entry, with the id (`slot`, `n`).
+    """
 
     epoch: int
     number: int
     slot: int
     n: int
     reason: str
+    """The cause of the refusal."""
 
 
 UpFrame = Hello | Ack | Data | TopicData | Ping | Detach | Leave | Seen | Heard | LiveData | Fragment | LiveFlow

@@ -1,4 +1,4 @@
-"""What a sponsor keeps of its invitations over restarts."""
+"""The invitations that a sponsor stores durably, and the writes that change them."""
 
 from __future__ import annotations
 
@@ -7,36 +7,38 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True, frozen=True)
 class Newcomer:
-    """Who has used an invitation."""
+    """The identity of the joining station that has used an invitation."""
 
     generation: int
+    """The random number that identifies its data directory."""
     key: str
-    """CURVE public key for the links between stations, Z85."""
+    """Its CURVE public key for station links, in Z85."""
 
 
 @dataclass(slots=True, frozen=True)
 class Invitation:
-    """One token that was given out; its secret half is in the token alone."""
+    """The sponsor's record of an invitation token. The secret key is only in the token."""
 
     key: str
-    """CURVE public key of the one-time pair, Z85: names the invitation."""
+    """The one-time CURVE public key, in Z85. It identifies the invitation."""
     slot: int
-    """Proposed in the token: no other open invitation of this sponsor proposes it."""
+    """The slot that the token proposes. No other open invitation of this sponsor proposes it."""
     expires: int
-    """UTC microseconds."""
+    """The end of validity, in UTC microseconds."""
     used_by: Newcomer | None = None
+    """The station that has used the invitation, or None."""
 
 
 @dataclass(slots=True, frozen=True)
 class PutInvitation:
-    """Insert an invitation, or note who has used it."""
+    """Insert an invitation, or replace it to record its use."""
 
     invitation: Invitation
 
 
 @dataclass(slots=True, frozen=True)
 class DropInvitation:
-    """The invitation is over: nobody comes in with its key any more."""
+    """Delete an invitation, so that its key is not accepted again."""
 
     key: str
 
@@ -46,7 +48,7 @@ InvitationWrite = PutInvitation | DropInvitation
 
 @dataclass(slots=True)
 class InvitationImage:
-    """All invitations that are not over, by key. `apply` is the reference meaning of every write."""
+    """The stored invitations, by key. `apply` defines the meaning of every write."""
 
     invitations: dict[str, Invitation] = field(default_factory=dict)
 

@@ -1,6 +1,6 @@
-"""Frames between a newcomer and its sponsor, the member station that has invited it (composition.md section 7).
+"""Frames between a joining station and its sponsor, the member that invited it (docs/internals/membership.md).
 
-They travel on a connection under the one-time key of an invitation, on which no other frame counts.
+Their connection is authenticated by the invitation's one-time key and accepts no other frames.
 """
 
 from __future__ import annotations
@@ -12,43 +12,48 @@ from roamcast.middleware.model.config_records import Entry
 
 @dataclass(slots=True, frozen=True)
 class Join:
-    """Count me in. Repeated until Joined comes; every answer to the same newcomer is the same."""
+    """Joining station to sponsor: the idempotent request for admission, repeated until `Joined` arrives."""
 
     version: tuple[int, int]
+    """The joining station's version of the station link."""
     id: str
+    """The requested station id."""
     generation: int
-    """Of the newcomer's directory: with `key` it tells a repetition from another newcomer."""
+    """The random number of the data directory. With `key`, it distinguishes a retry from another station."""
     hosts: str
-    """Endpoint at which hosts reach it."""
+    """The endpoint at which hosts reach the station."""
     stations: str
-    """Endpoint at which stations reach it."""
+    """The endpoint at which peers reach the station."""
     key: str
-    """CURVE public key for the links between stations, Z85."""
+    """The CURVE public key for station links, in Z85."""
     host_key: str
-    """CURVE public key for hosts, Z85."""
+    """The CURVE public key for host links, in Z85."""
     signing_key: str
-    """Ed25519 public key, hexadecimal."""
+    """The Ed25519 public key, in hexadecimal."""
 
 
 @dataclass(slots=True, frozen=True)
 class Joined:
-    """You are counted in: the membership, and that the invitation is used, are durable."""
+    """Sponsor to joining station: the admission, sent once the membership and the use of the invitation are durable."""
 
     slot: int
-    """Given to this generation for ever; it may differ from the one that the token proposes."""
+    """The station's permanent slot. It can differ from the slot that the token proposed."""
     group: str
+    """The group's name."""
     entries: tuple[Entry, ...]
-    """Of every station that is or was a member, the newcomer and the sponsor among them."""
+    """The configuration records of all current and former members, including the joining station."""
 
 
 @dataclass(slots=True, frozen=True)
 class JoinRefused:
-    """Not counted in: for good, or (`wait`) not yet, and the newcomer asks again in a few seconds."""
+    """Sponsor to joining station: the station has not been admitted."""
 
     code: str
+    """The reason code."""
     text: str
-    """For a person; of `wait` it names the station that has still to confirm the slot."""
+    """The explanation, for people. With `wait`, it names the station that has not confirmed the slot."""
     wait: bool
+    """True if the joining station should retry in a few seconds; False if the refusal is final."""
 
 
 JoinFrame = Join | Joined | JoinRefused

@@ -1,9 +1,11 @@
-"""What a message to one destination has to wait for there, and the lists of that for all destinations.
+"""The causal past of live messages: lists of the predecessors that a receiver must wait for.
 
-A list has entries (stamp, sender) and a horizon: the newest stamp that was ever cut from it. Entries are newer than
-the horizon; they are kept in ascending order. Lists of several destinations are the same unless somebody has sent to a
-part of the group: `Lists` holds one list for all, `rest`, and those that differ. A broadcast carries that one list.
-Source: paper 003 section 3.2 (CB); delta-causal.md D1, D5, D7, B.b.
+Each destination has a list (CB in Yoshimoto et al., section 3.2) of message ids in ascending order. A list has a
+limited length, so it also has a *horizon*: the newest timestamp that was cut from it. All entries are newer than the
+horizon. A receiver waits until each entry is delivered or expired, and until the horizon has expired.
+
+The lists of all destinations are equal unless a message was sent to part of the group, so `Lists` stores one common
+list and the exceptions. A broadcast carries only the common list.
 """
 
 from __future__ import annotations
@@ -13,15 +15,16 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 Id = tuple[int, int]
-"""(stamp, sender): the name of a message, and its place in the order of stamps."""
+"""(timestamp, sender's slot): a live message's id, which is also its sort key."""
 
 
 class Past(NamedTuple):
-    """CB[k] and H[k] of one destination k."""
+    """The list of one destination."""
 
     entries: tuple[Id, ...] = ()
+    """The ids of the predecessors, ascending."""
     horizon: int = 0
-    """0: nothing was cut that is not over."""
+    """The newest timestamp cut from the list; 0 if everything that was cut has expired."""
 
 
 NOTHING = Past()
@@ -29,24 +32,24 @@ NOTHING = Past()
 
 @dataclass(frozen=True, slots=True)
 class Lists:
-    """CB and H of all destinations. Never changed, so stations and messages may share them."""
+    """The lists of all destinations. It is immutable, so stations and messages can share one object."""
 
     rest: Past = NOTHING
-    """Of every destination that `each` does not name, also of those that join later."""
+    """The list of every destination that is not in `each`, including those that join later."""
     each: Mapping[int, Past] = field(default_factory=dict)
-    """Ascending; none of them equals `rest`."""
+    """The lists that differ from `rest`, by ascending slot."""
 
     def of(self, destination: int) -> Past:
-        """The list of one destination."""
+        """Return the list of one destination."""
         return self.each.get(destination, self.rest)
 
     @property
     def size(self) -> int:
-        """Entries that a tag of these lists carries; horizons, one a list at most, are not counted."""
+        """The total number of entries. The horizons, at most one per list, are not counted."""
         return len(self.rest.entries) + sum(len(past.entries) for past in self.each.values())
 
     def without(self, before: int) -> Lists:
-        """Without what has a stamp below `before`: it is over. The same object if there is nothing of that."""
+        """Return the lists without timestamps below `before`; this same object if there are none."""
         rest = _without(self.rest, before)
         each = {slot: _without(past, before) for slot, past in self.each.items()}
         is_same = rest is self.rest and all(past is self.each[slot] for slot, past in each.items())
@@ -54,7 +57,7 @@ class Lists:
 
 
 def lists_of(rest: Past, each: Mapping[int, Past]) -> Lists:
-    """Lists in their one form: what equals `rest` is not named."""
+    """Return `Lists` in canonical form: sorted by slot, and without lists that equal `rest`."""
     return Lists(rest, {destination: past for destination, past in sorted(each.items()) if past != rest})
 
 
@@ -66,35 +69,43 @@ def _without(past: Past, before: int) -> Past:
 
 
 class HorizonRule:
-    """Keyed lists, replaced when a message is sent to their destination; what is cut leaves its stamp behind."""
+    """The list rule that stations use: one entry per sender, and a horizon for whatever is cut.
+
+    Args:
+        entries_max: the longest list (MAX_CB); None for no limit.
+    """
 
     def __init__(self, entries_max: int | None) -> None:
         self._entries_max = entries_max
 
     def sent(self, past: Past, message: Id) -> Past:
-        """The list of k once `message` was sent to k: it stands for all that it waits for itself."""
+        """Return a destination's list after `message` is sent there: the message implies all its predecessors."""
         return self._cut({message[1]: message[0]}, 0)
 
-    def joined(self, mine: Past, its: Past) -> Past:
-        """The list of k when all that `its` names is in the past too."""
-        return self._cut(_newest(mine, its), max(mine.horizon, its.horizon))
+    def joined(self, mine: Past, carried: Past) -> Past:
+        """Return the union of two lists for the same destination."""
+        return self._cut(_newest(mine, carried), max(mine.horizon, carried.horizon))
 
-    def delivered(self, mine: Past, its: Past, message: Id, addressed: bool) -> Past:
-        """The list of k when `message` is delivered at another destination. `its`: the list of k in its tag.
+    def delivered(self, mine: Past, carried: Past, message: Id, addressed: bool) -> Past:
+        """Return the list for another destination after `message` is delivered here.
 
-        If `message` is addressed to k too, it stands for all that it waits for there: its entries, older ones of the
-        same senders, and whatever is over before its horizon is.
+        Args:
+            mine: this station's list for that destination.
+            carried: the message's list for that destination.
+            message: the message's id.
+            addressed: whether the message also goes to that destination. It then replaces everything that it waits for
+                there: its entries, older messages of the same senders, and anything up to its horizon.
         """
         if not addressed:
-            return self.joined(mine, its)
-        theirs = _newest(its)
-        floor = its.horizon
+            return self.joined(mine, carried)
+        theirs = _newest(carried)
+        floor = carried.horizon
         newest = {sender: stamp for stamp, sender in mine.entries if stamp > max(theirs.get(sender, 0), floor)}
-        newest[message[1]] = max(message[0], newest.get(message[1], 0))  # it may be older, and unrelated
+        newest[message[1]] = max(message[0], newest.get(message[1], 0))  # `message` may be older, and concurrent
         return self._cut(newest, mine.horizon if mine.horizon > floor else 0)
 
     def awaited(self, past: Past) -> Past:
-        """What a message with this list waits for: every entry, and that the horizon is over."""
+        """Return what a message with this list must wait for: every entry, and the expiry of the horizon."""
         return past
 
     def _cut(self, newest: Mapping[int, int], horizon: int) -> Past:
@@ -107,29 +118,30 @@ class HorizonRule:
 
 
 class PaperRule:
-    """Every message is listed until it is over; a list as long as may be counts as cut (paper 003 section 3.2).
+    """The published list rule (Yoshimoto et al., section 3.2), which the simulator compares with `HorizonRule`.
 
-    What is cut is older than all that stays. So while it matters the list is full of what matters too, if entries
-    leave by age alone: nothing is replaced, nothing that is known to be delivered is taken out (delta-causal.md B.a).
+    Every message stays listed until it expires, and a full list is assumed to have been cut. Cut entries are older than
+    all remaining ones, so the list stays full for as long as a cut entry matters. That holds only if entries leave by
+    age alone, so this rule never replaces an entry or removes a delivered one.
     """
 
     def __init__(self, entries_max: int | None) -> None:
         self._entries_max = entries_max
 
     def sent(self, past: Past, message: Id) -> Past:
-        """The list of k once `message` was sent to k."""
+        """Return a destination's list after `message` is sent there."""
         return self._cut({*past.entries, message})
 
-    def joined(self, mine: Past, its: Past) -> Past:
-        """The list of k when all that `its` names is in the past too."""
-        return self._cut({*mine.entries, *its.entries})
+    def joined(self, mine: Past, carried: Past) -> Past:
+        """Return the union of two lists for the same destination."""
+        return self._cut({*mine.entries, *carried.entries})
 
-    def delivered(self, mine: Past, its: Past, message: Id, addressed: bool) -> Past:
-        """The list of k when `message` is delivered at another destination. `its`: the list of k in its tag."""
-        return self._cut({*mine.entries, *its.entries, *([message] if addressed else [])})
+    def delivered(self, mine: Past, carried: Past, message: Id, addressed: bool) -> Past:
+        """Return the list for another destination after `message` is delivered here; see `HorizonRule.delivered`."""
+        return self._cut({*mine.entries, *carried.entries, *([message] if addressed else [])})
 
     def awaited(self, past: Past) -> Past:
-        """What a message with this list waits for: every entry; if it is full, that the newest is over."""
+        """Return what a message must wait for: every entry or, if the list is full, the newest one's expiry."""
         is_full = self._entries_max is not None and len(past.entries) >= self._entries_max
         return Past((), past.entries[-1][0]) if is_full else past
 
@@ -139,7 +151,7 @@ class PaperRule:
 
 
 def _newest(*pasts: Past) -> dict[int, int]:
-    """Sender -> its newest stamp."""
+    """Return the newest timestamp of each sender."""
     newest: dict[int, int] = {}
     for past in pasts:
         for stamp, sender in past.entries:

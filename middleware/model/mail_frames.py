@@ -1,6 +1,7 @@
-"""Frames of station mail on the link between two stations; the core knows single mails and their acknowledgements.
+"""Frames of station mail on the station link.
 
-MailQuery and MailNone are the driver's: a station that is retired in order ends when nobody has mail for it any more.
+The core (`causal_unicast`) handles single `Mail` and `MailAcks` frames. The driver batches mail into `MailBatch`, and
+uses `MailQuery` and `MailNone` to delay a retirement until no peer has mail left for the retiring station.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from roamcast.middleware.model.mail_records import Mail, MailAcks
 
 @dataclass(slots=True, frozen=True)
 class MailBatch:
-    """Mails of the sender of this frame to its receiver, in the order in which they are to be taken."""
+    """Station mail from the station `src` to the station `dst`, in the order of processing."""
 
     src: int
     dst: int
@@ -21,12 +22,12 @@ class MailBatch:
 
 @dataclass(slots=True, frozen=True)
 class MailQuery:
-    """The sender is being retired: has the receiver mail for it?"""
+    """Retiring station to a peer: asks whether the peer has unacknowledged mail for it."""
 
 
 @dataclass(slots=True, frozen=True)
 class MailNone:
-    """Answer to MailQuery: there is none that was not acknowledged, and none is taken for that station any more."""
+    """The answer to `MailQuery`: all mail is acknowledged, and the sender accepts no more for the retiring station."""
 
 
 MailLinkFrame = MailBatch | MailAcks | MailQuery | MailNone

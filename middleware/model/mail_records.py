@@ -1,52 +1,60 @@
-"""What the causal unicast keeps and sends: mail with its header, durable writes, and the image that they make up."""
+"""Data types of station mail: messages and headers, durable writes, and the store image that they produce.
+
+The header follows Manabe et al., section 3.3: a vector V of send counts, and a set R of s-records.
+`causal_unicast.station` explains the protocol.
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 
 Key = tuple[int, int]
-"""Of an s-record: (sender, receiver)."""
+"""(sender, receiver): the key of an s-record."""
 MailId = tuple[int, int]
-"""(sender, its send number)."""
+"""(sender, send number)."""
 
 COUNT_MAX = (1 << 63) - 1
-OVERHEAD, PER_COUNT, PER_RECORD = 64, 16, 24
-"""Bytes that a mail is taken to cost beyond its body, and for each part of its header."""
+OVERHEAD = 64
+"""The bytes that each mail counts toward the limits, in addition to its body and header."""
+PER_COUNT = 16
+"""The bytes that each component of V counts."""
+PER_RECORD = 24
+"""The bytes that each s-record counts."""
 
 
 @dataclass(slots=True, frozen=True)
 class Mail:
-    """One unicast message with its header as it was when it was sent (paper 002, section 3.3)."""
+    """A message from the station `src` to the station `dst`. Its header is fixed when it is first sent."""
 
     src: int
     dst: int
     vector: tuple[tuple[int, int], ...]
-    """V(m): (slot, number of unicasts it has sent in this one's past), ascending by slot; absent = 0."""
+    """V: (slot, number of mails that slot has sent in this mail's causal past), ascending. Zeros are omitted."""
     records: tuple[tuple[int, int, int], ...]
-    """R(m): (sender, receiver, send number), ascending; at most one for each pair."""
+    """R: the s-records (sender, receiver, send number), ascending, with at most one per pair."""
     body: bytes
 
     @property
     def number(self) -> int:
-        """Its place among all that its sender has sent, to anybody; 0 in a header that makes no sense."""
+        """The send number, which counts the sender's mail to all stations; 0 if the header is malformed."""
         return next((count for slot, count in self.vector if slot == self.src), 0)
 
     @property
     def id(self) -> MailId:
-        """(sender, number)."""
+        """(sender, send number)."""
         return (self.src, self.number)
 
     @property
     def size(self) -> int:
-        """Bytes for all limits."""
+        """The bytes that this mail counts toward the limits."""
         return OVERHEAD + PER_COUNT * len(self.vector) + PER_RECORD * len(self.records) + len(self.body)
 
 
 @dataclass(slots=True, frozen=True)
 class MailAcks:
-    """Mail of the receiver of this frame that is durable here, by its numbers.
+    """Receiver to sender: the send numbers of mail that is durable at the receiver.
 
-    They are listed: links are not FIFO, and a number counts what was sent to anybody.
+    The acknowledgement is not cumulative, because links can reorder and the numbers also count mail to other stations.
     """
 
     numbers: tuple[int, ...]
@@ -57,22 +65,25 @@ MailFrame = Mail | MailAcks
 
 @dataclass(slots=True, frozen=True)
 class InboxItem:
-    """A mail that was delivered here; positions are 1, 2, ... in the order of delivery."""
+    """Mail that has been delivered at this station and awaits the application."""
 
     position: int
+    """The index in the order of delivery, from 1."""
     src: int
+    """The sender's slot."""
     number: int
+    """The send number."""
     body: bytes
 
     @property
     def size(self) -> int:
-        """Bytes for the limit of the inbox."""
+        """The bytes that this mail counts toward the inbox limit."""
         return OVERHEAD + len(self.body)
 
 
 @dataclass(slots=True, frozen=True)
 class PutCount:
-    """V[slot] is `count` now; of the own slot, the number of the newest own mail."""
+    """Set V[slot] to `count`. For this station's own slot, that is the number of its newest mail."""
 
     slot: int
     count: int
@@ -80,7 +91,7 @@ class PutCount:
 
 @dataclass(slots=True, frozen=True)
 class PutSRecord:
-    """R[sender, receiver] is `number` now."""
+    """Set the s-record of (sender, receiver) to `number`."""
 
     sender: int
     receiver: int
@@ -89,7 +100,7 @@ class PutSRecord:
 
 @dataclass(slots=True, frozen=True)
 class DropSRecord:
-    """R has no record of this pair any more."""
+    """Delete the s-record of (sender, receiver)."""
 
     sender: int
     receiver: int
@@ -97,14 +108,14 @@ class DropSRecord:
 
 @dataclass(slots=True, frozen=True)
 class PutOutgoing:
-    """An own mail that its addressee has not acknowledged yet."""
+    """Store outgoing mail until its receiver acknowledges it."""
 
     mail: Mail
 
 
 @dataclass(slots=True, frozen=True)
 class DropOutgoing:
-    """`peer` has acknowledged these; the highest of them is remembered."""
+    """Delete the outgoing mail that `peer` has acknowledged, and record the highest of the `numbers`."""
 
     peer: int
     numbers: tuple[int, ...]
@@ -112,14 +123,14 @@ class DropOutgoing:
 
 @dataclass(slots=True, frozen=True)
 class PutHeldMail:
-    """A mail waits here for what comes before it."""
+    """Store incoming mail that waits for its causal predecessors."""
 
     mail: Mail
 
 
 @dataclass(slots=True, frozen=True)
 class DropHeldMail:
-    """It waits no more: it is in the inbox."""
+    """Delete held mail, because it moves to the inbox."""
 
     src: int
     number: int
@@ -127,21 +138,21 @@ class DropHeldMail:
 
 @dataclass(slots=True, frozen=True)
 class PutInbox:
-    """A mail was delivered here."""
+    """Append delivered mail to the inbox."""
 
     item: InboxItem
 
 
 @dataclass(slots=True, frozen=True)
 class DropInbox:
-    """The application has taken everything up to this position."""
+    """Delete the inbox up to and including position `upto`, because the application has consumed it."""
 
     upto: int
 
 
 @dataclass(slots=True, frozen=True)
 class PutRetired:
-    """The station has ended: records from and to it and mail to it go, and never come back."""
+    """Mark the station `slot` as removed for good, and delete its s-records and the mail addressed to it."""
 
     slot: int
 
@@ -162,23 +173,26 @@ MailWrite = (
 
 @dataclass(slots=True)
 class MailImage:
-    """Everything durable of the causal unicast at one station. `apply` is the reference meaning of every write."""
+    """The durable state of station mail at one station. `apply` defines the meaning of every write."""
 
     counts: dict[int, int] = field(default_factory=dict)
-    """V."""
+    """The vector V, by slot."""
     records: dict[Key, int] = field(default_factory=dict)
-    """R."""
+    """The s-records R."""
     outgoing: dict[int, dict[int, Mail]] = field(default_factory=dict)
-    """Addressee -> number -> mail, numbers ascending."""
+    """Unacknowledged mail, by receiver and then by ascending send number."""
     held: dict[MailId, Mail] = field(default_factory=dict)
+    """Incoming mail that waits for its causal predecessors."""
     inbox: dict[int, InboxItem] = field(default_factory=dict)
-    """By position, ascending."""
+    """Delivered mail that the application has not consumed, by ascending position."""
     inbox_last: int = 0
-    """Highest position ever given."""
+    """The highest position ever assigned."""
     inbox_taken: int = 0
+    """The position up to which the application has consumed the inbox."""
     acknowledged: dict[int, int] = field(default_factory=dict)
-    """Addressee -> highest own number that it has acknowledged."""
+    """The highest send number that each receiver has acknowledged."""
     retired: set[int] = field(default_factory=set)
+    """The slots of removed stations."""
 
     def apply(self, write: MailWrite) -> None:
         """Apply one write."""
@@ -213,9 +227,15 @@ class MailImage:
                     del self.records[key]
 
     def copy(self) -> MailImage:
-        """A copy that shares only immutable parts."""
+        """Return a copy that shares only immutable objects with this image."""
         return MailImage(
-            dict(self.counts), dict(self.records), {peer: dict(mails) for peer, mails in self.outgoing.items()},
-            dict(self.held), dict(self.inbox), self.inbox_last, self.inbox_taken, dict(self.acknowledged),
-            set(self.retired),
-        )  # fmt: skip
+            counts=dict(self.counts),
+            records=dict(self.records),
+            outgoing={peer: dict(mails) for peer, mails in self.outgoing.items()},
+            held=dict(self.held),
+            inbox=dict(self.inbox),
+            inbox_last=self.inbox_last,
+            inbox_taken=self.inbox_taken,
+            acknowledged=dict(self.acknowledged),
+            retired=set(self.retired),
+        )

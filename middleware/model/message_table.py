@@ -1,7 +1,7 @@
-"""The one message table of a station: rows by origin, the log by position, and who is owed what.
+"""A station's log entries in memory, indexed by origin, by position and by audience.
 
-Source: overview section 6. Rows of an origin are dense: floor < n <= stored. The log holds the delivered rows that are
-not dropped yet; positions of dropped rows are holes. Nothing here decides; it answers in O(log rows).
+The entries of each origin are contiguous: floor < n <= stored. The *log* is the sequence of delivered entries; garbage
+collection leaves holes in it. The table makes no protocol decisions, and its searches take O(log entries).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _position = attrgetter("position")
 
 
 class OriginRows:
-    """The rows of one origin: n = floor+1 .. stored, the first of them delivered."""
+    """The entries floor + 1 to `stored` of one stream. Those up to `delivered` have a position."""
 
     __slots__ = ("delivered", "floor", "rows")
 
@@ -29,27 +29,36 @@ class OriginRows:
 
     @property
     def stored(self) -> int:
-        """Highest number accepted."""
+        """The highest number stored."""
         return self.floor + len(self.rows)
 
     def get(self, n: int) -> Row | None:
-        """The row n, or None if it is dropped or not stored."""
+        """Return entry `n`, or None if it is garbage-collected or not stored yet."""
         index = n - self.floor - 1
         return self.rows[index] if 0 <= index < len(self.rows) else None
 
     def delivered_at(self, position: int) -> int:
-        """Highest n of this origin with a position <= `position` (floor if all such rows are dropped)."""
+        """Return the highest number delivered at or before `position`; at least `floor`."""
         return self.floor + bisect_right(self.rows, position, hi=self.delivered - self.floor, key=_position)
 
 
 class MessageTable:
-    """Rows, log and audience indexes of one station."""
+    """The log entries of one station, with the log and its audience indexes.
+
+    Args:
+        members: the slots of all current and former members.
+        image: the stored state to load. The table takes over its `Row` objects.
+
+    Raises:
+        InvariantError: the image has an unknown slot or a gap in a stream.
+    """
 
     def __init__(self, members: Sequence[int], image: DurableState) -> None:
         self.width = max(members) + 1
+        """The length of all vectors: the highest slot + 1."""
         self.origins = [OriginRows(0, 0) for _ in range(self.width)]
         for slot, stream in sorted(image.streams.items()):
-            ensure(slot < self.width, f"the store knows slot {slot}, the configuration does not")
+            ensure(slot < self.width, f"the store has slot {slot}, which is not in the configuration")
             self.origins[slot] = OriginRows(stream.floor, stream.delivered)
         for slot, n in sorted(image.rows):
             origin = self.origins[slot]
@@ -61,17 +70,19 @@ class MessageTable:
         self._log_first = 1
         self._log: list[Row | None] = []
         self._bytes = [0]
-        """Cumulative item bytes of the log: _bytes[i+1] - _bytes[i] belongs to _log[i]."""
+        """Cumulative payload sizes: `_bytes[i + 1] - _bytes[i]` is the size of `_log[i]`."""
         self._to_all: list[int] = []
+        """The positions of broadcasts. All audience indexes hold ascending positions."""
         self._to_host: dict[int, list[int]] = {}
         self._to_topic: dict[int, list[int]] = {}
         self._to_topics: list[int] = []
-        """To any topic."""
+        """The positions of messages on any topic."""
         self._changes: dict[int, list[int]] = {}
-        """By host: its subscriptions, and the ends of them."""
+        """The positions of each host's subscription changes."""
         self.rows_total = sum(len(origin.rows) for origin in self.origins)
         self.bytes_total = sum(row.held for origin in self.origins for row in origin.rows)
         self.lean_total = sum(row.lean for origin in self.origins for row in origin.rows)
+        """The number of header-only entries."""
         placed = sorted((row for o in self.origins for row in o.rows if row.position is not None), key=_position)
         self._log_first = _position(placed[0]) if placed else self.last_position + 1
         self._log = [None] * (self.last_position + 1 - self._log_first)
@@ -81,15 +92,15 @@ class MessageTable:
         for logged in self._log:
             self._bytes.append(self._bytes[-1] + (logged.size if logged else 0))
 
-    # ---- growth ----
+    # ---- updates ----
 
     def widen(self, width: int) -> None:
-        """There are slots up to width - 1 now."""
+        """Add empty streams for the slots below `width`."""
         self.origins += [OriginRows(0, 0) for _ in range(width - self.width)]
         self.width = max(self.width, width)
 
     def append(self, row: Row) -> None:
-        """A row was accepted: the next of its origin."""
+        """Store the next entry of a stream, without delivering it."""
         origin = self.origins[row.slot]
         ensure(row.n == origin.stored + 1, f"row ({row.slot}, {row.n}) follows {origin.stored}")
         origin.rows.append(row)
@@ -98,14 +109,14 @@ class MessageTable:
         self.lean_total += row.lean
 
     def fill(self, row: Row, item: bytes) -> None:
-        """The item of a lean row has come."""
+        """Add the payload to a header-only entry."""
         ensure(row.lean and len(item) == row.size, f"item of {len(item)} bytes for row ({row.slot}, {row.n})")
         row.item, row.lean = item, False
         self.bytes_total += row.size
         self.lean_total -= 1
 
     def place(self, row: Row) -> int:
-        """A stored row is delivered: it takes the next position, which is returned."""
+        """Deliver a stored entry: append it to the log and return its position."""
         origin = self.origins[row.slot]
         ensure(row.n == origin.delivered + 1 and row.position is None, f"({row.slot}, {row.n}) is not the next")
         origin.delivered = row.n
@@ -128,7 +139,7 @@ class MessageTable:
             self._changes.setdefault(row.host, []).append(_position(row))
 
     def drop(self, slot: int, floor: int) -> None:
-        """Rows of `slot` with n <= floor go; all of them are delivered."""
+        """Delete the entries of the stream `slot` up to `floor`. All of them must be delivered."""
         origin = self.origins[slot]
         ensure(floor <= origin.delivered, f"collection of ({slot}, {floor}) beyond {origin.delivered}")
         for row in origin.rows[: max(0, floor - origin.floor)]:
@@ -140,7 +151,7 @@ class MessageTable:
         origin.floor = max(origin.floor, floor)
 
     def trim(self) -> None:
-        """After drops: forget the holes at the head of the log and the audience entries before it."""
+        """Remove the holes at the start of the log, and their index entries. Call this after `drop`."""
         holes = 0
         while holes < len(self._log) and self._log[holes] is None:
             holes += 1
@@ -159,40 +170,40 @@ class MessageTable:
                 if not positions:
                     del index[key]
 
-    # ---- questions ----
+    # ---- queries ----
 
-    def vector(self, what: str) -> list[int]:
-        """One counter per slot: 'stored', 'delivered' or 'floor'."""
-        return [getattr(origin, what) for origin in self.origins]
+    def vector(self, counter: str) -> list[int]:
+        """Return one counter of every stream, by slot. `counter` is 'stored', 'delivered' or 'floor'."""
+        return [getattr(origin, counter) for origin in self.origins]
 
     def vector_at(self, position: int) -> Vector:
-        """DELIV as it was when `position` was the last one (never below the floor)."""
+        """Return the DELIV vector as it was when the log ended at `position`; at least the floors."""
         if position >= self.last_position:
             return tuple(origin.delivered for origin in self.origins)
         return tuple(origin.delivered_at(position) for origin in self.origins)
 
     @property
     def first_logged(self) -> int:
-        """Lowest position that the log still covers."""
+        """The lowest position that the log still covers."""
         return self._log_first
 
     def row_at(self, position: int) -> Row | None:
-        """The row at a position of the log; None if dropped or not there yet."""
+        """Return the entry at `position`, or None if it is garbage-collected or beyond the end of the log."""
         index = position - self._log_first
         return self._log[index] if 0 <= index < len(self._log) else None
 
     def rows(self, slot: int, first: int, last: int) -> list[Row]:
-        """The stored rows first..last of an origin that are still here."""
+        """Return those of the entries `first` to `last`, inclusive, of the stream `slot` that are in the table."""
         origin = self.origins[slot]
         return origin.rows[max(0, first - origin.floor - 1) : max(0, last - origin.floor)]
 
     def waiting(self) -> Iterator[Row]:
-        """Rows that are stored and not delivered, by origin."""
+        """Yield the entries that are stored but not delivered, stream by stream."""
         for slot, origin in enumerate(self.origins):
             yield from self.rows(slot, origin.delivered + 1, origin.stored)
 
     def first_position_beyond(self, base: Vector) -> int:
-        """Lowest position of a logged row that `base` does not cover; last position + 1 if none."""
+        """Return the lowest position that `base` does not cover; `last_position` + 1 if it covers the log."""
         lowest = self.last_position + 1
         for slot, origin in enumerate(self.origins):
             n = max(entry(base, slot), origin.floor) + 1
@@ -201,16 +212,16 @@ class MessageTable:
         return lowest
 
     def broadcasts(self, after: int, upto: int) -> list[tuple[int, Row]]:
-        """(position, row) of the broadcasts to all in (after, upto]."""
+        """Return (position, entry) of the broadcasts in (after, upto]."""
         low, high = bisect_right(self._to_all, after), bisect_right(self._to_all, upto)
         return [(p, row) for p in self._to_all[low:high] if (row := self.row_at(p)) is not None]
 
     def changes(self, host: int) -> Sequence[int]:
-        """Positions of the subscriptions of `host`, whatever its incarnation, and of their ends."""
+        """Return the positions of the subscription changes of `host`, in any incarnation."""
         return self._changes.get(host, ())
 
     def on_topic(self, topic: int, after: int, upto: int) -> Iterator[tuple[int, Row]]:
-        """(position, row) of the messages on a topic in (after, upto]."""
+        """Yield (position, entry) of the messages on `topic` in (after, upto]."""
         positions = self._to_topic.get(topic, ())
         for index in range(bisect_right(positions, after), bisect_right(positions, upto)):
             row = self.row_at(positions[index])
@@ -218,22 +229,25 @@ class MessageTable:
                 yield positions[index], row
 
     def on_any_topic(self, after: int) -> Iterator[tuple[int, Row]]:
-        """(position, row) of the messages on topics, whichever, behind `after`."""
+        """Yield (position, entry) of the messages on any topic after position `after`."""
         for index in range(bisect_right(self._to_topics, after), len(self._to_topics)):
             row = self.row_at(self._to_topics[index])
             if row is not None:
                 yield self._to_topics[index], row
 
     def spoken_behind(self, after: int) -> int:
-        """How many messages on topics there are behind `after`."""
+        """Return the number of messages on any topic after position `after`."""
         return len(self._to_topics) - bisect_right(self._to_topics, after)
 
     def is_spoken_on(self, topic: int) -> bool:
-        """Whether there are messages on the topic in the log."""
+        """Return whether the log contains messages on `topic`."""
         return topic in self._to_topic
 
     def owed(self, host: int, base: Vector, after: int) -> Iterator[tuple[int, Row]]:
-        """(position, row) behind `after`, in order, that `base` does not cover: broadcasts, and mail to `host`."""
+        """Yield (position, entry) of the broadcasts and direct messages that are pending for `host`, in log order.
+
+        An entry is pending if it lies after position `after` and `base` does not cover it.
+        """
         after = max(after, self.first_position_beyond(base) - 1)
         to_all, to_host = self._to_all, self._to_host.get(host, [])
         i, j = bisect_right(to_all, after), bisect_right(to_host, after)
@@ -249,7 +263,7 @@ class MessageTable:
                 yield position, row
 
     def lean_mail(self, host: int, base: Vector, after: int) -> Iterator[tuple[int, Row]]:
-        """(position, row) behind `after`, in order, that `base` does not cover: mail to `host` without its item."""
+        """Yield (position, entry) of the header-only direct messages that are pending for `host`, in log order."""
         positions = self._to_host.get(host, ()) if self.lean_total else ()
         for index in range(bisect_right(positions, after), len(positions)):
             row = self.row_at(positions[index])
@@ -257,7 +271,7 @@ class MessageTable:
                 yield positions[index], row
 
     def owed_count(self, host: int, after: int, upto: int) -> int:
-        """How many broadcasts and mails to `host` there are in (after, upto] (whatever it has already)."""
+        """Return the number of broadcasts and direct messages to `host` in (after, upto], received or not."""
         to_host = self._to_host.get(host, ())
         return (
             bisect_right(self._to_all, upto)
@@ -267,7 +281,7 @@ class MessageTable:
         )
 
     def bytes_between(self, after: int, upto: int) -> int:
-        """Item bytes of the log in (after, upto], whoever is owed them."""
+        """Return the payload bytes of all entries in (after, upto], whatever their audience."""
         low = max(0, min(after + 1 - self._log_first, len(self._log)))
         high = max(low, min(upto + 1 - self._log_first, len(self._log)))
         return self._bytes[high] - self._bytes[low]

@@ -16,6 +16,7 @@ class PeerTiming:
 
     def __init__(self) -> None:
         self.round_trips: Mapping[int, int] = {}
+        """The measured round trip to each linked peer."""
         self.transfer_at: dict[int, int] = {}
         """When bulk data last arrived from each peer."""
 

@@ -1,11 +1,11 @@
-"""The one record a message has at a station: the row of the message table.
+"""Log entries, their payloads, and vectors indexed by slot.
 
-A row is at once the PDU of the FIFO broadcast, the entry of the delivery log and the source of every
-replay (overview section 6). Rows of origin k are numbered 1, 2, ...; (k, n) names a message everywhere.
+A log entry (`Row`) is a station's only record of a message. It is the unit of the FIFO broadcast, the element of the
+causal order, and the source of every replay. The entries that originate at one station form its *stream* and are
+numbered 1, 2, ..., so (slot, n) identifies a message throughout the group.
 
-Vectors with one counter per station slot, as plain tuples and lists indexed by slot.
-
-A missing tail counts as 0, so vectors of different length compare and merge.
+A vector has one counter per slot. Missing trailing counters are 0, so vectors of different lengths can be compared and
+merged.
 """
 
 from __future__ import annotations
@@ -17,40 +17,41 @@ from itertools import zip_longest
 from typing import ClassVar
 
 HostId = tuple[int, int]
-"""A mobile host: (number, incarnation). Number: slot << 32 | counter; incarnation: 64 random bits, 0 = not bound."""
+"""(host number, incarnation). The host number is `enrolling slot << 32 | counter`. The incarnation is 64 random bits,
+or 0 before the host's first attach."""
 
 MessageId = tuple[int, int]
-"""(origin slot, number in the origin's stream)."""
+"""(slot of the origin station, number in its stream)."""
 
 COUNTER_MAX = (1 << 40) - 1
-"""Number of a row in its stream: with the slot above it, it is the store's integer key."""
+"""The highest number in a stream. The store packs slot and number into one integer key."""
 
 CLOCK_MAX = (1 << 63) - 1
-"""Of a hybrid clock, microseconds."""
+"""The highest value of a hybrid clock, in microseconds."""
 
 Vector = tuple[int, ...]
-"""One counter per slot, indexed by slot; entry k means "everything of k up to and including". Missing tail = 0."""
+"""One counter per slot. The counter n at index k covers the entries 1 to n of stream k."""
 
 
 class Kind(IntEnum):
-    """What a row is; it fixes the audience."""
+    """The type of a log entry, which determines its audience. The values are part of the wire and store formats."""
 
-    BROADCAST = 0  # audience: every member host
-    MAIL = 1  # audience: the host `addressee`
-    REFUSED = 2  # audience: the sender; its own number was refused (unknown, revoked or gone addressee)
-    ENROL = 3  # audience: nobody; host `host` is a member from here
-    BIND = 4  # audience: nobody; the enrolled record of `host` belongs to `incarnation`
-    JOIN = 5  # audience: nobody; a new `incarnation` of `host` has joined
-    LEAVE = 6  # audience: nobody; `host` left for good
-    EXPIRE = 7  # audience: nobody; custody of (`host`, `incarnation`) expired
-    TOPIC = 8  # audience: who is subscribed to topic `addressee` in its place of the order
-    RETAINED = 9  # the same; it is the topic's last value
-    CLEAR = 10  # the same; the topic has no last value from here
-    SUB = 11  # audience: the sender; it is subscribed to topic `addressee` from here
-    UNSUB = 12  # audience: the sender; it is not subscribed to topic `addressee` any more
-    NOSUB = 13  # audience: the sender; as UNSUB, since its subscription was refused
-    ONLINE = 14  # audience: subscribers of the presence of `host`; it is attached, by attempt `number`
-    OFFLINE = 15  # the same; it is away since attempt `number`
+    BROADCAST = 0  # to every host
+    MAIL = 1  # a direct message to the host `addressee`
+    REFUSED = 2  # to the sender: its message was refused, e.g. because the recipient is unknown, revoked or has left
+    ENROL = 3  # to nobody: `host` becomes a member
+    BIND = 4  # to nobody: the record created by enrolment is bound to `incarnation`
+    JOIN = 5  # to nobody: a new `incarnation` of `host` has joined
+    LEAVE = 6  # to nobody: `host` has left for good
+    EXPIRE = 7  # to nobody: custody of (`host`, `incarnation`) has expired
+    TOPIC = 8  # to the hosts that are subscribed to topic `addressee` at this point of the order
+    RETAINED = 9  # like TOPIC, and becomes the topic's retained message
+    CLEAR = 10  # like TOPIC, and clears the topic's retained message
+    SUB = 11  # to the sender: its subscription to topic `addressee` begins here
+    UNSUB = 12  # to the sender: its subscription to topic `addressee` ends here
+    NOSUB = 13  # like UNSUB, because the subscription was refused
+    ONLINE = 14  # to the subscribers of the presence of `host`: it has attached with epoch `number`
+    OFFLINE = 15  # like ONLINE: the host has been away since epoch `number`
 
 
 CONTROL_KINDS = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE, Kind.EXPIRE})
@@ -58,133 +59,139 @@ TOPIC_KINDS = frozenset({Kind.TOPIC, Kind.RETAINED, Kind.CLEAR})
 SUBSCRIPTION_KINDS = frozenset({Kind.SUB, Kind.UNSUB, Kind.NOSUB})
 PRESENCE_KINDS = frozenset({Kind.ONLINE, Kind.OFFLINE})
 VALUE_KINDS = frozenset({Kind.RETAINED}) | PRESENCE_KINDS
-"""What may be the last value of a topic."""
+"""The kinds that can become a topic's retained message."""
 STATION_KINDS = CONTROL_KINDS | PRESENCE_KINDS
-"""Rows that a station enters of itself: `number` is none of the host's own numbers."""
+"""The kinds that a station creates itself. Their `number` is not a host's sequence number."""
 
 PRESENCE = 1 << 62
-"""Topic number of the presence of host h: PRESENCE | h. Topics that people have made have smaller numbers."""
+"""The presence topic of host h has the number `PRESENCE | h`. Configured topics have smaller numbers."""
 
 
 @dataclass(slots=True, frozen=True)
 class Steps:
-    """What a row on its way says above row n-1 of the same origin."""
+    """The timestamps of an entry in transit, as deltas from the previous entry of its stream."""
 
     clock: int
-    """By how much its hybrid clock is higher, from 1; 0: `Row.hlc` says it."""
+    """The increase of the hybrid clock; 0 if `Row.hlc` holds the absolute value."""
     entries: tuple[tuple[int, int], ...]
-    """(slot, step): by how much the entry of S is higher, from 1. `Row.stamp` has the other entries that changed."""
+    """(slot, increase) pairs of the vector timestamp, each at least 1. `Row.stamp` holds the other changes."""
 
 
 @dataclass(slots=True)
 class Row:
-    """One message. Immutable but for `position` (set once), `item` (a driver may drop cached bytes) and `lean`.
+    """A log entry: one message or membership event.
 
-    One that came with `steps` gets its stamp and clock in values when its turn comes to be stored.
+    Only `position` (set once), `item` (a cache) and `lean` change after the entry is stored. An entry that arrives with
+    `steps` has them converted to absolute values just before it is stored.
     """
 
     slot: int
-    """Origin station."""
+    """The slot of the origin station."""
     n: int
-    """Number in the origin's stream, from 1."""
+    """The number in the origin's stream, from 1."""
     stamp: tuple[tuple[int, int], ...]
-    """S: (slot, value) of the entries changed against row n-1 of the same origin; the own entry, n, is left out."""
+    """The vector timestamp, as the (slot, value) pairs that differ from entry n - 1 of the same stream. The origin's
+    own component is always n and is omitted."""
     hlc: int
-    """Hybrid logical clock, microseconds UTC, of the origin when the row was made."""
+    """The origin's hybrid clock when it created the entry, in UTC microseconds."""
     kind: Kind
     host: int
-    """Sender's host number (for control rows: the host concerned); 0 if none."""
+    """The sender's host number, or the host that a control entry concerns; 0 for none."""
     incarnation: int
-    """Sender's incarnation (64 bits)."""
+    """That host's incarnation (64 bits)."""
     number: int
-    """Sender's own number of this message; for JOIN its order among the joins of its name; for presence the attempt."""
+    """The sender's sequence number. For JOIN, the incarnation's rank; for presence, the epoch."""
     taken: tuple[int, int]
-    """(e, c) of the sender's DATA: what it had been given when it sent. History for the audit. Presence: (order of its
-    incarnation among the joins of its name, 0)."""
+    """(epoch, cursor) of the sender's DATA: what it had received before sending. The audit derives causality from it.
+    For presence, (rank of the incarnation, 0)."""
     addressee: int
-    """Host number for MAIL and REFUSED; topic number for messages on topics, subscriptions, presence; else 0."""
+    """The host number for MAIL and REFUSED; the topic number for topics, subscriptions and presence; otherwise 0."""
     item: bytes | None
-    """The final encoded item for hosts (empty for control rows). None: dropped from memory, load from the store."""
+    """The payload: an encoded `Item`, exactly as hosts receive it. Empty for control entries. None if it is not in
+    memory and must be loaded from the store."""
     size: int
-    """len(item) in bytes."""
+    """The length of the payload in bytes."""
     position: int | None = None
-    """Place in this station's delivery order, from 1; None while it waits for its causal predecessors."""
+    """The index in this station's log, from 1; None while the entry waits for its causal predecessors."""
     lean: bool = False
-    """The item, of `size` bytes, is at other stations only: of mail to a host that was not expected here."""
+    """True for a header-only entry: a direct message whose payload is stored only at other stations."""
     steps: Steps | None = None
-    """Of a row on its way, which is in no table yet."""
+    """The delta-encoded timestamps of an entry in transit; None in the message table."""
 
     @property
     def held(self) -> int:
-        """Bytes of the item that are here, in memory or in the store."""
+        """The payload bytes that this station holds, in memory or in the store."""
         return 0 if self.lean else self.size
 
     @property
     def id(self) -> MessageId:
-        """(slot, n), the name of the message everywhere."""
+        """The message id, (slot, n)."""
         return (self.slot, self.n)
 
 
 @dataclass(slots=True, frozen=True)
 class SpoolItem:
-    """A message kept for an absent host, or as the last value of a topic, after its row may have been collected."""
+    """A spooled or retained message, which can outlive its log entry. The first four fields are as in `Row`."""
 
     slot: int
     n: int
     item: bytes | None
     size: int
     topic: int = 0
-    """Number of the topic for whose sake the host is owed it; 0: for no topic's."""
+    """The number of the topic through which the host receives the message; 0 for none."""
     sub: MessageId = (0, 0)
-    """The SUB under which it is."""
+    """The id of the SUB entry that subscribed the host to `topic`."""
     lean: ClassVar[bool] = False
 
 
 @dataclass(slots=True, frozen=True)
 class Item:
-    """What one entry of a MSG frame says to a host: the decoded form of `Row.item`."""
+    """A decoded payload (`Row.item`): one message as the agent receives it in a MSG frame."""
 
     slot: int
+    """With `n`, the message's id."""
     n: int
     sender: str
+    """The sending host's name."""
     incarnation32: int
-    """Low 32 bits of the sender's incarnation."""
+    """The low 32 bits of the sender's incarnation."""
     number: int
+    """As in `Row`."""
     kind: Kind
     body: bytes
     topic: str = ""
-    """Name of the topic, for kinds that have one."""
+    """The topic's name, for the kinds that have a topic."""
     hlc: int = 0
-    """Hybrid clock of the row, for these kinds: the largest (hlc, slot) on a topic is its newest, everywhere."""
+    """The entry's hybrid clock, for the same kinds. On a topic, the largest (hlc, slot) is the newest message."""
 
 
 def merged(a: Sequence[int], b: Sequence[int]) -> Vector:
-    """The entrywise maximum."""
+    """Return the componentwise maximum."""
     return tuple(x if x >= y else y for x, y in zip_longest(a, b, fillvalue=0))
 
 
 def raised(base: Vector, by: Vector) -> Vector:
-    """The entrywise maximum; `by` itself where it covers `base`, so that many records share one vector."""
+    """Return the componentwise maximum: `by` itself if it covers `base`, so that many records can share one tuple."""
     return by if covers(by, base) else merged(base, by)
 
 
 def minimum(a: Sequence[int], b: Sequence[int]) -> Vector:
-    """The entrywise minimum."""
+    """Return the componentwise minimum."""
     return tuple(x if x <= y else y for x, y in zip_longest(a, b, fillvalue=0))
 
 
 def covers(a: Sequence[int], b: Sequence[int]) -> bool:
-    """Whether a >= b in every entry."""
+    """Return whether `a` >= `b` in every component."""
     return all(x >= y for x, y in zip_longest(a, b, fillvalue=0))
 
 
 def entry(vector: Sequence[int], slot: int) -> int:
-    """The counter of `slot`."""
+    """Return the counter of `slot`; 0 if the vector is too short."""
     return vector[slot] if slot < len(vector) else 0
 
 
 def raise_to(vector: list[int], other: Sequence[int]) -> None:
-    """Merge `other` into `vector` in place; `vector` is at least as long."""
+    """Merge `other` into `vector` in place. `vector` must be at least as long as `other`."""
     for slot, value in enumerate(other):
         if value > vector[slot]:
             vector[slot] = value

@@ -1,10 +1,11 @@
-"""Settings of the station's cores: every limit and timer, in microseconds and bytes (overview section 10)."""
+"""Limits and timers of the station cores, and the time and size units of the package."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 MS = 1_000
+"""One millisecond. The cores measure all times in microseconds."""
 SECOND = 1_000_000
 DAY = 86_400 * SECOND
 MIB = 1 << 20
@@ -12,67 +13,102 @@ MIB = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """Immutable; a change arrives as the command `Configure`."""
+    """The settings of a station core. Durations are in microseconds, and sizes in bytes.
+
+    To change a setting, pass a new object to `StationCore.configure`. `mss_station.config.settings` lists the settings
+    that operators can change, with their ranges.
+    """
 
     window_entries: int = 512
-    """Entries sent to a host and not acknowledged, spool included."""
+    """The most entries, spooled ones included, that are sent to a host without an acknowledgement."""
     window_bytes: int = MIB
+    """The same limit in payload bytes."""
     frame_bytes: int = 48 << 10
-    """A MSG frame is cut here; a larger message travels alone."""
+    """The size at which a MSG frame is split. A larger message gets a frame of its own."""
     message_bytes_max: int = 256 << 10
+    """The largest message body that a host may send."""
     claims_tick: int = 20 * MS
+    """The shortest interval between two CLAIMS frames."""
     nack_timeout: int = 60 * MS
+    """The wait before missing entries are requested. It doubles with each unanswered request."""
     poll_timeout: int = 120 * MS
+    """The time without progress before lagging peers are asked for full CLAIMS. It doubles with each poll."""
     poll_timeout_max: int = 2 * SECOND
+    """The upper limit of both doubling timeouts."""
     copies: int = 1
-    """Stations that must have a message before its sender is told that it is stored, and before anybody is given it."""
+    """The number of stations that must store a message before it is acknowledged or delivered."""
     lean_bytes: int = 0
-    """Mail whose item has so many bytes goes whole only where its addressee probably is; 0: all goes everywhere. With
-    `copies` above 1 all goes everywhere too: a header is no copy."""
+    """The payload size from which a direct message goes in full only to the recipient's probable station, and as a
+    header to the others. 0 disables this, and so does `copies` above 1, because a header is not a copy."""
     pull_retry: int = 100 * MS
+    """The wait before a PULL is repeated. It doubles with each attempt."""
     pull_retry_max: int = 5 * SECOND
+    """The upper limit of that wait."""
     send_window: int = 1024
-    """W: own rows first sent while n - (lowest stored claim among live stations) <= W."""
+    """The most entries that are transmitted beyond the lowest acknowledgement among the live peers."""
     out_of_order_max: int = 1024
-    """W_ooo per origin."""
+    """The most entries per stream that are buffered after a gap."""
     nack_rows_max: int = 256
+    """The most entries in one DATA frame between stations, and so in the answer to one NACK."""
     nack_bytes_max: int = MIB
+    """The payload size at which such a frame, or the answer to a PULL, is split."""
     heartbeat: int = 5 * SECOND
+    """The interval between full CLAIMS frames."""
     down_after: int = 15 * SECOND
+    """The silence after which a peer counts as down."""
     topics_max: int = 1_000
-    """Subscriptions of one host."""
+    """The most subscriptions of one host."""
     presence_grace: int = 10 * SECOND
-    """A host counts as away after so long without a connection."""
+    """The time without a connection after which a host's presence becomes offline."""
     spool_grace: int = 10 * SECOND
+    """The time without a connection after which a host's backlog is copied to its spool."""
     spool_behind_rows: int = 10_000
+    """The lag in log positions at which the backlog of a slow host is spooled."""
     spool_behind_time: int = 30 * SECOND
+    """The age of the oldest pending entry at which the backlog of a slow host is spooled."""
     spool_bytes_max: int = 256 * MIB
+    """The size of one host's spool beyond which its custody expires."""
     away_max: int = 30 * DAY
+    """The absence after which a host's custody expires."""
     ephemeral_away_max: int = 60 * SECOND
+    """The same for a host whose agent keeps no state."""
     retain_bytes: int = 8 << 30
+    """The payload size of the log at which the station stops accepting messages from hosts."""
     retain_rows: int = 2_000_000
+    """The same limit in entries."""
     collect_interval: int = 5 * SECOND
+    """The interval between garbage collections of the log."""
     collect_rows: int = 10_000
+    """The number of new entries that starts a garbage collection early."""
     handoff_retry: int = 250 * MS
+    """The wait before a handoff request or ACCEPT is repeated. It doubles with each attempt."""
     handoff_retry_max: int = 5 * SECOND
+    """The upper limit of that wait."""
     custody_retry: int = SECOND
+    """The wait before another custody frame, such as QUERY or PROBE, is repeated. It doubles too."""
     custody_retry_max: int = 60 * SECOND
+    """The upper limit of that wait."""
     spool_part_bytes: int = MIB
+    """The payload size at which a spool is split into parts for transfer."""
     spool_parts_per_answer: int = 8
+    """The most spool parts sent in answer to one handoff request."""
     wait_interval: int = 5 * SECOND
+    """The interval between WAIT frames to a host that is kept waiting."""
     attach_interval: int = SECOND
-    """Token bucket of HELLOs per host: one token per interval ..."""
+    """The refill interval of the token bucket that limits each host's HELLOs."""
     attach_burst: int = 20
-    """... up to this many."""
+    """The capacity of that bucket."""
     takeovers_max: int = 5
-    """Times within a minute that an attached host loses its name to a newer incarnation: suspended for one then."""
+    """The number of times per minute that a newer incarnation can displace an attached host before the name is
+    suspended for a minute."""
     silence_slack: int = 10 * SECOND
-    """A channel silent for twice its ping interval plus this is hung up."""
+    """A host's connection is closed after a silence of twice its ping interval plus this."""
     live_delta: int = 500 * MS
-    """A live message that is older is given to nobody. The same in the whole group."""
+    """The longest lifetime of a live message. It must be the same at all stations."""
     live_skew: int = 50 * MS
-    """Clocks of two stations differ by no more than this, or there is no live service."""
+    """The largest tolerated difference between two stations' clocks. Beyond it, live messages are refused."""
     live_entries: int = 4
-    """MAX_CB: other live messages that one names as coming before it; what is cut costs waiting."""
+    """The most predecessors that a live message lists (MAX_CB in Yoshimoto et al.). A receiver waits for the deadline
+    of any that do not fit."""
     clock_settle: int = 3_600 * SECOND
-    """Uptime since the last wall jump over 5 minutes before time may expire anybody."""
+    """The uptime since the last clock jump of over 5 minutes that is required before custody can expire by age."""

@@ -1,8 +1,10 @@
-"""Frames between stations (overview section 8). `mh` = (host number, incarnation); vectors are indexed by slot.
+"""Frames of the station link, between two stations.
 
-Live messages between stations, and what other frames say of them. Nothing of it is stored.
+docs/reference/station-link.md describes the link, and transport/wire.cddl the encoding, which follows the order of the
+fields. The frames of station mail, the configuration and joining are in `mail_frames`, `config_records` and
+`join_frames`.
 
-Source: one-order.md section 5; docs/internals/delta-causal.md, section 'In the one order'.
+Every frame can be lost, duplicated or overtaken. Vectors are indexed by slot, and times are in microseconds.
 """
 
 from __future__ import annotations
@@ -18,45 +20,47 @@ from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
 
 LiveTags = tuple[tuple[int, Past], ...]
-"""(row number, the live past of that row and of those behind it in the frame), ascending; before the first: nothing."""
+"""(entry number, live past) pairs in ascending order. A past applies to that entry and the later ones in the frame;
+entries before the first pair have an empty past."""
 
 
 @dataclass(slots=True, frozen=True)
 class LiveClock:
-    """What the clock of a station reads, now and then to each peer."""
+    """A clock sample, sent periodically to each peer to bound the clock skew (see `peer_link.clocks`)."""
 
     wall: int
-    """UTC microseconds."""
+    """The sender's UTC clock."""
     now: int
-    """Its monotonic clock."""
+    """The sender's monotonic clock."""
     yours: int | None
-    """By how much that of the peer was ahead of it when the fastest of the peer's last frames came; None: none has."""
+    """The receiver's monotonic clock minus the sender's, measured on the fastest of the receiver's recent samples; None
+    if none has arrived."""
     heard: int
-    """What that of the peer read in its newest frame that came; 0: none has."""
+    """`now` of the newest sample from the receiver; 0 if none has arrived."""
 
 
 @dataclass(slots=True, frozen=True)
 class LiveCast:
-    """A live message of a host, from the station that took it to all others. It may be lost, doubled, overtaken."""
+    """A host's live message, sent once by its origin station to all peers. It is never stored or retransmitted."""
 
     stamp: int
-    """Hybrid clock of the station that took it, microseconds UTC."""
+    """The origin's hybrid clock when it accepted the message, in UTC microseconds."""
     delta: int
-    """Under which it was sent, microseconds; the same in the whole group."""
+    """The origin's `Settings.live_delta`. The receiver drops the message if its own value differs."""
     past: Past
-    """The live messages that it comes after."""
+    """The live messages that precede this one."""
     floor: tuple[tuple[int, int], ...]
-    """(slot, n): the rows that it comes after; no other slots."""
+    """(slot, n) of the log entries that precede this message. Slots without a dependency are omitted."""
     deadline: int
-    """It is given to nobody later than this after its stamp, microseconds; at most delta."""
+    """The message's lifetime, counted from `stamp`; at most `delta`."""
     host: int
-    """Number of its sender."""
+    """The sender's host number."""
     incarnation32: int
-    """Low 32 bits of the sender's incarnation."""
+    """The low 32 bits of the sender's incarnation."""
     kind: Kind
-    """BROADCAST, MAIL or TOPIC: whom it is for."""
+    """BROADCAST, MAIL or TOPIC."""
     addressee: int
-    """Host number for MAIL, topic number for TOPIC, else 0."""
+    """The host number for MAIL, the topic number for TOPIC, otherwise 0."""
     body: bytes
 
 
@@ -68,55 +72,71 @@ FRAGMENTS_SINCE = (1, 2)
 
 @dataclass(slots=True, frozen=True)
 class Link:
-    """Introduces a station on a connection, and answers such an introduction."""
+    """The handshake: sent on every new connection, as the answer to a `Link`, and periodically as a probe.
+
+    The counters let each side detect a store that has rolled back (see `peer_link.core`).
+    """
 
     version: tuple[int, int]
+    """The sender's `LINK_VERSION`."""
     group: str
+    """The name of the sender's group."""
     id: str
+    """The sender's station id."""
     slot: int
+    """The sender's slot."""
     generation: int
+    """The random number that identifies the sender's data directory."""
     boot: int
+    """64 random bits that identify the sender's process."""
     starts: int
+    """The number of times that the sender has started."""
     highest_own: int
+    """The highest number in the sender's own stream."""
     highest_yours: int
-    """Highest number known of the receiver's stream."""
+    """The highest number that the sender knows of in the receiver's stream."""
     your_starts: int
-    """Highest `starts` seen of the receiver."""
+    """The highest `starts` that the sender has seen from the receiver."""
     wall: int
+    """The sender's UTC clock."""
     mail_own: int = 0
-    """Number of the sender's newest station mail, to anybody."""
+    """The number of the sender's newest station mail, to any station."""
     mail_yours: int = 0
-    """Highest number of a station mail of the receiver that anything at the sender tells of."""
+    """The highest number of the receiver's station mail that the sender knows of."""
 
 
 @dataclass(slots=True, frozen=True)
 class WentBack:
-    """Your store went back in time: I have seen a higher start count or own number of you, or more of your mail."""
+    """The answer to a `Link` with lower counters than the sender has already seen: the receiver has rolled back."""
 
     starts: int
+    """The highest start count seen from the receiver."""
     highest: int
+    """The highest number seen in the receiver's stream."""
     mail_sent: int = 0
-    """Highest number of a station mail of yours that I know of."""
+    """The highest number of the receiver's station mail that the sender knows of."""
     mail_acked: int = 0
-    """Highest number of a station mail of mine that you have acknowledged."""
+    """The highest number of the sender's station mail that the receiver has acknowledged."""
 
 
 @dataclass(slots=True, frozen=True)
 class NoLink:
-    """A frame came on a connection without LINK (the connection was renewed): say LINK again."""
+    """The answer to a frame on a connection without a handshake, as after a reconnect. The receiver resends `Link`."""
 
 
 @dataclass(slots=True, frozen=True)
 class Refusal:
-    """LINK refused for good: other group, version, slot, generation."""
+    """The answer to a `Link` that cannot be accepted, such as one of another group, version, slot or generation."""
 
     code: str
+    """The reason code."""
     text: str
+    """The explanation, for people."""
 
 
 @dataclass(slots=True, frozen=True)
 class Mark:
-    """Asks for a `MarkEcho` once everything before it on this connection has been processed."""
+    """A request for a `MarkEcho` once everything before it on this connection has been processed."""
 
     time: int
     """The sender's monotonic clock, microseconds."""
@@ -124,58 +144,75 @@ class Mark:
 
 @dataclass(slots=True, frozen=True)
 class MarkEcho:
-    """Answers the newest `Mark`."""
+    """The answer to the newest `Mark`."""
 
     time: int
+    """The `time` of that mark."""
 
 
 @dataclass(slots=True, frozen=True)
 class DataBatch:
-    """Rows of one origin, numbers ascending. Another origin than the sender only in answer to NACK."""
+    """DATA: log entries of one stream, sent after their commit.
+
+    The origin sends them, or a gateway forwards them. Any station that has them sends them in answer to a NACK.
+    """
 
     origin: int
+    """The slot of the stream's station."""
     rows: tuple[Row, ...]
+    """The entries, in ascending order of number."""
     live: LiveTags = ()
+    """The live messages that precede the entries."""
 
 
 @dataclass(slots=True, frozen=True)
 class Beyond:
-    """What all stations in the clusters of a gateway claim themselves, it included: the lowest of each entry."""
+    """The part of CLAIMS in which a gateway reports for all stations of its clusters, itself included.
+
+    `stored`, `stable` and `reduce` are the minima of the vectors that those stations have reported for themselves.
+    """
 
     mark: int
-    """Of the layout and the members that it is for; it counts at stations with the same mark."""
+    """A digest of the layout and the members. The minima count only at a receiver with the same digest."""
     stored: tuple[tuple[int, int], ...] = ()
     stable: tuple[tuple[int, int], ...] = ()
     reduce: tuple[tuple[int, int], ...] = ()
     down: tuple[int, ...] = ()
-    """Slots of stations in its clusters that the gateway does not hear; from a station that is none: of gateways."""
+    """From a gateway: the silent stations in its clusters. From another station: the silent gateways."""
 
 
 @dataclass(slots=True, frozen=True)
 class Claims:
-    """What the sender has: entries changed since its last CLAIMS, or all (`full`). True for ever, merged by max."""
+    """CLAIMS: a station's acknowledgement vectors, GC watermark and view.
+
+    A station sends it at most once per `Settings.claims_tick` when something has changed, and in full at every
+    heartbeat. The vectors never decrease, so the receiver merges them by maximum, in any order.
+    """
 
     full: bool
+    """True if the vectors are complete; otherwise they hold only the changes since the previous CLAIMS."""
     stored: tuple[tuple[int, int], ...]
-    """(slot, n): every row of slot up to n is durable here (level 1)."""
+    """(slot, n) pairs: that stream is durable at the sender up to n (level 1)."""
     stable: tuple[tuple[int, int], ...]
-    """(slot, n): I know every station has stored up to n (level 2)."""
+    """(slot, n) pairs: the sender knows that every station has stored that stream up to n (level 2)."""
     reduce: tuple[tuple[int, int], ...]
-    """(slot, n): R of paper 000: no host in my custody needs the log up to n."""
+    """(slot, n) pairs: the GC watermark (REDUCE in Ohori et al.). No host in the sender's custody needs that stream up
+    to n."""
     sent: int
-    """Highest own number that I have sent for the first time."""
+    """The highest number of its own stream that the sender has transmitted."""
     hlc: int
+    """The sender's hybrid clock."""
     want: tuple[int, ...] = ()
-    """Slots asked to answer with full CLAIMS."""
+    """The slots that should answer with full CLAIMS."""
     view: GroupView | None = None
-    """Who belongs to the group, as the sender sees it; None only from a driver that asks its own core."""
+    """The sender's view of the group; None only in a frame that a driver passes to its own core."""
     beyond: Beyond | None = None
-    """Only of a gateway between clusters."""
+    """A gateway's report for its clusters, or another station's list of silent gateways."""
 
 
 @dataclass(slots=True, frozen=True)
 class Nack:
-    """Rows first..last of `origin` are missing here."""
+    """A request to retransmit the entries `first` to `last`, inclusive, of the stream `origin`."""
 
     origin: int
     first: int
@@ -184,28 +221,31 @@ class Nack:
 
 @dataclass(slots=True, frozen=True)
 class Pull:
-    """The bodies of these rows of `origin` are wanted here."""
+    """A request for the payloads of header-only entries, sent when a host in the sender's custody needs them."""
 
     origin: int
+    """The slot of the entries' stream."""
     since: int
-    """The asker's mark of its present view of the group; the answer repeats it."""
+    """A token for the sender's current view of the group. The answer echoes it."""
     numbers: tuple[int, ...]
+    """The entries' numbers in that stream."""
 
 
 @dataclass(slots=True, frozen=True)
 class Body:
-    """Answer to PULL, as far as one frame takes it."""
+    """The answer to PULL, with as many payloads as fit in one frame. `origin` and `since` are those of the request."""
 
     origin: int
     since: int
     bodies: tuple[SpoolItem, ...]
     lacking: tuple[int, ...]
-    """Of a stream that has ended: what the sender lacks, and gets from nobody unless it asks for it."""
+    """If the origin has been removed: the requested numbers whose payloads the sender lacks and will not receive unless
+    it pulls them itself."""
 
 
 @dataclass(slots=True, frozen=True)
 class Keep:
-    """The sender is about to end in order: the bodies of these rows, which it has, must be at the receiver."""
+    """A retiring station's request that its successor fetch and store the payloads `numbers` of the stream `origin`."""
 
     origin: int
     numbers: tuple[int, ...]
@@ -213,15 +253,22 @@ class Keep:
 
 @dataclass(slots=True, frozen=True)
 class Kept:
-    """Answer to KEEP: these are here durably, or not needed any more."""
+    """The answer to KEEP: the payloads `numbers` of the stream `origin` are durable at the sender, or not needed."""
 
     origin: int
     numbers: tuple[int, ...]
 
 
+# ---- custody (docs/internals/custody.md) ----
+#
+# Each frame names a host's incarnation (`host_id`) and one attach attempt (`epoch`). The *old* station has custody, and
+# the *new* station has received the HELLO of that attempt. A record is *unconfirmed* until the host has answered its
+# WELCOME. Requests are repeated on timers until they are answered.
+
+
 @dataclass(slots=True, frozen=True)
 class HandoffReq:
-    """HANDOFF_REQ: host mh attaches here in attempt e; give me its custody. Repeats what its HELLO said."""
+    """New to old station: the request for custody. `last_epoch`, `cursor` and `first_unacked` repeat the HELLO."""
 
     host_id: HostId
     epoch: int
@@ -229,52 +276,61 @@ class HandoffReq:
     cursor: int
     first_unacked: int
     parts: tuple[int, ...] = ()
-    """Spool parts that are here already."""
+    """The indices of the spool parts that have already arrived."""
 
 
 @dataclass(slots=True, frozen=True)
 class State:
-    """STATE: custody of mh for attempt e. Counts as arrived when all `parts` spool parts are here."""
+    """Old to new station: the custody state, sent once the promise to hand it over is durable."""
 
     host_id: HostId
     epoch: int
     base: Vector
-    """What the host has, or the spool that follows holds."""
+    """The messages that the host has received, or that the spool parts contain."""
     sent: Vector
-    """SENT of the sender: causal floor for the host's next sends."""
+    """The old station's SENT vector. The host's next messages must be ordered after it."""
     last_number: int
+    """The host's highest durable sequence number."""
     last_id: MessageId
+    """The id of the message `last_number`."""
     gap: bool
+    """True if messages for the host were discarded and the host has not been notified."""
     hlc: int
+    """The old station's hybrid clock."""
     parts: int
+    """The number of `SpoolPart` frames. The handoff proceeds when all of them have arrived."""
     extensions: dict[str, bytes] = field(default_factory=dict)
-    """Optional parts by service; unknown ones are carried on."""
+    """Optional state by service name, such as subscriptions. A station passes unknown names on unchanged."""
 
 
 @dataclass(slots=True, frozen=True)
 class SpoolPart:
-    """Part i (0-based) of k of the spool of mh for attempt e, in order."""
+    """Old to new station, after STATE: a part of the host's spool."""
 
     host_id: HostId
     epoch: int
     index: int
+    """The index of this part, from 0."""
     count: int
+    """The number of parts."""
     entries: tuple[SpoolItem, ...]
+    """The messages, in delivery order."""
 
 
 @dataclass(slots=True, frozen=True)
 class HandoffNack:
-    """No session le of mh is known here."""
+    """Old to new station: the request is refused, or names an unknown session."""
 
     host_id: HostId
     epoch: int
     order: int = 0
-    """To le = 0: the place of this incarnation among the joins of its name, given by the enrolling station."""
+    """For a new incarnation: its rank among the incarnations of its name, which the enrolling station assigns. 0 if the
+    host is refused."""
 
 
 @dataclass(slots=True, frozen=True)
 class Accept:
-    """mh of attempt e is served here without help: release it."""
+    """New to old station: the new station can serve the host alone, so the old one may release its record."""
 
     host_id: HostId
     epoch: int
@@ -282,7 +338,7 @@ class Accept:
 
 @dataclass(slots=True, frozen=True)
 class Released:
-    """Answer to ACCEPT: the former record of attempt e is gone (or was already)."""
+    """Old to new station: the answer to ACCEPT. The old record is released, or was already."""
 
     host_id: HostId
     epoch: int
@@ -290,16 +346,17 @@ class Released:
 
 @dataclass(slots=True, frozen=True)
 class Cancel:
-    """Attempt e was overtaken by attempt `highest`."""
+    """The notice that the attempt `epoch` has been superseded, sent to the station that received that attempt."""
 
     host_id: HostId
     epoch: int
     highest: int
+    """The highest epoch that the sender has seen."""
 
 
 @dataclass(slots=True, frozen=True)
 class Query:
-    """Is my unconfirmed record of attempt e still promised to me?"""
+    """New to old station: asks whether an unconfirmed record is still promised. If not, the answer is CANCEL."""
 
     host_id: HostId
     epoch: int
@@ -307,7 +364,7 @@ class Query:
 
 @dataclass(slots=True, frozen=True)
 class Probe:
-    """Do you have the record, or the pending attempt, e of mh that I promised to you?"""
+    """Old to new station: asks whether the promised record or its attempt exists. If not, the answer is NOREC."""
 
     host_id: HostId
     epoch: int
@@ -315,7 +372,7 @@ class Probe:
 
 @dataclass(slots=True, frozen=True)
 class NoRec:
-    """Answer to PROBE: neither record nor pending attempt e is here, for ever."""
+    """New to old station: the answer to PROBE. Neither the record nor the attempt exists, and neither ever will."""
 
     host_id: HostId
     epoch: int
@@ -323,16 +380,17 @@ class NoRec:
 
 @dataclass(slots=True, frozen=True)
 class Expire:
-    """My unconfirmed record e of mh expired; `bound` is above everything ever sent to it."""
+    """New to old station: an unconfirmed record has expired."""
 
     host_id: HostId
     epoch: int
     bound: Vector
+    """A vector that covers everything ever sent to the host."""
 
 
 @dataclass(slots=True, frozen=True)
 class XAck:
-    """Answer to EXPIRE."""
+    """Old to new station: the answer to EXPIRE."""
 
     host_id: HostId
     epoch: int
@@ -340,7 +398,7 @@ class XAck:
 
 @dataclass(slots=True, frozen=True)
 class Spooled:
-    """My record e of mh serves it from its own spool from T on: you may spool too."""
+    """New to old station: the new station serves the host from its own spool, so the old one may spool as well."""
 
     host_id: HostId
     epoch: int
@@ -348,7 +406,7 @@ class Spooled:
 
 @dataclass(slots=True, frozen=True)
 class Claimed:
-    """The host of a lost station is in custody here, by attempt e: whatever is older can go."""
+    """To all peers: the sender has taken custody of a lost station's host, so older records can be deleted."""
 
     host_id: HostId
     epoch: int
@@ -356,7 +414,7 @@ class Claimed:
 
 @dataclass(slots=True, frozen=True)
 class Noted:
-    """Answer to CLAIMED."""
+    """The answer to CLAIMED."""
 
     host_id: HostId
     epoch: int
@@ -364,44 +422,52 @@ class Noted:
 
 @dataclass(slots=True, frozen=True)
 class GroupQuery:
-    """Is there a later attempt of mh than my unconfirmed one, e? Answered by CANCEL if so."""
+    """To all peers: asks whether a later attempt supersedes an unconfirmed record. If so, the answer is CANCEL."""
 
     host_id: HostId
     epoch: int
 
 
+# ---- membership (docs/internals/membership.md) ----
+
+
 @dataclass(slots=True, frozen=True)
 class Adopt:
-    """A retiring station hands a custody record to its heir; its spool follows in `parts` parts."""
+    """Retiring station to its successor: one custody record."""
 
     image: RecordImage
     parts: int
+    """The number of `AdoptPart` frames that carry the record's spool."""
     shift: int
-    """Positions of the sender, less this, are below all of the receiver's."""
+    """The offset to subtract from the sender's positions, so that they lie below all of the receiver's."""
     join_order: int
-    """No join that the sender has ordered is above this."""
+    """An upper bound of the incarnation ranks that the sender has assigned."""
 
 
 @dataclass(slots=True, frozen=True)
 class AdoptPart:
-    """Part i (0-based) of k of the spool of an adopted record: (position, item), ascending."""
+    """Retiring station to its successor, after ADOPT: a part of the record's spool."""
 
     key: tuple[int, int, int]
+    """The record's `RecordKey`."""
     index: int
+    """The index of this part, from 0."""
     count: int
+    """The number of parts."""
     entries: tuple[tuple[int, SpoolItem], ...]
+    """(position, message) pairs in ascending order."""
 
 
 @dataclass(slots=True, frozen=True)
 class Adopted:
-    """The record is held durably."""
+    """Successor to the retiring station: the record `key` and its spool are durable."""
 
     key: tuple[int, int, int]
 
 
 @dataclass(slots=True, frozen=True)
 class Reserve:
-    """May `slot` be given to the station of this generation?"""
+    """Sponsor to all peers: the request to reserve `slot` for the joining station with this `generation`."""
 
     slot: int
     generation: int
@@ -409,62 +475,78 @@ class Reserve:
 
 @dataclass(slots=True, frozen=True)
 class Reserved:
-    """Answer to RESERVE: noted durably, or not, since it is another's."""
+    """The answer to RESERVE."""
 
     slot: int
     generation: int
     granted: bool
+    """True if the reservation is durable; False if the slot belongs to another station."""
     highest: int
-    """Highest slot known to the sender."""
+    """The highest slot that the sender knows of."""
 
 
 @dataclass(slots=True, frozen=True)
 class SnapshotReq:
-    """A newcomer asks its sponsor for rows behind position `after`, then for hosts behind number `host`, then for the
-    last values of topics behind number `topic`."""
+    """Joining station to its sponsor: the request for the next part of the snapshot.
+
+    A snapshot contains log entries, then hosts, then retained messages. The fields give the progress in each.
+    """
 
     after: int
+    """The last log position received."""
     host: int
+    """The last host number received."""
     topic: int = 0
+    """The last topic number received."""
 
 
 @dataclass(slots=True, frozen=True)
 class Snapshot:
-    """A part of the sponsor's store, as it is now. Answers SNAPSHOT_REQ(after, host, topic)."""
+    """Sponsor to the joining station: a part of the current store. `after`, `host` and `topic` echo the request."""
 
     after: int
     host: int
     topic: int
     rows: tuple[tuple[int, Row], ...]
-    """(position at the sponsor, row)."""
+    """(position at the sponsor, log entry) pairs."""
     hosts: tuple[HostEntry, ...]
     values: tuple[tuple[LastValue, SpoolItem], ...]
+    """The retained messages, each with its payload."""
     complete: bool
-    """Nothing comes behind this part: the counters below are those of the whole."""
+    """True in the last part. The remaining fields then describe the whole snapshot."""
     streams: tuple[tuple[int, int, int], ...]
-    """(slot, delivered, floor)."""
+    """(slot, delivered, floor) of each stream; see `Stream`."""
     last_position: int
+    """The end of the sponsor's log."""
     hlc: int
+    """The sponsor's hybrid clock."""
     view: View
+    """The sponsor's view of the group."""
+
+
+# ---- PUB/SUB (`peer_link.publication`) ----
 
 
 @dataclass(slots=True, frozen=True)
 class Publish:
-    """An offer: what I publish for you goes out at this port of my host, under these audiences."""
+    """Publisher to a peer: an offer to subscribe, repeated until the peer confirms reception."""
 
     token: int
+    """64 random bits that identify the PUB socket."""
     port: int
+    """The PUB socket's port on the sender's machine."""
     audiences: tuple[int, ...]
-    """Ascending."""
+    """The numbers of the audiences that include the receiver, ascending."""
 
 
 @dataclass(slots=True, frozen=True)
 class Hearing:
-    """Of what you publish under this token I hear these audiences, and no others."""
+    """Subscriber to the publisher: a confirmation of reception, sent periodically and whenever it changes."""
 
     token: int
+    """The token of the offer."""
     audiences: tuple[int, ...]
-    """Ascending."""
+    """The numbers of all audiences on which frames are arriving, ascending."""
 
 
 PublishFrame = Publish | Hearing

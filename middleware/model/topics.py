@@ -1,7 +1,7 @@
-"""Topics as the configuration has them: names, numbers, and who may send and receive on each.
+"""The configured topics: their names, numbers and permissions.
 
-The configuration is not in the causal order: every station obeys its own copy of it (one-order.md 4.4). So a right is
-looked at once, where a request enters, and whatever a right that is gone had allowed is taken back by `Subscriptions`.
+The configuration is outside the causal order, and each station applies its own copy. A permission is therefore checked
+once, when a request enters the group. When one is revoked, `delivery.subscriptions` ends the affected subscriptions.
 """
 
 from __future__ import annotations
@@ -12,31 +12,33 @@ from dataclasses import dataclass
 from roamcast.middleware.model.rows import PRESENCE
 
 PRESENCE_PREFIX = "$presence/"
-"""Begins the name of the topic that tells whether a host is attached; the host's name follows."""
+"""The prefix of a presence topic's name. The host's name follows it."""
 
 Hosts = Container[int] | None
-"""Host numbers; None: every member."""
+"""A set of host numbers; None for all hosts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """One topic."""
+    """A configured topic."""
 
     number: int
-    """Below PRESENCE, not 0; given once, never to another topic."""
+    """The topic's id, above 0 and below `PRESENCE`. It is never reused."""
     name: str
     send: Hosts = None
+    """The hosts that may publish."""
     receive: Hosts = None
+    """The hosts that may subscribe."""
 
 
 class Topics:
-    """All topics at one moment. Immutable.
+    """An immutable snapshot of all topics.
 
     Args:
-        topics: those of the configuration.
-        presence: hosts may ask for the presence of hosts.
-        before: the names of its topics are remembered, for topics that are no more.
-        former: names of topics, by number, that are or were before anything that `before` knows.
+        topics: the configured topics.
+        presence: whether hosts may subscribe to presence topics.
+        before: the previous snapshot, from which the names of removed topics are kept.
+        former: further names of current or removed topics, by number, that predate `before`.
     """
 
     def __init__(
@@ -59,7 +61,7 @@ class Topics:
         return len(self._by_number)
 
     def number(self, name: str, hosts: Mapping[str, int]) -> int:
-        """Number of the topic of this name; 0: there is none. `hosts`: host numbers by name."""
+        """Return the number of the topic `name`, or 0 if there is none. `hosts` maps host names to numbers."""
         if name.startswith(PRESENCE_PREFIX):
             host = hosts.get(name.removeprefix(PRESENCE_PREFIX), 0)
             return host and PRESENCE | host
@@ -67,32 +69,36 @@ class Topics:
         return 0 if topic is None else topic.number
 
     def name(self, number: int) -> str:
-        """Name of the topic, also of one that is no more; '#' and its number if nobody remembers."""
+        """Return the name of a current or removed topic; '#' and the number if the name is unknown."""
         return self._names.get(number, f"#{number}")
 
     def exists(self, number: int) -> bool:
-        """Whether there is such a topic now."""
+        """Return whether the topic currently exists."""
         return self.presence if number >= PRESENCE else number in self._by_number
 
     def was_removed(self, number: int) -> bool:
-        """Whether there was such a topic, and is no more."""
+        """Return whether the topic existed and has been removed."""
         return number in self._names and number not in self._by_number
 
     def changed(self, before: Topics) -> set[int] | None:
-        """Numbers of the topics, and of former ones, that are not as they were; None: presence is not either."""
+        """Return the numbers of the topics added, changed or removed since `before`; None if `presence` changed."""
         if self.presence != before.presence:
             return None
-        was, now = before._by_number, self._by_number
-        different = {number for number, topic in now.items() if (old := was.get(number)) is not topic and old != topic}
-        return different | (was.keys() - now.keys())
+        old_topics, new_topics = before._by_number, self._by_number
+        different = {
+            number
+            for number, topic in new_topics.items()
+            if (old := old_topics.get(number)) is not topic and old != topic
+        }
+        return different | (old_topics.keys() - new_topics.keys())
 
     def may_send(self, number: int, host: int) -> bool:
-        """Whether the host may send on the topic. Nobody says what the presence of a host is but stations."""
+        """Return whether `host` may publish on the topic. Only stations publish presence."""
         topic = self._by_number.get(number)
         return topic is not None and (topic.send is None or host in topic.send)
 
     def may_receive(self, number: int, host: int) -> bool:
-        """Whether the host may be given what is sent on the topic."""
+        """Return whether `host` may receive messages on the topic."""
         if number >= PRESENCE:
             return self.presence
         topic = self._by_number.get(number)

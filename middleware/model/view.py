@@ -1,7 +1,13 @@
-"""What one station knows of the group: who belongs to it, who has ended, and how far the streams of the ended go.
+"""A station's view of the group: its members, the removed stations, and where their streams end.
 
-Source: composition.md section 2 (members, closed, final, released, dropped), sections 6 and 7; the reasons are told in
-docs/internals/membership.md. All of it is durable; a view only grows.
+The view is durable and only grows. A removed station passes through these stages (docs/internals/membership.md):
+
+- *closed*: nothing more is accepted from it;
+- *final*: the remaining stations agree on the *cut*, the last entry of its stream that they keep;
+- *released* (lost stations only): the group stops waiting for its hosts to reattach;
+- *dropped*: its retention hold has ended, so the log can be garbage-collected past it.
+
+In field names, `heir` is the successor and `guard` is the retention hold.
 """
 
 from __future__ import annotations
@@ -14,104 +20,109 @@ from roamcast.middleware.model.rows import Vector
 
 @dataclass(slots=True, frozen=True)
 class Closing:
-    """A station that has ended, as one of those that stay sees it. Claimed to all until it is final everywhere."""
+    """One station's report on a removed station. CLAIMS repeat it until the removal is final everywhere."""
 
     slot: int
+    """The removed station."""
     heir: int
-    """Slot of the station that took over its hosts in an orderly retirement; 0: it is lost."""
+    """The slot of the successor that has taken over its hosts; 0 if the station is lost."""
     stored: int
-    """Highest number of its stream that is stored here."""
+    """The highest number of its stream that the reporting station has stored."""
     given: int
-    """Highest own number of the station that claims, once it takes nothing more from the ended one."""
+    """The highest number of the reporting station's own stream, at or after the closing."""
     guard: Vector
-    """Of its hosts: R as it was announced last. No row above it is dropped before they are elsewhere."""
+    """The retention hold: the station's last GC watermark. Entries beyond it stay until its hosts have reattached."""
 
 
 @dataclass(slots=True, frozen=True)
 class Ending:
-    """A closing that is settled: the same at every station."""
+    """The agreed result of a removal, which is the same at every station."""
 
     heir: int
+    """The slot of the successor; 0 if the station is lost."""
     cut: int
-    """Numbers above it exist nowhere any more."""
+    """The last entry of the removed stream that the group keeps. No station has a later one."""
     floor: Vector
-    """What every message may follow that a host of the ended station had sent elsewhere before."""
+    """A vector that covers everything the removed station's hosts may have sent at other stations before."""
 
 
 @dataclass(slots=True, frozen=True)
 class GroupView:
-    """What CLAIMS says of the group. Slots, ascending."""
+    """The view as CLAIMS carries it. The tuples hold slots in ascending order; see `View`."""
 
     members: tuple[int, ...]
     closed: tuple[int, ...] = ()
     final: tuple[int, ...] = ()
     released: tuple[int, ...] = ()
     off: tuple[int, ...] = ()
-    """Released, and no host of them is on its way into the sender's custody any more."""
+    """The released stations for which the sender needs no retention hold: none of their hosts is still arriving."""
     serving: bool = True
+    """True if the sender serves hosts."""
     closings: tuple[Closing, ...] = ()
+    """The sender's reports on removals that are not final everywhere."""
 
 
 @dataclass(slots=True, frozen=True)
 class View:
-    """The durable view of one station. Members stay members for ever: a slot is never used again."""
+    """The durable view of one station."""
 
     members: tuple[int, ...]
-    """Ascending, the own slot included."""
+    """The slots of all current and removed stations, this one included, ascending. Slots are never reused."""
     closed: Mapping[int, tuple[int, Vector]] = field(default_factory=dict)
-    """Slot -> (heir, guard)."""
+    """(successor, retention hold) of each removed station, by slot."""
     final: Mapping[int, Ending] = field(default_factory=dict)
+    """The agreed result of each removal that is final, by slot."""
     released: frozenset[int] = frozenset()
-    """Lost stations whose hosts are not waited for any more."""
+    """The lost stations whose hosts the group has stopped waiting for."""
     dropped: frozenset[int] = frozenset()
-    """Ended stations whose guard is given up (an orderly one has none)."""
+    """The removed stations without a retention hold. A station that retires in order never has one."""
     serving: bool = True
-    """Every station counts this one: it may take hosts."""
+    """True once every station counts this one as a member, so that it may serve hosts."""
     sponsor: int = 0
-    """Slot of the station whose snapshot this one still waits for; 0: it has it."""
+    """The slot of the station whose snapshot this joining station awaits; 0 once it has the snapshot."""
     retiring: int = 0
-    """Slot of the heir, once this station is being retired."""
+    """The slot of the successor while this station retires; otherwise 0."""
     handing: bool = False
-    """Nothing is served any more: custody as it stands goes to the heir."""
+    """True once this retiring station has stopped serving and transfers its custody records to the successor."""
 
     @property
     def living(self) -> tuple[int, ...]:
-        """Members that have not ended, the own slot included."""
+        """The members that have not been removed, this station included."""
         return tuple(slot for slot in self.members if slot not in self.closed)
 
     @property
     def counted(self) -> tuple[int, ...]:
-        """Members whose claims count in every minimum: until their end is settled."""
+        """The members whose acknowledgements count in the minima: all whose removal is not final."""
         return tuple(slot for slot in self.members if slot not in self.final)
 
     @property
     def lost(self) -> tuple[int, ...]:
-        """Stations that have ended without an heir, all settled."""
+        """The stations whose removal is final and that have no successor."""
         return tuple(slot for slot, ending in self.final.items() if not ending.heir)
 
     def cut_of(self, slot: int, value: int) -> int:
-        """`value` of an entry of a vector, as far as it means something that still exists (the void rule)."""
+        """Return `value`, a number in the stream `slot`, limited to that stream's cut if it has one."""
         ending = self.final.get(slot)
         return value if ending is None or value <= ending.cut else ending.cut
 
     def void(self, vector: Sequence[int]) -> Vector:
-        """`vector` without what exists nowhere any more."""
+        """Return `vector` with each component limited to its stream's cut, since entries beyond a cut do not exist."""
         values = tuple(vector)
         if not self.final:
             return values
         return tuple(self.cut_of(slot, value) for slot, value in enumerate(values))
 
     def is_past(self, slot: int, floor: int) -> bool:
-        """Whether a stream has ended and all of it has been dropped (`floor`): no stamp need name it."""
+        """Return whether the stream `slot` is garbage-collected (`floor`) up to its cut, so timestamps can omit it."""
         ending = self.final.get(slot)
         return ending is not None and floor >= ending.cut
 
     def guards(self) -> dict[int, Vector]:
-        """Guards that still hold back the collection, by slot of the lost station."""
+        """Return the retention holds that still limit garbage collection, by slot of the lost station."""
         return {slot: self.closed[slot][1] for slot in self.final if slot not in self.dropped}
 
     def heir_of(self, slot: int) -> int:
-        """The station that answers for the hosts of `slot`, or is to when its own end is settled; 0: it is lost."""
+        """Follow the successors from `slot` to a station whose removal is not final; return 0 if one is lost."""
         for _ in self.final:
             ending = self.final.get(slot)
             slot = slot if ending is None else ending.heir

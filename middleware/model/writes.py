@@ -1,9 +1,7 @@
-"""Durable facts: what a `Persist` effect may write, and the image of a store that they make up.
+"""Durable writes: the contents of a `Persist` effect, and the store image that they produce.
 
-`DurableState.apply` is the reference meaning of every write. The simulator's disk is this class; the SQLite store is
-tested to hold the same after the same writes.
-
-What a station writes of spools, and of items that outlive their rows. `apply_spool` is the meaning of it.
+`DurableState.apply` defines the meaning of every write. The simulator uses `DurableState` as its disk, and tests check
+that the SQLite store holds the same after the same writes.
 """
 
 from __future__ import annotations
@@ -16,24 +14,26 @@ from roamcast.middleware.model.rows import HostId, MessageId, Row, SpoolItem, Ve
 from roamcast.middleware.model.view import View
 
 RecordKey = tuple[int, int, int]
-"""(host number, incarnation, arr): a custody record; arr = epoch at which custody came here."""
+"""(host number, incarnation, arrival epoch): the key of a custody record."""
 
 SpoolLine = tuple[int, int, int, int, MessageId]
-"""(pos, slot, n, topic, sub): a spool entry; the last two as in `SpoolItem`."""
+"""(position, slot, n, topic, sub): a spool entry. The last two are as in `SpoolItem`."""
 
 
 @dataclass(slots=True, frozen=True)
 class SpoolAdd:
-    """Append entries, pos ascending; `items` are those not yet in the spool item table."""
+    """Append entries to the spool of the record `key`."""
 
     key: RecordKey
     entries: tuple[SpoolLine, ...]
+    """The new entries, in ascending order of position."""
     items: tuple[SpoolItem, ...]
+    """The payloads that are not stored yet. All spools share one copy of each payload."""
 
 
 @dataclass(slots=True, frozen=True)
 class SpoolTrim:
-    """Entries with pos <= upto go."""
+    """Delete the spool entries of the record `key` up to and including position `upto`."""
 
     key: RecordKey
     upto: int
@@ -41,7 +41,7 @@ class SpoolTrim:
 
 @dataclass(slots=True, frozen=True)
 class SpoolDrop:
-    """The entries at these positions go."""
+    """Delete the spool entries of the record `key` at `positions`."""
 
     key: RecordKey
     positions: tuple[int, ...]
@@ -49,14 +49,14 @@ class SpoolDrop:
 
 @dataclass(slots=True, frozen=True)
 class SpoolRenumber:
-    """The L entries of the record get positions -L .. -1, in order."""
+    """Renumber the spool of the record `key` in order, so that its last entry has position -1."""
 
     key: RecordKey
 
 
 @dataclass(slots=True, frozen=True)
 class SpoolMove:
-    """All entries of `source` become entries of `target` (which has none)."""
+    """Move the spool of the record `source` to the record `target`, whose spool is empty."""
 
     source: RecordKey
     target: RecordKey
@@ -64,23 +64,24 @@ class SpoolMove:
 
 @dataclass(slots=True, frozen=True)
 class DropSpoolItems:
-    """Items that no spool names any more."""
+    """Delete payloads that no spool entry or retained message refers to."""
 
     ids: tuple[MessageId, ...]
 
 
 @dataclass(slots=True, frozen=True)
 class PutItems:
-    """Items that are kept as last values, from before their rows go; `item` None: copied from the row."""
+    """Store the payloads of retained messages, so that they outlive their log entries."""
 
     items: tuple[SpoolItem, ...]
+    """The messages. If `item` is None, the store copies the payload from the log entry."""
 
 
 SpoolWrite = SpoolAdd | SpoolTrim | SpoolDrop | SpoolRenumber | SpoolMove | DropSpoolItems | PutItems
 
 
 def apply_spool(write: SpoolWrite, spools: dict[RecordKey, list[SpoolLine]], items: dict[MessageId, SpoolItem]) -> None:
-    """Change the two tables as the write says."""
+    """Apply `write` to the spools and their shared payloads, in place."""
     match write:
         case SpoolAdd(key, entries, fresh):
             spools.setdefault(key, []).extend(entries)
@@ -103,92 +104,118 @@ def apply_spool(write: SpoolWrite, spools: dict[RecordKey, list[SpoolLine]], ite
 
 @dataclass(slots=True, frozen=True)
 class RecordImage:
-    """Durable part of a custody record (causal-broadcast.md (b), one-order.md 3.1). Spool entries are kept apart."""
+    """The durable part of a custody record, without its spool (see docs/internals/custody.md).
+
+    A record covers one *stay* of a host: the time from the arrival of custody at this station until its release.
+    """
 
     host_id: HostId
     arrival_epoch: int
+    """The epoch of the attempt that brought custody here; 0 for the record created by enrolment."""
     state: str
-    """'open' | 'moved' | 'done' | 'tomb'."""
+    """'open' (serving the host), 'moved' (promised to another station), 'done' (accepted by that station, waiting for
+    this record's own predecessor to release) or 'tomb' (expired or left)."""
     prev: int | None
+    """The slot of the station that custody came from; None if it began here."""
     link: bool
+    """True while station `prev` has not released its record, and so still retains the log for the host."""
     arrival_vector: Vector
-    """DELIV when custody arrived."""
+    """This station's DELIV vector when custody arrived."""
     arrival_position: int
-    """Last position when custody arrived."""
+    """The end of this station's log when custody arrived."""
     ready: bool
+    """True once the host has passed `arrival_vector`, so that this station can serve it without `prev`."""
     last_epoch: int
+    """The epoch of the last session whose WELCOME the host is known to have received."""
     session_epoch: int
+    """The epoch of the newest session that this station has opened for the record."""
     highest_epoch: int
+    """The highest epoch of any attempt that this record has accepted."""
     base: Vector
+    """The messages that the host has received, or that are in its spool, as of `base_cursor`."""
     base_cursor: int
+    """The position in session `session_epoch` that `base` corresponds to."""
     closed: bool
+    """True once the host's final cursor for session `last_epoch` has been applied to `base`."""
     last_number: int
+    """The host's highest durable sequence number. It identifies retransmissions."""
     last_id: MessageId
+    """The id of the message `last_number`."""
     send_floor: Vector
+    """The causal past that the host brought with it. Its next messages must be ordered after this vector."""
     moved_to: tuple[int, int] | None
-    """(slot, epoch)."""
+    """(slot, epoch) of the attempt that custody is promised to, or None."""
     successor_spooled: bool
+    """True once the station in `moved_to` has sent SPOOLED."""
     join: int
-    """Order of a join that is not confirmed yet; 0 = none."""
+    """The rank of a new incarnation that the host has not confirmed yet; otherwise 0."""
     gap: bool
+    """True if messages for the host were discarded and the host has not confirmed the notification."""
     expiry_acked: bool
+    """True once station `prev` has acknowledged EXPIRE."""
     ephemeral: bool
+    """True if the agent keeps no state; see `Hello.ephemeral`."""
     away_since: int
-    """UTC microseconds at which the channel was lost; 0 = attached or never."""
+    """The time at which the connection was lost, in UTC microseconds; 0 if attached or never attached."""
     extensions: tuple[tuple[str, bytes], ...] = ()
+    """(service name, state) pairs that travel with the record, such as subscriptions."""
     shift: int = 0
-    """Positions of session `sess` were given by a retired station: less this they are positions here."""
+    """The offset to subtract from positions of session `session_epoch`, if a retired station assigned them."""
 
     @property
     def key(self) -> RecordKey:
-        """(host number, incarnation, arr)."""
+        """The record's key in the store."""
         return (*self.host_id, self.arrival_epoch)
 
 
 @dataclass(slots=True, frozen=True)
 class HostEntry:
-    """What the rows delivered here say of a host's membership."""
+    """A host's membership, as derived from the log entries delivered at this station."""
 
     number: int
+    """The host number."""
     incarnation: int
-    """Newest incarnation, 0 = none bound yet."""
+    """The newest incarnation; 0 if none is bound yet."""
     stamp: tuple[int, int, int]
-    """(order, slot, n) of the row that made it the newest; order 0 = the binding of the enrolment."""
+    """(rank, slot, n) of the log entry that made this incarnation the newest. The first one has rank 0."""
     gone: bool
-    """Left or revoked."""
+    """True if the host has left or was revoked."""
     replaced: tuple[int, ...] = ()
-    """Older incarnations that lost to a newer one (the last few)."""
+    """The last few incarnations that a newer one has replaced."""
     taken: tuple[tuple[int, int], ...] = ()
-    """Own numbers of `incarnation` whose rows were dropped here: (first, last), ascending, apart from each other."""
+    """Disjoint ascending (first, last) ranges of the sequence numbers of `incarnation` whose log entries have been
+    garbage-collected here. They identify retransmissions after the host's station is lost."""
 
 
 @dataclass(slots=True, frozen=True)
 class LastValue:
-    """The newest retained message of a topic, as far as it is delivered here; or what the presence of a host is."""
+    """A reference to a topic's retained message: the newest delivered here. On a presence topic, the host's state."""
 
     topic: int
+    """The topic number."""
     order: tuple[int, int, int]
-    """The largest is the newest. (hybrid clock, slot, 0); of presence: (join, attempt, 1 if away)."""
+    """The sort key; the largest wins. (hybrid clock, slot, 0), or for presence (incarnation rank, epoch, 1 if away)."""
     slot: int
+    """With `n`, the message's id."""
     n: int
     position: int
-    """Of its row, at this station."""
+    """The message's position in this station's log."""
     cleared: bool
-    """The topic has none: something older that comes later does not count."""
+    """True if the retained message was cleared. The record stays, so that an older message cannot replace it."""
 
 
 @dataclass(slots=True, frozen=True)
 class PutRow:
-    """Insert a row (accepted); with a position it is also delivered. Raises the counters and hlc with it."""
+    """Insert a log entry, and advance its stream's counters and the hybrid clock."""
 
     row: Row
     position: int | None = None
-    """Position the row had when the effect was made (the row object may have moved on)."""
+    """The entry's position if it is already delivered. `row.position` may change before the commit."""
 
 
 @dataclass(slots=True, frozen=True)
 class PutBody:
-    """The item of a lean row has come: it is a whole row from here."""
+    """Store the payload `item` of the header-only entry `row`, which makes the entry complete."""
 
     row: Row
     item: bytes
@@ -196,7 +223,10 @@ class PutBody:
 
 @dataclass(slots=True, frozen=True)
 class PlaceRow:
-    """The stored row (slot, n) took `position`. Raises delivered, last position and hlc."""
+    """Record that the stored entry (slot, n) is delivered at `position`.
+
+    This advances the stream's `delivered` counter, the end of the log and the hybrid clock.
+    """
 
     slot: int
     n: int
@@ -206,7 +236,7 @@ class PlaceRow:
 
 @dataclass(slots=True, frozen=True)
 class DropRows:
-    """Rows of `slot` with n <= floor go; floor is raised."""
+    """Delete the entries of the stream `slot` up to and including `floor`, and advance the stream's floor."""
 
     slot: int
     floor: int
@@ -214,21 +244,21 @@ class DropRows:
 
 @dataclass(slots=True, frozen=True)
 class PutRecord:
-    """Insert or replace a custody record (its spool stays)."""
+    """Insert or replace a custody record. Its spool is unchanged."""
 
     image: RecordImage
 
 
 @dataclass(slots=True, frozen=True)
 class DropRecord:
-    """The record and its spool entries go."""
+    """Delete a custody record and its spool entries."""
 
     key: RecordKey
 
 
 @dataclass(slots=True, frozen=True)
 class PutLastSeq:
-    """Narrow update of a record, in the same Persist as the host's own row."""
+    """Update only a record's `last_number` and `last_id`, in the same `Persist` as the host's log entry."""
 
     key: RecordKey
     last_number: int
@@ -237,21 +267,24 @@ class PutLastSeq:
 
 @dataclass(slots=True, frozen=True)
 class PutLast:
-    """The last value of its topic is this one from here."""
+    """Insert or replace the reference to a topic's retained message."""
 
     value: LastValue
 
 
 @dataclass(slots=True, frozen=True)
 class DropLast:
-    """These topics are no more: their last values go."""
+    """Delete the references to the retained messages of removed topics."""
 
     topics: tuple[int, ...]
 
 
 @dataclass(slots=True, frozen=True)
 class PutHeld:
-    """A record of the retiring station `origin`, kept until that has ended; its spool lies with the others."""
+    """Store a record of the retiring station `origin`, inactive until that station's removal is final.
+
+    Its spool is stored like any other.
+    """
 
     origin: int
     image: RecordImage
@@ -259,43 +292,44 @@ class PutHeld:
 
 @dataclass(slots=True, frozen=True)
 class DropHeld:
-    """It is held no more; its spool stays if `spool`."""
+    """Delete a record stored by `PutHeld`."""
 
     key: RecordKey
     spool: bool
+    """True to keep its spool, because the record becomes active here."""
 
 
 @dataclass(slots=True, frozen=True)
 class PutHost:
-    """Insert or replace what is known of a host's membership."""
+    """Insert or replace a host's membership entry."""
 
     entry: HostEntry
 
 
 @dataclass(slots=True, frozen=True)
 class PutStart:
-    """A start of the process: `starts` is durable before the first LINK of a life."""
+    """Store the station's start count. It must be durable before the process sends its first `Link`."""
 
     starts: int
 
 
 @dataclass(slots=True, frozen=True)
 class PutClock:
-    """The hybrid clock is at least here: for a join, or what a host has seen elsewhere; no row here tells it."""
+    """Advance the stored hybrid clock to a value that no log entry here records, as after a join or a handoff."""
 
     hlc: int
 
 
 @dataclass(slots=True, frozen=True)
 class PutView:
-    """The station's view of the group is this one now."""
+    """Replace the station's view of the group."""
 
     view: View
 
 
 @dataclass(slots=True, frozen=True)
 class PutReservation:
-    """Slot `slot` is meant for the station of this generation, and for no other one ever."""
+    """Reserve `slot` permanently for the joining station with this `generation`."""
 
     slot: int
     generation: int
@@ -303,17 +337,17 @@ class PutReservation:
 
 @dataclass(slots=True, frozen=True)
 class PutStreams:
-    """What a newcomer takes from its sponsor's snapshot: counters of all streams, last position, hybrid clock."""
+    """Store the counters of a completed snapshot at a joining station."""
 
     streams: tuple[tuple[int, int, int, int], ...]
-    """(slot, stored, delivered, floor)."""
+    """(slot, stored, delivered, floor) of each stream."""
     last_position: int
     hlc: int
 
 
 @dataclass(slots=True, frozen=True)
 class DropSnapshot:
-    """Rows, hosts and counters of an unfinished snapshot go: another sponsor's positions are others."""
+    """Delete the contents of an unfinished snapshot. Its positions would not match those of another sponsor."""
 
 
 Write = (
@@ -343,47 +377,59 @@ Write = (
 
 @dataclass(slots=True)
 class Stream:
-    """Per origin: counters that outlive the rows."""
+    """The counters of one station's stream. They outlive the log entries."""
 
     stored: int = 0
+    """The highest number stored here."""
     delivered: int = 0
+    """The highest number that has a position in this station's log."""
     floor: int = 0
+    """The highest number that has been garbage-collected."""
 
 
 @dataclass(slots=True)
 class DurableState:
-    """The whole content of a station's store, as plain objects."""
+    """The content of a station's store as plain objects. A core is constructed from it."""
 
     rows: dict[MessageId, Row] = field(default_factory=dict)
+    """The log entries that have not been garbage-collected."""
     streams: dict[int, Stream] = field(default_factory=dict)
+    """The stream counters, by slot."""
     last_position: int = 0
+    """The end of the log."""
     hlc: int = 0
+    """The hybrid clock, in UTC microseconds."""
     starts: int = 0
+    """The number of times that the station has started."""
     records: dict[RecordKey, RecordImage] = field(default_factory=dict)
+    """The active custody records."""
     spools: dict[RecordKey, list[SpoolLine]] = field(default_factory=dict)
-    """Positions ascending."""
+    """Each record's spool, in ascending order of position."""
     held: dict[RecordKey, tuple[int, RecordImage]] = field(default_factory=dict)
-    """(origin, record)."""
+    """(origin, record) of the records stored by `PutHeld`."""
     items: dict[MessageId, SpoolItem] = field(default_factory=dict)
+    """The payloads of spooled and retained messages."""
     last: dict[int, LastValue] = field(default_factory=dict)
-    """By topic."""
+    """The retained messages, by topic number."""
     hosts: dict[int, HostEntry] = field(default_factory=dict)
+    """The membership entries, by host number."""
     view: View | None = None
-    """None: as founded."""
+    """The view of the group; None while the group is unchanged since its founding."""
     reserved: dict[int, int] = field(default_factory=dict)
-    """Slot -> generation."""
+    """The generation for which each slot is reserved."""
     invitations: InvitationImage = field(default_factory=InvitationImage)
     lan: LanImage = field(default_factory=LanImage)
+    """The replicated configuration."""
 
     def apply(self, writes: tuple[Write, ...]) -> None:
-        """Apply all writes of one Persist. Raises nothing that a caller could handle: a mismatch is a bug."""
+        """Apply the writes of one `Persist`, in order. A write that does not fit the state is a bug and raises."""
         for write in writes:
-            self._one(write)
+            self._apply_write(write)
 
     def _stream(self, slot: int) -> Stream:
         return self.streams.setdefault(slot, Stream())
 
-    def _one(self, write: Write) -> None:
+    def _apply_write(self, write: Write) -> None:
         match write:
             case PutRow(row, position):
                 self.rows[row.id] = replace(row, position=position)
@@ -440,7 +486,8 @@ class DurableState:
                 self.last_position = 0
             case PutStreams(streams, last_position, hlc):
                 self.streams.update({slot: Stream(*counters) for slot, *counters in streams})
-                self.last_position, self.hlc = last_position, hlc
+                self.last_position = last_position
+                self.hlc = hlc
             case SpoolAdd() | SpoolTrim() | SpoolDrop() | SpoolRenumber() | SpoolMove() | DropSpoolItems() | PutItems():
                 apply_spool(write, self.spools, self.items)
             case PutInvitation() | DropInvitation():
