@@ -1,6 +1,6 @@
-"""A stopped station, for a command that changes something there: under the directory's lock, in one transaction.
+"""Changes to a stopped station, made under the directory's lock and committed in one transaction.
 
-What would be sent is asked for by the peers when the station runs again.
+Nothing is sent. Peers fetch the changes when the station runs again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from roamcast.mss_station.system.metrics import Metrics
 
 
 class StoppedStation:
-    """What a command may change. `updates` may be used once or more; nothing is durable before the block ends."""
+    """A stopped station that a command can change. Nothing is durable before `commit`."""
 
     def __init__(self, path: Path, config: StationConfig, opened: Opened) -> None:
         self._config = config
@@ -43,7 +43,7 @@ class StoppedStation:
         self.updates = Updates(opened.directory, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
 
     def enrol(self, name: str, key: str) -> HostRecord:
-        """Enrol a host here: its card, custody record and row. Raises SchemaError, LanRefused."""
+        """Enrol a host: write its configuration entry, custody record and log entry. Raises SchemaError, LanRefused."""
         opened, slot = self._opened, self._config.info.slot
         core = make_core(opened.directory, slot, opened.image)
         check_serving(core.ledger.view)
@@ -61,7 +61,11 @@ class StoppedStation:
         return card
 
     def commit(self) -> None:
-        """Make all of it durable. When this station was last fresh is left as it was: it has heard of nobody here."""
+        """Make the changes durable.
+
+        The time at which the configuration was last up to date (`PutAlive`) is not advanced, because the station has not
+        synchronised with any peer.
+        """
         for effect in self._node.flush():
             if isinstance(effect, LanPersist):
                 self._writes += [write for write in effect.writes if not isinstance(write, PutAlive)]
@@ -70,11 +74,11 @@ class StoppedStation:
 
 @contextmanager
 def stopped_station(path: Path) -> Iterator[StoppedStation]:
-    """The station in `path`, if no process works on it; what the block has changed is durable when it ends.
+    """Yield the stopped station in `path`, and commit its changes when the block ends without an error.
 
     Raises:
-        KeyFileError, StoreError, StationRetired: it cannot be opened.
-        StoreWentBack: a start has shown that it is an old copy.
+        KeyFileError, StoreError, StationRetired: The station cannot be opened, or another process has locked it.
+        StoreWentBack: The directory is marked as rolled back.
     """
     with DirectoryLock(path):
         datadir.check_not_rolled_back(path)

@@ -1,4 +1,7 @@
-"""What `mss-station stations retire` may write, and when. What follows from it: docs/internals/membership.md."""
+"""The checks and the configuration write of `mss-station stations retire`.
+
+The command only changes the station's record. The protocol that follows is described in docs/internals/membership.md.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,13 @@ from roamcast.mss_station.system.control import Json
 
 
 class Retirement:
-    """The command, at a running station.
+    """The handler of `stations retire` at a running station.
 
     Args:
-        slot: own slot.
-        put: writes an entry; raises an Error if that is refused now.
+        slot: This station's slot.
+        directory: The current configuration.
+        server: The station's engine.
+        put: Writes a configuration entry, or raises an Error if that is refused.
     """
 
     def __init__(self, slot: int, directory: ConfigRegistry, server: Engine, put: Put) -> None:
@@ -28,7 +33,10 @@ class Retirement:
         self._put = put
 
     def retire(self, id: str, heir: str | None) -> Json:
-        """A station is to end in order; heir None: the first that serves and is linked. Raises WrongUse."""
+        """Start the orderly retirement of station `id`, and return the command's answer. Raises UsageError.
+
+        If `heir` is None, the successor is the first serving station that is linked.
+        """
         record = self._record(id)
         if record.state != ACTIVE:
             raise UsageError(f"{id} is already {record.state}" + (f", successor {record.heir}" if record.heir else ""))
@@ -50,7 +58,10 @@ class Retirement:
         raise UsageError(f"no linked station can be the successor of {id}; name one with --heir")
 
     def declare_lost(self, id: str, release: bool, force: bool) -> Json:
-        """A station is lost for good; release: its hosts are not waited for. Raises WrongUse."""
+        """Declare station `id` lost, and return the command's answer. Raises UsageError.
+
+        `release` ends the retention hold for its hosts. `force` skips the check that the station is unreachable.
+        """
         record = self._record(id)
         if record.slot == self._slot:
             raise UsageError(f"{id} is this station; declare it lost at another station, or retire it without --lost")
@@ -67,7 +78,7 @@ class Retirement:
         return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts}
 
     def _parts(self, slot: int) -> bool:
-        """Whether two clusters have no gateway any more when this station has ended."""
+        """Return whether removing the station in `slot` leaves two clusters without a gateway."""
         fifo = self._server.core.ledger.fifo
         living = tuple(other for other in fifo.words.view.living if other != slot)
         return not fifo.place.parted and fifo.layout.parted(living)
@@ -79,7 +90,7 @@ class Retirement:
         return record
 
     def _is_there(self, record: StationRecord) -> bool:
-        """Whether the station is linked, and was heard lately: a machine that lost its power does not hang up."""
+        """Return whether the station is linked and has sent something recently. A power loss closes no socket."""
         server = self._server
         live = server.core.ledger.fifo.is_live(record.slot, server.clock.now())
         return record.slot == self._slot or (server.peers.links.is_linked(record.slot) and live)

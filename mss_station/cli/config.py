@@ -8,9 +8,16 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
+from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry, LanImage, PutHistory, Version
-from roamcast.mss_station.admin.client import apply_change
-from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.admin.client import apply_change, check_answer
+from roamcast.mss_station.cli.arguments import (
+    RUNNING_STATION,
+    Commands,
+    add_command,
+    add_group,
+    check_station_directory,
+)
 from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
@@ -20,7 +27,7 @@ from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import describe_overridden, lost_to, read_outcome
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_found, read_history
-from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.control import Json, NotRunning, ask
 
 CELL_CHARS: Final = 72
 """Longest value shown in a table. `config get` shows the whole value."""
@@ -96,6 +103,18 @@ def add_parsers(commands: Commands) -> None:
         example=example,
     )
     parser.add_argument("key", metavar="KEY", help=key_help)
+
+    add_command(
+        group,
+        "declare-fresh",
+        declare_fresh,
+        "Let a station with a stale configuration accept changes again.",
+        "After a long downtime a station refuses changes until it has synchronised with an up-to-date peer, because it "
+        "may still have entries that the group has deleted. Use this command only if no such peer will return, for "
+        "example in order to declare the missing stations lost. It applies until the station restarts.",
+        example="/var/lib/s1",
+        directory=RUNNING_STATION,
+    )
 
 
 # ---- reading ----
@@ -231,6 +250,19 @@ def delete(options: argparse.Namespace) -> str:
         _if_unanswered(options),
     )
     return _report(options, Version(*answer["version"]))
+
+
+def declare_fresh(options: argparse.Namespace) -> str:
+    """Make a running station accept configuration changes without waiting for an up-to-date peer."""
+    check_station_directory(options.dir)
+    try:
+        answer = check_answer(ask(options.dir, {"command": "declare-fresh"}))
+    except NotRunning as error:
+        raise Error(f"{error}; start it first with: mss-station run {options.dir}") from None
+    if options.json:
+        return json.dumps({"was_stale": answer["was_stale"]})
+    state = "was stale" if answer["was_stale"] else "was not stale"
+    return f"the configuration {state}; this station accepts changes without waiting for a peer"
 
 
 def _if_unanswered(options: argparse.Namespace) -> str:
