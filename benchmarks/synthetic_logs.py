@@ -6,6 +6,7 @@ Delays between stations obey the triangle inequality, so every station's order i
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -194,7 +195,7 @@ def _listed(event: str, columns: Columns) -> list[list[Any]]:
             length = columns.get(name + "_len")
             ends = np.cumsum(length if length is not None else np.zeros(len(made[0]), np.int64)).tolist()
             flat = values.tolist()
-            made.append([flat[a:b] for a, b in zip([0, *ends[:-1]], ends, strict=True)])
+            made.append([flat[a:b] for a, b in pairwise([0, *ends])])
         else:
             made.append(values.tolist())
     return made
