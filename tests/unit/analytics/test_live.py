@@ -21,6 +21,7 @@ from roamcast.middleware.simulator.checkers.live_order import LiveOrder
 from tests.unit.analytics import simulated, simulated_journals
 from tests.unit.analytics.audit_world import A, B, C
 from tests.unit.analytics.live_world import DEADLINE, LiveWorld, Name, lively
+from tests.unit.analytics.sampling import sample_size
 
 JOURNALS = (A, B, C)
 
@@ -202,7 +203,8 @@ def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: A
     return audit(logs), logs
 
 
-@pytest.mark.parametrize("seed", range(1, 11))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", range(1, sample_size(4, 10) + 1))
 def test_honest_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     report, logs = found_in(seed, monkeypatch)
     assert not wrong(report)
@@ -259,12 +261,11 @@ def test_two_that_changed_places_in_a_log_of_the_simulator(monkeypatch: pytest.M
     assert one["station"] in {row["station"] for row in found if row["kind"] == "live_causal"}
 
 
-@pytest.mark.parametrize("rows", [1, 7, 50])
-def test_a_run_that_is_cut_into_parts_is_judged_alike(rows: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    whole = found_in(38, monkeypatch, "live_settle")[0]
-    findings = whole.findings
+def test_the_size_of_parts_does_not_change_the_findings(monkeypatch: pytest.MonkeyPatch) -> None:
+    whole, logs = found_in(38, monkeypatch, "live_settle")
     real = LiveTables.parts
-    monkeypatch.setattr(LiveTables, "parts", lambda self: real(self, rows))
-    cut = found_in(38, monkeypatch, "live_settle")[0]
-    assert len(cut.case.live_parts) > 1
-    assert cut.findings.equals(findings)
+    for rows in (1, 7, 50):
+        monkeypatch.setattr(LiveTables, "parts", lambda self, rows=rows: real(self, rows))
+        cut = audit(logs)
+        assert len(cut.case.live_parts) > 1
+        assert cut.findings.equals(whole.findings), rows
