@@ -1,0 +1,1 @@
+"""Mutation tests: deliberate faults that the other tests must detect. See docs/internals/mutation-tests.md."""

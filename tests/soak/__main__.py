@@ -1,7 +1,7 @@
-"""The simulator on fresh seeds until the time is over: ``python3 dev.py soak [--minutes N] [--seed N]``.
+"""Soak test with random seeds and a time limit: ``python3 dev.py soak [--minutes N] [--seed N]``.
 
-Batches of seeds of each scenario, one after the other. The first failure ends it, with the witness and the line that
-replays it, as ``roamcast-simulate`` printed them. With ``--tests`` it repeats the seeded tests instead.
+The simulator runs a batch of seeds of each scenario in turn. The first failure stops the soak; ``roamcast-simulate``
+prints the violation and the command that reproduces it. With ``--tests``, the soak repeats the seeded tests instead.
 """
 
 from __future__ import annotations
@@ -17,13 +17,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 BATCHES = {"mixed": 100, "few": 100, "long": 10, "networks": 15}
-"""Scenario -> seeds at a time: about equal in time."""
+"""The number of seeds in a batch of each scenario, chosen so that all batches take about equally long."""
 SIMULATE = Path(sys.executable).with_name("roamcast-simulate")
 
 
 def soak(seed: int, seconds: float, batches: dict[str, int], jobs: int) -> tuple[int, int]:
-    """Run batches from `seed` on, until `seconds` are over. Return (exit code of the last batch, seeds run)."""
-    end, done = time.monotonic() + seconds, 0
+    """Run batches from `seed` on, for `seconds` or until one fails. Return (last exit code, number of seeds run)."""
+    end = time.monotonic() + seconds
+    done = 0
     while True:
         for scenario, count in batches.items():
             numbers = {"--seed": seed + done, "--count": count, "--jobs": jobs}
@@ -37,8 +38,9 @@ def soak(seed: int, seconds: float, batches: dict[str, int], jobs: int) -> tuple
 
 
 def soak_tests(seed: int, seconds: float, paths: Sequence[str], jobs: int) -> tuple[int, int]:
-    """Run the seeded tests once per seed until `seconds` are over. Return (pytest's last exit code, seeds run)."""
-    end, done = time.monotonic() + seconds, 0
+    """Run the seeded tests once per seed, for `seconds` or until one fails. Return (last exit code, seeds run)."""
+    end = time.monotonic() + seconds
+    done = 0
     command = [sys.executable, "-m", "pytest", "-q", "-m", "seeded", "-n", str(jobs), "--dist", "loadfile", *paths]
     while True:
         print(f"soak: ROAMCAST_SEED={seed + done}", flush=True)
@@ -50,15 +52,17 @@ def soak_tests(seed: int, seconds: float, paths: Sequence[str], jobs: int) -> tu
 
 def main(argv: Sequence[str]) -> int:
     """Run the soak. Return the exit code of the simulator or of pytest, 0 when every seed passed."""
-    parser = argparse.ArgumentParser(prog="dev.py soak", description="The simulator on fresh seeds.")
-    parser.add_argument("--minutes", type=float, default=10.0, help="how long (default 10)")
-    parser.add_argument("--seed", type=int, default=None, help="first seed; default: a fresh one, printed")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes (default: all cores)")
+    parser = argparse.ArgumentParser(prog="dev.py soak", description="Run the simulator on random seeds.")
+    parser.add_argument("--minutes", type=float, default=10.0, help="time limit (default: 10)")
+    parser.add_argument("--seed", type=int, default=None, help="first seed (default: random; it is printed)")
+    parser.add_argument(
+        "--jobs", type=int, default=os.cpu_count() or 1, help="number of processes (default: all cores)"
+    )
     subject = parser.add_mutually_exclusive_group()
     subject.add_argument(
         "--tests", nargs="*", metavar="PATH", help="run the seeded tests instead (default: all but tests/integration)"
     )
-    subject.add_argument("--scenario", choices=sorted(BATCHES), help="only this one; default: all in turn")
+    subject.add_argument("--scenario", choices=sorted(BATCHES), help="run only this scenario (default: all in turn)")
     options = parser.parse_args(argv)
     seed = secrets.randbits(40) if options.seed is None else options.seed
     batches = {options.scenario: BATCHES[options.scenario]} if options.scenario else BATCHES
@@ -69,7 +73,7 @@ def main(argv: Sequence[str]) -> int:
     else:
         paths = options.tests or ["tests", "--ignore=tests/integration"]
         code, done = soak_tests(seed, 60 * options.minutes, paths, options.jobs)
-    print(f"soak: {done:,} seeds, " + ("every one passed" if code == 0 else f"stopped by a failure (exit code {code})"))
+    print(f"soak: {done:,} seeds, " + ("all passed" if code == 0 else f"stopped by a failure (exit code {code})"))
     return code
 
 

@@ -2,29 +2,19 @@
 
 from __future__ import annotations
 
-import importlib.util
 import shutil
 from pathlib import Path
-from types import ModuleType
 
-import pytest
-
-
-@pytest.fixture(scope="module")
-def soak() -> ModuleType:
-    spec = importlib.util.spec_from_file_location("roamcast_soak", Path(__file__).with_name("__main__.py"))
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
+from tests.soak.__main__ import soak, soak_tests
 
 
-def test_one_batch_when_there_is_no_time(soak, capfd):
-    assert soak.soak(seed=11, seconds=0, batches={"few": 2, "mixed": 1}, jobs=1) == (0, 2)
+def test_one_batch_runs_even_with_a_time_limit_of_zero(capfd):
+    assert soak(seed=11, seconds=0, batches={"few": 2, "mixed": 1}, jobs=1) == (0, 2)
     assert "few: 2 seeds from 11, 0 failed" in capfd.readouterr().out
 
 
-def test_stops_at_the_first_failure(soak):
-    assert soak.soak(seed=1, seconds=3600, batches={"no such scenario": 1}, jobs=1) == (2, 1)
+def test_stops_at_the_first_failure():
+    assert soak(seed=1, seconds=3600, batches={"no such scenario": 1}, jobs=1) == (2, 1)
 
 
 RANDOM_TESTS = """
@@ -48,13 +38,13 @@ def test_not_seeded():
 """
 
 
-def test_seeded_tests_vary_with_the_seed_and_with_nothing_else(soak, tmp_path, monkeypatch):
+def test_seeded_tests_vary_with_the_seed_and_with_nothing_else(tmp_path, monkeypatch):
     def inputs_of_a_soak(folder):
         folder.mkdir()
         monkeypatch.chdir(folder)
         shutil.copy(Path(__file__).parents[1] / "conftest.py", folder)
         (folder / "test_random.py").write_text(RANDOM_TESTS)
-        assert soak.soak_tests(seed=0, seconds=200, paths=["."], jobs=0) == (1, 2)
+        assert soak_tests(seed=0, seconds=200, paths=["."], jobs=0) == (1, 2)
         return {file.name: file.read_text() for file in folder.glob("*-[01]")}
 
     inputs = inputs_of_a_soak(tmp_path / "first")

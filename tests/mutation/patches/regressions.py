@@ -13,6 +13,8 @@ MUTANTS = (
         "unconfirmed_join_counts",
         "An unconfirmed join prevents the host of a lost station from being reported offline.",
         Edit("middleware/delivery/presence.py", "Presence._say_of_ended", "not r.join", "True"),
+        # The rule that p_of_former breaks covers this case too.
+        Edit("middleware/delivery/presence.py", "Presence._is_away", "attempt[0] < record.order", "False"),
     ),
     Mutant(
         "custody_outlives_leave",
@@ -33,6 +35,18 @@ MUTANTS = (
         "earlier_sessions_forgotten",
         "Unacknowledged entries that were sent in an earlier session lose their order in a handoff.",
         Edit("middleware/delivery/bodies.py", "Bodies.in_flight", "record.sent_before", "record.sent"),
+        Edit(
+            "middleware/custody/handoff.py",
+            "Handoff._request",
+            "self.sessions.claim(record, frame.le, frame.c)",
+            "in_force = frame.le == record.sess and not record.closed\n...",
+        ),
+        Edit(
+            "middleware/custody/handoff.py",
+            "Handoff._request",
+            "is_unsettled(ledger, record)",
+            "in_force and is_unsettled(ledger, record)",
+        ),
     ),
     Mutant(
         "former_end_reported",

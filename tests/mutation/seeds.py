@@ -1,0 +1,416 @@
+"""Pinned simulator runs: one killing seed for each fault, and the faults that are expected to survive.
+
+A fault is a mutant from `patches/` or a disk fault of the simulator. Mutants that need a rare interleaving are killed
+by directed tests instead. To replace a seed, run `python -m tests.mutation NAME`.
+"""
+
+from __future__ import annotations
+
+from tests.mutation.runs import SINGLE_ITEM, Kill, Survivor
+
+# ---- options ----
+
+WHOLE = {"lean_bytes": 0}
+"""Every log entry travels with its body."""
+HEADER_ONLY = {"lean_bytes": 1, "lean_blind": True, "copies": 1}
+"""Every body of a direct message must be pulled."""
+HOST_CRASHES = {**WHOLE, "kill_per_effect": 0.05}
+STATION_CRASHES = {**WHOLE, "crash_per_effect": 0.05, "one_by_one": True}
+ABSENCES = {**WHOLE, "naps_count": 8, "spool_grace": 10_000}
+HANDOFFS = {**WHOLE, "hops_count": 40}
+HANDOFF_STORM = {**WHOLE, "hops_count": 60, "storm": 0.7}
+JOINS = {**WHOLE, "added_count": 6, "crash_per_effect": 0.03, "stations": 3}
+DRAINS = {**HANDOFF_STORM, "radio_loss": 0.1, "stations": 3, "retired_count": 4, "lost_count": 0, "added_count": 2}
+FOUR_STATIONS = {**WHOLE, "stations": 4, "retired_count": 0, "added_count": 0, "wired_loss": 0.3}
+LOSSES = {**FOUR_STATIONS, **HANDOFF_STORM, "radio_loss": 0.1, "lost_count": 2}
+
+SLOW_LIVE = {
+    "hops_count": 60,
+    "storm": 0.0,
+    "live": 120,
+    "live_slow": 0.5,
+    "live_loss": 0.0,
+    "live_delta": 400_000,
+    "wired_loss": 0.0,
+    "partitions_count": 0,
+    "crashes_count": 0,
+    "crash_per_effect": 0.0,
+    "full_per_write": 0.0,
+    "kills_count": 0,
+    "naps_count": 0,
+    "radio_loss": 0.0,
+    "cuts_count": 0,
+    "freezes_count": 0,
+    "duration": 1_500_000,
+    "expiry": 0,
+    "live_steps": 0,
+}
+"""Many handoffs and slow live frames, without other faults."""
+
+CLUSTER_LOSS = {"story": "loss", "shape": "two", "rows": 30, "duration": 50_000}
+CLUSTER_TAKEOVER = {**CLUSTER_LOSS, "story": "takeover"}
+
+MAIL_CRASHES = {"story": "crashes", "crashes": 12}
+MAIL_TORN_WRITES = {**MAIL_CRASHES, "crash_per_effect": 0.03}
+MAIL_LOSSES = {
+    "story": "lost",
+    "lost": 2,
+    "stations": 6,
+    "pattern": "fanout",
+    "messages": 80,
+    "duration": 500_000,
+    "delay": 200_000,
+    "slow": 0.3,
+    "loss": 0.3,
+    "hearsay": 5_000,
+}
+"""Two of six stations are lost in dense traffic over slow links, and the others learn of it soon."""
+
+TINY_DELTA = {"story": "plain", "delta": 8}
+"""A delta of so few ticks that timestamps collide and messages arrive exactly at their deadline."""
+
+# ---- faults that the simulator detects ----
+
+KILLS = (
+    # Causal delivery, custody and the agent.
+    Kill("no_query", "mixed", 8, "no rest", WHOLE),
+    Kill("no_spooled", "mixed", 10, "logs do not drain", WHOLE),
+    Kill("mail_shared", "mixed", 11, "lost", WHOLE),
+    Kill("no_epoch", "mixed", 24, "state lost", WHOLE),
+    Kill("no_sent", "mixed", 21, "order", WHOLE),
+    Kill("no_lastseq", "mixed", 11, "twice", WHOLE),
+    Kill("accept_on_state", "mixed", 19, "state lost", WHOLE),
+    Kill("no_acked", "mixed", 19, "order", WHOLE),
+    Kill("skip_holds", "mixed", 19, "logs do not drain", WHOLE),
+    Kill("no_spool", "mixed", 19, "logs do not drain", WHOLE),
+    Kill("save:open", "mixed", 19, "state lost", WHOLE),
+    Kill("save:moved", "mixed", 5, "no rest", WHOLE),
+    Kill("save:deletion", "mixed", 2, "no rest", WHOLE),
+    Kill("prev_ignored", "mixed", 19, "order", WHOLE),
+    Kill("given_forgotten", "mixed", 3, "twice", WHOLE),
+    Kill("late_ack_lost", "mixed", 3, "twice", WHOLE),
+    Kill("base_newest", "mixed", 19, "rows differ", WHOLE),
+    Kill("number_late", "mixed", 8, "state lost", HOST_CRASHES),
+    Kill("c_late", "mixed", 1, "twice", HOST_CRASHES),
+    Kill("hand_kept", "mixed", 3, "twice", {**HANDOFFS, "lazy": 1.0}),
+    Kill("msg_before_welcome", "mixed", 12, "twice", {**HANDOFFS, "radio_loss": 0.1, "storm": 0.7}),
+    Kill("mail_apart", "mixed", 9, "order", {**WHOLE, "mail": 0.6, "wired_slow": 0.2}),
+    Kill(
+        "late_data",
+        "few",
+        53,
+        "twice",
+        {**HANDOFF_STORM, "radio_loss": 0.0, "cuts_count": 0, "messages": 80, "burst": 0.5},
+    ),
+    Kill("accept_early", "mixed", 17, "lost", {**HANDOFFS, "storm": 0.3, "wired_slow": 0.2}),
+    Kill("moved_spool", "mixed", 23, "twice", {**HANDOFFS, "wired_slow": 0.2, "spool_grace": 10_000}),
+    Kill("no_probe", "mixed", 2, "logs do not drain", {**HANDOFFS, "crashes_count": 6, "wired_loss": 0.3}),
+    Kill("claim_c_old", "mixed", 3, "order", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
+    Kill(
+        "front_kept",
+        "mixed",
+        1,
+        "order",
+        {**WHOLE, "collect_rows": 3, "spool_behind_rows": 2, "lazy": 1.0, "mail": 0.3, "burst": 0.5},
+    ),
+    Kill("own_split", "mixed", 1, "order", STATION_CRASHES),
+    Kill("spool", "mixed", 14, "order", {**STATION_CRASHES, "naps_count": 8, "spool_grace": 10_000}),
+    Kill("hole", "mixed", 3, "order", HEADER_ONLY),
+    # A station writes a log entry with its host's sequence number before it acknowledges the entry, a position
+    # before it sends the entry to a host, a custody record before WELCOME or STATE, and a spool with its record.
+    Kill("disk:PutRow", "mixed", 2, "lost", WHOLE),
+    Kill("late:PutRow", "mixed", 19, "order", WHOLE),
+    Kill("disk:PlaceRow", "mixed", 2, "logs do not drain", WHOLE),
+    Kill("disk:PutLastSeq", "mixed", 19, "lost", WHOLE),
+    Kill("disk:PutRecord:state=open", "mixed", 19, "state lost", WHOLE),
+    Kill("disk:PutRecord:state=moved", "mixed", 5, "no rest", WHOLE),
+    Kill("disk:DropRecord", "mixed", 19, "no rest", WHOLE),
+    Kill("disk:SpoolAdd", "mixed", 10, "order", WHOLE),
+    Kill("disk:DropSpoolItems", "mixed", 1, "no rest", WHOLE),
+    Kill("disk:PutHost", "mixed", 44, "no rest", {**STATION_CRASHES, "late_hosts": 3}),
+    Kill("disk:PutRecord:state=tomb", "mixed", 34, "lost", WHOLE),
+    Kill("split:PutLastSeq", "mixed", 5, "twice", STATION_CRASHES),
+    Kill("late:PlaceRow", "mixed", 2, "logs do not drain", {**WHOLE, "crashes_count": 10}),
+    Kill("disk:SpoolRenumber", "mixed", 16, "twice", {**ABSENCES, "crash_per_effect": 0.02}),
+    Kill(
+        "disk:SpoolMove",
+        "mixed",
+        34,
+        "order",
+        {**WHOLE, "wipes_count": 8, "crash_per_effect": 0.03, "spool_grace": 10_000},
+    ),
+    Kill("split:PutRecord", "mixed", 29, "state lost", {**WHOLE, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("late:PutLastSeq", "mixed", 19, "twice", WHOLE),
+    # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
+    Kill("agent-disk:Queued", "mixed", 19, "state lost", WHOLE),
+    Kill("agent-late:Queued", "mixed", 19, "order", WHOLE),
+    Kill("agent-disk:Sent", "mixed", 24, "state lost", WHOLE),
+    Kill("agent-disk:Acked", "mixed", 10, "state lost", WHOLE),
+    Kill("agent-late:Acked", "mixed", 10, "twice", WHOLE),
+    Kill("agent-disk:NewIncarnation", "mixed", 19, "gap without cause", WHOLE),
+    Kill("agent-disk:Welcomed", "few", 6, "state lost", WHOLE),
+    Kill("agent-late:Sent", "mixed", 10, "state lost", {**HOST_CRASHES, "hops_count": 60}),
+    Kill("agent-late:Welcomed", "few", 1, "state lost", {**HOST_CRASHES, "hops_count": 60}),
+    Kill("agent-disk:LateAck", "mixed", 1, "twice", {**HANDOFFS, "lazy": 1.0, "kill_per_effect": 0.02}),
+    # Subscriptions, retained messages and presence.
+    Kill("no_subs", "topics", 1, "order", WHOLE),
+    Kill("sub_local", "topics", 6, "not subscribed", WHOLE),
+    Kill("subs_now", "topics", 6, "not subscribed", WHOLE),
+    Kill("ckpt_no_subs", "topics", 3, "no rest", WHOLE),
+    Kill("ret_always", "topics", 9, "order", WHOLE),
+    Kill("ret_pos_only", "topics", 38, "no rest", WHOLE),
+    Kill("ret_last", "topics", 9, "logs do not drain", WHOLE),
+    Kill("strip_subs_only", "topics", 108, "InvariantError", WHOLE, witness="may not receive"),
+    Kill("strip_open", "topics", 33, "InvariantError", WHOLE, witness="may not receive"),
+    Kill("no_dead", "topics", 12, "no rest", WHOLE),
+    Kill("no_notice", "topics", 81, "no rest", WHOLE),
+    Kill("no_shown", "topics", 248, "logs do not drain", WHOLE),
+    Kill("p_sum", "topics", 8, "logs do not drain", WHOLE),
+    # Retained messages and the revocation of spooled entries are durable.
+    Kill("disk:PutLast", "topics", 3, "no rest", WHOLE),
+    Kill("late:PutLast", "topics", 13, "no rest", {**WHOLE, "crashes_count": 10}),
+    Kill("disk:SpoolDrop", "topics", 38, "InvariantError", WHOLE, witness="may not receive"),
+    # These faults leave a stored reference to a missing payload, so the station cannot restart.
+    Kill("disk:SpoolTrim", "mixed", 1, "KeyError", WHOLE, witness="spools.py"),
+    Kill("disk:PutItems", "topics", 3, "KeyError", WHOLE, witness="retained.py"),
+    # Stations that join, are drained or are lost.
+    Kill("late_member", "group", 4, "logs do not drain", WHOLE),
+    Kill("no_claimed", "group", 3, "no rest", WHOLE),
+    Kill("no_third_party", "group", 4, "told lost", LOSSES),
+    Kill("no_void", "group", 8, "logs do not drain", LOSSES),
+    Kill("no_taken", "group", 8, "acknowledged and lost", {**LOSSES, "wired_loss": 0.0}),
+    Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
+    Kill("f_not_awaited", "group", 28, "told lost", {**LOSSES, "wired_slow": 0.2}),
+    Kill("held_not_spooled", "group", 14, "order", DRAINS),
+    Kill("r_runs_on", "group", 14, "order", {**DRAINS, "collect_interval": 10_000, "wired_loss": 0.3}),
+    Kill("no_shift", "group", 16, "order", DRAINS),
+    # Views, slot reservations, snapshots and records in handover are durable.
+    Kill("disk:PutView", "group", 2, "not quiet", WHOLE),
+    Kill("late:PutView", "group", 19, "slot given twice", {**WHOLE, "crash_per_effect": 0.02, "one_by_one": True}),
+    Kill("disk:PutReservation", "group", 3, "logs do not drain", JOINS),
+    Kill("disk:PutStreams", "group", 5, "InvariantError", WHOLE, witness="(3, 2)"),
+    Kill("disk:PutHeld", "group", 14, "state lost", {**DRAINS, "crash_per_effect": 0.03}),
+    Kill("disk:DropHeld", "group", 30, "no rest", {**DRAINS, "crash_per_effect": 0.02}),
+    # Stations in clusters.
+    Kill("own_for_all", "composite", 1, "not stable"),
+    Kill("stable_for_all", "composite", 1, "not known stable"),
+    Kill("views_near", "composite", 2, "logs do not drain"),
+    Kill("any_mark", "composite", 23, "not known stable"),
+    # Live messages among durable ones.
+    Kill("live_floor", "mixed-live", 6, "live order"),
+    Kill("live_front", "mixed-live", 6, "live order"),
+    Kill("live_number", "mixed-live", 3, "live order"),
+    Kill("live_settle", "mixed-live", 6, "live order"),
+    Kill("live_last", "mixed-live", 1, "live order"),
+    Kill("live_state", "mixed-live", 28, "live order", SLOW_LIVE),
+    # Delta-causal delivery, under both rules for truncated tags.
+    Kill("no_merge", "live", 3, "tag", {"story": "plain", "rule": "horizon"}),
+    Kill("no_merge", "live", 3, "tag", {"story": "plain", "entries_max": 2, "rule": "paper"}),
+    Kill("cut_ignored", "live", 1, "J2", {"story": "plain", "entries_max": 1, "rule": "horizon"}),
+    Kill("cut_ignored", "live", 1, "J2", {"story": "plain", "entries_max": 1, "rule": "paper"}),
+    Kill("no_quarantine", "live", 1, "tag", {"story": "restarts", "rule": "horizon"}),
+    Kill("no_quarantine", "live", 1, "tag", {"story": "restarts", "entries_max": 2, "rule": "paper"}),
+    Kill("deadline_inclusive", "live", 3, "J2", {**TINY_DELTA, "rule": "horizon"}),
+    Kill("deadline_inclusive", "live", 3, "J2", {**TINY_DELTA, "entries_max": 2, "rule": "paper"}),
+    Kill("stamp_only", "live", 3, "J2", {**TINY_DELTA, "rule": "horizon"}),
+    Kill("stamp_only", "live", 3, "J2", {**TINY_DELTA, "entries_max": 2, "rule": "paper"}),
+    Kill("equal_stamps", "live", 1, "J1", {**TINY_DELTA, "rule": "horizon"}),
+    Kill("equal_stamps", "live", 1, "J1", {**TINY_DELTA, "entries_max": 2, "rule": "paper"}),
+    Kill("raw_stamps", "live", 1, "J1", {"story": "skew", "rule": "horizon"}),
+    Kill("raw_stamps", "live", 1, "J1", {"story": "skew", "entries_max": 2, "rule": "paper"}),
+    Kill("late_at_poll", "live", 2, "J4", {"story": "timers", "rule": "horizon"}),
+    Kill("late_at_poll", "live", 1, "J4", {"story": "timers", "entries_max": 2, "rule": "paper"}),
+    Kill("duplicates_taken", "live", 1, "J7", {"story": "loss", "rule": "horizon"}),
+    Kill("duplicates_taken", "live", 1, "J7", {"story": "loss", "entries_max": 2, "rule": "paper"}),
+    Kill("ahead_taken", "live", 1, "ahead", {"story": "leaps", "mad": True, "rule": "horizon"}),
+    Kill("ahead_taken", "live", 1, "ahead", {"story": "leaps", "mad": True, "entries_max": 2, "rule": "paper"}),
+    Kill("clock_back", "live", 1, "dropped", {"story": "leaps", "rule": "horizon"}),
+    Kill("clock_back", "live", 1, "dropped", {"story": "leaps", "entries_max": 2, "rule": "paper"}),
+    Kill("any_delta", "live", 3, "dropped", {"story": "delta", "rule": "horizon"}),
+    Kill("any_delta", "live", 3, "dropped", {"story": "delta", "entries_max": 2, "rule": "paper"}),
+    # Causal unicast.
+    Kill("ack_early", "cmd", 5, "accused", {"story": "crashes", "crash_per_effect": 0.03}),
+    Kill("deliverable_limited", "cmd", 1, "owed", {"story": "limits", "held_bytes_max": 0}),
+    Kill("duplicates_silent", "cmd", 3, "owed", {"loss": 0.3}),
+    Kill("supersede_early", "cmd", 1, "order", MAIL_LOSSES),
+    Kill("held_unseen", "cmd", 1, "order", MAIL_LOSSES),
+    Kill("retired_recorded", "cmd", 1, "I6", MAIL_LOSSES),
+    Kill("retired_awaited", "cmd", 1, "matrix", MAIL_LOSSES),
+    # Counters, s-records, outbox, held mail and inbox are written in one atomic, durable step.
+    Kill("disk:PutCount", "cmd", 1, "number", MAIL_CRASHES),
+    Kill("late:PutCount", "cmd", 1, "number", MAIL_CRASHES),
+    Kill("split:PutCount", "cmd", 3, "I3", MAIL_TORN_WRITES),
+    Kill("disk:PutSRecord", "cmd", 3, "I1", MAIL_CRASHES),
+    Kill("late:PutSRecord", "cmd", 3, "I1", MAIL_CRASHES),
+    Kill("split:PutSRecord", "cmd", 3, "I3", MAIL_TORN_WRITES),
+    Kill("split:DropSRecord", "cmd", 110, "I4", MAIL_TORN_WRITES),
+    Kill("disk:PutOutgoing", "cmd", 1, "owed", MAIL_CRASHES),
+    Kill("late:PutOutgoing", "cmd", 1, "owed", MAIL_CRASHES),
+    Kill("split:PutOutgoing", "cmd", 3, "I3", MAIL_TORN_WRITES),
+    Kill("disk:PutHeldMail", "cmd", 4, "matrix", MAIL_CRASHES),
+    Kill("late:PutHeldMail", "cmd", 4, "matrix", MAIL_CRASHES),
+    Kill("disk:DropHeldMail", "cmd", 13, "matrix", MAIL_CRASHES),
+    Kill("late:DropHeldMail", "cmd", 28, "matrix", MAIL_CRASHES),
+    Kill("split:DropHeldMail", "cmd", 109, "I3", MAIL_TORN_WRITES),
+    Kill("disk:PutInbox", "cmd", 3, "position", MAIL_CRASHES),
+    Kill("late:PutInbox", "cmd", 3, "position", MAIL_CRASHES),
+    Kill("split:PutInbox", "cmd", 107, "I4", MAIL_TORN_WRITES),
+    Kill("disk:DropInbox", "cmd", 3, "read again", MAIL_CRASHES),
+    Kill("late:DropInbox", "cmd", 3, "read again", MAIL_CRASHES),
+    # LAN update.
+    Kill("no_start_exchange", "lan", 1, "K4", {"story": "plain"}),
+    Kill("raw_clock", "lan", 1, "K1", {"story": "clocks"}),
+    Kill("no_boot", "lan", 15, "K2", {"story": "backup", "clock_back": True, "old_backups": 0, "young_backups": 2}),
+    Kill("never_stale", "lan", 6, "K5", {"story": "backup", "old_backups": 2, "young_backups": 0, "purges": True}),
+    Kill("former_speaks", "lan", 5, "K4", {"story": "night"}),
+    Kill("no_repeat", "lan", 1, "K4", {"story": "partition"}),
+    Kill("stale_relays", "lan", 1, "K7", {"story": "night"}),
+    # An entry is durable before it is acknowledged, and so is the time at which the node was last up to date.
+    Kill("late:PutEntry", "lan", 1, "K6", {"story": "plain"}),
+    Kill("disk:PutAlive", "lan", 20, "K3", {"story": "plain", "purges": True}),
+    Kill("disk:PutEntry", "lan", 1, "K4", {"story": "plain"}),
+    # The LOP reference protocol.
+    Kill("gack_on_receipt", "clusters", 1, "2 early", CLUSTER_LOSS),
+    Kill("own_ack_immediate", "clusters", 1, "2 early", CLUSTER_LOSS),
+    Kill("own_ack_local", "clusters", 1, "2 early", {**CLUSTER_LOSS, "shape": "three-3"}),
+    Kill("mincal_all", "clusters", 1, "4 unfinished", CLUSTER_LOSS),
+    Kill("gw_window_global", "clusters", 1, "4 unfinished", {**CLUSTER_LOSS, "shape": "three-3", "relay_window": 1}),
+    Kill("relay_all", "clusters", 1, "1 order", {**CLUSTER_LOSS, "shape": "three-3"}),
+    Kill("takeover_early", "clusters", 1, "1 order", {**CLUSTER_TAKEOVER, "size": 3, "delay": 20_000}),
+    Kill("no_lift", "clusters", 3, "1 levels", {**CLUSTER_TAKEOVER, "size": 3}),
+    Kill("closed_uses_ack", "clusters", 6, "4 unfinished", CLUSTER_TAKEOVER),
+    Kill("standby_unheld", "clusters", 1, "2 early", {**CLUSTER_TAKEOVER, "size": 3, "suspicion": False, "loss": 0.2}),
+    Kill(
+        "untagged_claims",
+        "clusters",
+        1,
+        "2 early",
+        {
+            "rows": 30,
+            "duration": 50_000,
+            "story": "addition",
+            "shape": "flat",
+            "size": 5,
+            "additions": 2,
+            "loss": 0.2,
+            "tick": 2_000,
+        },
+    ),
+    Kill(
+        "stranded_lost",
+        "clusters",
+        39,
+        "4 unfinished",
+        {**CLUSTER_TAKEOVER, "size": 3, "rows": 40, "removals": 1, "takeovers": 1, "loss": 0.3, "suspicion": False},
+    ),
+    # The single-item reference protocol.
+    Kill("no_recovery", SINGLE_ITEM, 1, "not passed on"),
+    Kill("no_answer", SINGLE_ITEM, 1, "not passed on"),
+    Kill("not_loaded", SINGLE_ITEM, 1, "went back"),
+    Kill("single_item_raw_clock", SINGLE_ITEM, 1, "went back", {"skew": 1_000_000}),
+    Kill("stamp_alone", SINGLE_ITEM, 4, "late", {"kind": "chain", "updates": 12, "skew": 1_000_000_000}),
+    # Seeds that once revealed a bug, each with the mutant that undoes the fix.
+    Kill("unconfirmed_join_counts", "topics", 104730, "logs do not drain"),
+    Kill("custody_outlives_leave", "topics", 202424, "not quiet"),
+    Kill("cancel_is_final", "topics", 509857, "lost"),
+    Kill("earlier_sessions_forgotten", "topics", 601869, "not subscribed"),
+    Kill("former_end_reported", "topics", 800531, "not subscribed"),
+    Kill("claim_superseded_early", "topics", 807557, "order"),
+    Kill("current_end_ignored", "topics", 811499, "no rest"),
+    Kill("held_not_claimed", "topics", 811706, "no rest"),
+    Kill("unknown_presence_denied", "topics", 1703751, "InvariantError", witness="$presence/h3"),
+    Kill("ready_by_ack", "topics", 1714906, "logs do not drain"),
+    Kill("abandoned_join_kept", "topics", 2003300, "no rest"),
+)
+
+DRIFTED_SEEDS = {
+    7154: "order_anew",
+    1204822: "no_generation",
+    1607080: "p_of_former",
+    3018079: "p_older",
+}
+"""Seeds of `topics` that once revealed a bug, each with the mutant that undoes the fix.
+
+With the current simulator these seeds do not reach their bugs, so directed tests kill the mutants.
+"""
+
+# ---- faults that the simulator does not detect ----
+
+FEW_SEEDS = range(1, 7)
+GROUP_SEEDS = range(1, 5)
+TOPIC_SEEDS = range(1, 7)
+LAN_SEEDS = range(1, 13)
+SMALL_SEEDS = range(1, 41)
+PURGES = {"purges": True, "deletes": 0.5}
+
+SURVIVORS = (
+    # Rules that only save time, or that other rules imply.
+    Survivor("no_cancel_push", "An unconfirmed record queries its former station anyway.", "few", FEW_SEEDS),
+    Survivor("claim_exact", "The collection that announces the watermark writes the base vector.", "few", FEW_SEEDS),
+    Survivor("own_stamps", "The entries of one origin are delivered in sequence anyway.", "few", FEW_SEEDS),
+    Survivor("notice_early", "The notice is repeated after the confirmation.", "topics", TOPIC_SEEDS),
+    Survivor("p_stale", "Presence values are ordered by attempt, so the old one loses.", "topics", TOPIC_SEEDS),
+    Survivor("no_older_answer", "The comparison of digests finds the difference.", "lan", LAN_SEEDS, PURGES),
+    # Writes that can be derived again after a restart.
+    Survivor("save:ready", "It follows from the host's acknowledgements.", "few", FEW_SEEDS),
+    Survivor("save:fallback", "The request is repeated and answered again.", "few", FEW_SEEDS),
+    Survivor("save:succ_ok", "SPOOLED is repeated.", "few", FEW_SEEDS),
+    Survivor("save:exp_acked", "The request is repeated and answered again.", "few", FEW_SEEDS),
+    Survivor("disk:PutBody", "The body is pulled again.", "few", FEW_SEEDS),
+    Survivor("split:DropRows", "All stations have passed the dropped entries.", "few", FEW_SEEDS),
+    Survivor("agent-disk:OutboxTrimmed", "The next WELCOME repeats the sequence number.", "few", FEW_SEEDS),
+    Survivor("agent-disk:Told", "The notice is delivered again.", "few", FEW_SEEDS),
+    Survivor(
+        "save:heir",
+        "Every start substitutes the successor again.",
+        "group",
+        GROUP_SEEDS,
+        {**DRAINS, "crash_per_effect": 0.03},
+    ),
+    Survivor(
+        "save:orphan",
+        "Every start reopens the records that were promised to a lost station.",
+        "group",
+        GROUP_SEEDS,
+        {**LOSSES, "crash_per_effect": 0.03},
+    ),
+    Survivor(
+        "disk:DropSnapshot",
+        "The next snapshot replaces the remains of the previous one.",
+        "group",
+        GROUP_SEEDS,
+        {**JOINS, "lost_count": 2},
+    ),
+    Survivor("disk:DropEntry", "All nodes hold the tombstone, so it is purged again.", "lan", LAN_SEEDS, PURGES),
+    Survivor("disk:PutHistory", "The tombstone is accepted and purged again.", "lan", LAN_SEEDS, PURGES),
+    Survivor("disk:DropSRecord", "A needless s-record only makes a header longer.", "cmd", SMALL_SEEDS, MAIL_CRASHES),
+    Survivor("disk:DropOutgoing", "The mail is sent and acknowledged again.", "cmd", SMALL_SEEDS, MAIL_CRASHES),
+    Survivor("disk:PutRetired", "The configuration repeats it at every start.", "cmd", SMALL_SEEDS, MAIL_CRASHES),
+    Survivor(
+        "disk:DropSRecord",
+        "A needless s-record only makes a header longer.",
+        "cmd",
+        SMALL_SEEDS,
+        {**MAIL_CRASHES, "story": "lost"},
+    ),
+    Survivor(
+        "disk:DropOutgoing",
+        "The mail is sent and acknowledged again.",
+        "cmd",
+        SMALL_SEEDS,
+        {**MAIL_CRASHES, "story": "lost"},
+    ),
+    Survivor(
+        "disk:PutRetired",
+        "The configuration repeats it at every start.",
+        "cmd",
+        SMALL_SEEDS,
+        {**MAIL_CRASHES, "story": "lost"},
+    ),
+    # Rules that random schedules do not need. Directed tests kill these mutants.
+    Survivor("no_relay", "Recovery and replies alone spread the update.", SINGLE_ITEM, SMALL_SEEDS),
+    Survivor("sender_told", "It costs one needless send.", SINGLE_ITEM, SMALL_SEEDS),
+    Survivor("source_left_out", "No store is rolled back in this scenario.", SINGLE_ITEM, SMALL_SEEDS),
+    Survivor("range_late", "The next recovery makes up for lost replies.", SINGLE_ITEM, SMALL_SEEDS),
+    Survivor("fixed_order", "Only one particular order of restarts makes an update late.", SINGLE_ITEM, SMALL_SEEDS),
+)
