@@ -38,8 +38,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._request",
-            "self.sessions.claim(record, frame.le, frame.c)",
-            "in_force = frame.le == record.sess and not record.closed\n...",
+            "self.sessions.claim(record, frame.last_epoch, frame.cursor)",
+            "in_force = frame.last_epoch == record.session_epoch and not record.closed\n...",
         ),
         Edit(
             "middleware/custody/handoff.py",
