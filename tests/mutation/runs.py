@@ -27,8 +27,8 @@ class Kill:
     violation: str
     """The rule that the checker reports, or the type of the exception that is expected."""
     options: Mapping[str, Any] = field(default_factory=dict)
-    witness: str = ""
-    """Text that the report must contain. It is required for an exception, to tell it from others of its type."""
+    raised_in: str = ""
+    """For an exception, the name of a source file among the innermost frames of its traceback."""
 
 
 @dataclass(frozen=True)

@@ -25,8 +25,8 @@ def test_the_fault_is_detected(kill: Kill):
     outcome = simulate(kill.scenario, kill.seed, kill.options, [kill.fault])
     advice = f"to find another seed, run: python -m tests.mutation {kill.fault}\n{outcome.witness}"
     assert outcome.violation == kill.violation, advice
-    assert kill.witness or not outcome.is_exception, "an expected exception needs a witness"
-    assert kill.witness in outcome.witness, advice
+    assert kill.raised_in or not outcome.is_exception, "an expected exception needs the file that raises it"
+    assert kill.raised_in in outcome.witness, advice
 
 
 @pytest.mark.parametrize("kill", DISTINCT_RUNS.values(), ids=lambda kill: f"{kill.scenario}-{kill.seed}-{kill.fault}")
@@ -75,4 +75,4 @@ def test_a_delta_causal_fault_is_visible_to_applications(mutant, live_seed, opti
         run.judge.invariants = False
         with pytest.raises(Violation) as caught:
             run.run()
-    assert caught.value.rule == "J2"
+    assert caught.value.rule == "causal order"
