@@ -11,7 +11,7 @@ answered by one line on stdout. At the end of stdin the process closes all agent
                 hosts `to`, the fraction `on_topics` to one of `topics`, and the rest are broadcasts. About every
                 `roam_s` (0: never), move to one of `stations` (null: any that the agent knows). About every
                 `toggle_s`, subscribe to one of `toggled` or unsubscribe from it. The topic fields are optional.
-    quiet       Cancel `send` and `load`.
+    quiet       Cancel `load`.
     move        Call `Agent.move` for each of `stations`, without waiting in between.
     read        Stop (`enabled` false) or resume calling `Agent.receive`.
     status      Return `Agent.status`, with `ended` and `backlog` (messages of `send` that are still to be sent).
@@ -206,7 +206,6 @@ class Host(threading.Thread):
                 self._load = Load(command, self._rng)
             case "quiet":
                 self._load = None
-                self._backlog.clear()
             case "move":
                 self._move(agent, command["stations"])
             case "subscribe" | "unsubscribe" as call:

@@ -111,7 +111,7 @@ class Station:
         self.process: subprocess.Popen[bytes] | None = None
         self.retired = False
         """Whether the station has left the group, so that `Cluster.start` skips it."""
-        self._launch = launch
+        self.launch = launch
         self._joining: subprocess.Popen[bytes] | None = None
 
     def init(self) -> None:
@@ -124,7 +124,7 @@ class Station:
         """Start ``mss-station join`` with an invitation token. `has_joined` reports when it has finished."""
         options = ("--id", self.id, "--hosts", self.hosts, "--stations", self.stations)
         with self.log.open("ab") as log, shielded():
-            self._joining = self._launch(
+            self._joining = self.launch(
                 [program("mss-station"), "join", str(self.directory), "-", *options],
                 stdin=subprocess.PIPE,
                 stdout=log,
@@ -171,7 +171,7 @@ class Station:
         if kill_point:
             environment["ROAMCAST_KILL_POINT"] = kill_point
         with self.log.open("ab") as log, shielded():
-            self.process = self._launch(
+            self.process = self.launch(
                 [program("mss-station"), "run", str(self.directory), *options],
                 stdin=subprocess.DEVNULL,
                 stdout=log,

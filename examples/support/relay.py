@@ -106,7 +106,7 @@ class Proxy:
 
     def __init__(self, relay: Relay, host: str, port: int, listen_host: str = "127.0.0.1") -> None:
         self._relay = relay
-        self._target = (host, port)
+        self.target = (host, port)
         self._server: asyncio.Server | None = None
         self._port = free_port()
         self._host = listen_host
@@ -221,6 +221,6 @@ class Proxy:
         link = Connection(self._conditions, reader, writer)
         self._links[link] = None
         try:
-            await link.run(self._target)
+            await link.run(self.target)
         finally:
             del self._links[link]

@@ -1,4 +1,4 @@
-"""Real processes: every test gets a directory and leaves no process behind."""
+"""Fixtures for tests with real processes. Each test has its own directory and leaves no process behind."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.harness import Bench
 
 @pytest.fixture
 def make_bench(tmp_path: Path, seed: int) -> Iterator[Callable[..., Bench]]:
-    """Make a bench: stations, relay, agent processes; closed after the test."""
+    """A factory of benches, which are closed after the test."""
     benches: list[Bench] = []
 
     def make(*, stations: int = 3) -> Bench:

@@ -1,4 +1,4 @@
-"""The agent's process: killed and resumed, frozen, started twice, forked (BL-04, 18, 19, 24, 29, 33, 39, 63, 80)."""
+"""An agent's process is killed and restarted, frozen, cloned, started twice and forked."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import sys
 import textwrap
 from collections.abc import Callable
 
+from roamcast.middleware.model.settings import SECOND
 from tests.support.harness import Bench, until
 
 WORDS = ("identity", "incarnation", "replaced")
@@ -21,63 +22,66 @@ def test_killed_and_resumed_under_load(make_bench: Callable[..., Bench]) -> None
     bench.hosts(PLACES)
     for _ in range(8):
         bench.load(list(PLACES), rate=20, roam_s=2)
-        bench.run_for(bench.rng.uniform(0.2, 0.8))
+        bench.run_for(bench.rng.uniform(0.1, 0.5))
         worker = bench.worker(bench.rng.choice(["w1", "w2"]))
         worker.kill()
         bench.run_for(bench.rng.uniform(0.0, 0.1))
         worker.start()
-    assert bench.settle().messages > 100
+    bench.load(list(PLACES), rate=20, roam_s=2)
+    bench.settle(more_than=100)
 
 
 def test_a_full_window_and_then_the_agent_dies(make_bench: Callable[..., Bench]) -> None:
-    """Given, never acknowledged: all of it comes again, and delivery goes on behind it (BL-24)."""
+    """Unacknowledged messages are delivered again, and delivery continues after them."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"}, ack_every=16)
     worker = bench.worker("w1")
-    bench.ask("a", "deaf", deaf=True)
+    bench.ask("a", "read", enabled=False)
     bench.send("b", 1500, to="a")
-    until(lambda: bench.status("b")["outbox"] == 0, "b's mail is stored", 60)
-    until(lambda: bench.status("a")["in_hand"] > 0, "a has messages in hand")
+    bench.wait_stored("b")
+    until(lambda: bench.status("a")["in_hand"] > 0, "a holds undelivered messages")
     worker.kill()
     worker.start()
     bench.settle()
 
 
 def test_frozen_and_thawed(make_bench: Callable[..., Bench]) -> None:
+    """The process is suspended for longer than all of its timeouts."""
     bench = make_bench()
-    bench.hosts(PLACES)
+    timers = {"ping_active": SECOND, "answer_timeout": 2 * SECOND, "freeze": 2 * SECOND}
+    bench.hosts(PLACES, settings=timers)
     bench.load(list(PLACES), rate=10)
     worker = bench.worker("w1")
     worker.send_signal(signal.SIGSTOP)
-    bench.run_for(12)
+    bench.run_for(4)
     worker.send_signal(signal.SIGCONT)
     bench.run_for(1)
     bench.settle()
 
 
 def test_offline_outbox_and_resume(make_bench: Callable[..., Bench]) -> None:
-    """What is sent while asleep is kept over a kill and goes out once, before what is sent later (BL-04, BL-12)."""
+    """Messages queued while suspended survive a kill, and are sent once, before later ones."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     bench.ask("a", "suspend")
     bench.send("a", 300)
     bench.send("b", 300, to="a")
-    until(lambda: bench.status("a")["outbox"] >= 300, "a queues while it sleeps")
+    until(lambda: bench.status("a")["outbox"] >= 300, "a queues while it is suspended")
+    bench.wait_stored("b")
     bench.worker("w1").kill()
     bench.worker("w1").start()
     bench.load(["a", "b"], rate=50)
-    bench.run_for(1)
-    assert bench.settle().messages > 600
+    bench.settle(more_than=650)
 
 
 def test_descriptors_stay_flat(make_bench: Callable[..., Bench]) -> None:
-    """Sleep and wake, network changes, a station that refuses: no socket is left behind (BL-34)."""
+    """Suspending, resuming, network changes and refused connections leak no sockets."""
     bench = make_bench(stations=1)
     bench.hosts({"a": "s1"}, workers=1)
     process = bench.worker("w1").pid
 
     def asleep(times: int) -> int:
-        """Descriptors of the process while its host sleeps, after so many wake-ups."""
+        """Resume and suspend the agent `times` times, and return the number of open descriptors."""
         for _ in range(times):
             bench.ask("a", "resume")
             bench.ask("a", "network_changed")
@@ -95,13 +99,13 @@ def test_descriptors_stay_flat(make_bench: Callable[..., Bench]) -> None:
 
 
 def operators_log(bench: Bench) -> str:
-    """Warnings and worse of all stations."""
+    """Return the warnings and errors that the stations have logged."""
     lines = [line for station in bench.cluster.stations for line in station.output().splitlines()]
     return "\n".join(line for line in lines if " INFO " not in line)
 
 
 def test_clone_of_the_state_is_detected_and_named(make_bench: Callable[..., Bench]) -> None:
-    """Two processes with one identity: told to the applications and the operator; nobody else suffers (BL-18)."""
+    """Two processes share one identity. Applications and operator are notified, and other hosts are unaffected."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
     bench.send("b", 10)
@@ -118,20 +122,21 @@ def test_clone_of_the_state_is_detected_and_named(make_bench: Callable[..., Benc
     clone.start()
     clone.open("a", copy / bench.cluster.credentials["a"].name, seed=bench.seed)
     bench.load(["b", "c"], rate=10, direct=0.0)
-    bench.run_for(6)
 
-    told = [e for e in bench.history().others if e["event"] in ("ended", "problem") and e["host"] == "a"]
-    lost = [e for e in bench.history().events["a"] if e.kind == "lost"]
-    assert any("replaced" in str(e) for e in told) and lost, f"the applications were told {told}, {lost}"
-    assert any(word in operators_log(bench) for word in WORDS), f"no station names it:\n{operators_log(bench)}"
-    bench.quiet()
+    def applications_are_notified() -> bool:
+        history = bench.history()
+        problems = [line for line in history.others if line["event"] in ("ended", "problem") and line["host"] == "a"]
+        return "replaced" in str(problems) and any(event.kind == "lost" for event in history.events["a"])
+
+    until(applications_are_notified, "one copy is replaced, and one reports StateLost")
+    until(lambda: any(word in operators_log(bench) for word in WORDS), "a station warns of the clone")
+    bench.wait_progress(lambda progress: progress.sent > 50, "the other hosts keep sending")
     clone.kill()
-    verdict = bench.settle()
-    assert verdict.messages > 50
+    bench.settle(more_than=50)
 
 
-def test_state_that_went_back_swallows_nothing(make_bench: Callable[..., Bench]) -> None:
-    """x1..x10, the old state put back, y1..y10: all twenty arrive, or the sender is told which may not (BL-19)."""
+def test_a_rolled_back_state_loses_no_new_message(make_bench: Callable[..., Bench]) -> None:
+    """After an old state file is restored, new messages still arrive once, and the sender gets StateLost."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     bench.send("a", 3)
@@ -152,8 +157,8 @@ def test_state_that_went_back_swallows_nothing(make_bench: Callable[..., Bench])
     bench.send("a", 10)
     until(lambda: sum(event.kind == "sent" for event in bench.history().events["a"]) == 23, "a has sent all")
     bench.settle()
-    given = [event.uid for event in bench.history().events["b"] if event.kind == "delivered"]
-    assert len(given) == len(set(given)) == 23
+    delivered = [event.uid for event in bench.history().events["b"] if event.kind == "delivered"]
+    assert len(delivered) == len(set(delivered)) == 23
     assert any(event.kind == "lost" for event in bench.history().events["a"])
 
 
@@ -162,16 +167,16 @@ def test_second_process_on_one_state_is_refused(make_bench: Callable[..., Bench]
     bench.hosts({"a": "s1"})
     script = "import sys; from roamcast.mh_agent import Agent; Agent(sys.argv[1])"
     command = [sys.executable, "-c", script, str(bench.cluster.credentials["a"])]
-    second = subprocess.run(command, capture_output=True, text=True, timeout=20)
+    second = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert second.returncode != 0 and "in use" in second.stderr, second.stderr
     bench.send("a", 5)
     bench.settle()
-    again = subprocess.run(command, capture_output=True, text=True, timeout=20)
+    again = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert again.returncode == 0, again.stderr
 
 
 def test_fork_of_an_embedding_application(make_bench: Callable[..., Bench]) -> None:
-    """The child's calls raise a clear error, its end harms nothing, and the parent goes on (BL-33)."""
+    """Calls in the child raise a clear error, the child's exit does no harm, and the parent continues."""
     bench = make_bench(stations=1)
     bench.hosts({"a": "s1", "b": "s1"})
     bench.worker("w1").close()
@@ -197,7 +202,7 @@ def test_fork_of_an_embedding_application(make_bench: Callable[..., Bench]) -> N
             agent.broadcast(b"after")
             bodies = []
             while len(bodies) < 2:
-                message = agent.receive(timeout=20)
+                message = agent.receive(timeout=60)
                 assert message is not None, bodies
                 bodies.append(message.body)
             print(bodies, flush=True)

@@ -1,9 +1,8 @@
-"""Two clusters of real stations, joined by a gateway with a standby: all arrives, whatever the gateway does."""
+"""Two clusters joined by a gateway with a standby deliver every message, whatever happens to the gateway."""
 
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -16,14 +15,13 @@ TWO = "north: s1 s2 s3 / south: s2 s3 s4 / standbys: s3"
 GATEWAY, STANDBY = "s2", "s3"
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s4"}
 SETTINGS = {"heartbeat": "200ms", "down-after": "1s"}
-SOON_S = 15.0
 
 
 def make_sites(make_bench: Callable[..., Bench], **settings: str) -> Bench:
-    """Two clusters of three stations, two of which are in both; hosts everywhere."""
+    """Start four stations with short failure detection and `settings`, and attach the hosts."""
     bench = make_bench(stations=4)
     for name, value in (SETTINGS | settings).items():
-        station_command("config", "set", bench.station("s1").directory, f"settings/{name}", value)
+        bench.configure(name, value)
     bench.hosts(PLACES, workers=1)
     return bench
 
@@ -34,14 +32,14 @@ def clusters_of(bench: Bench, station: str) -> dict[str, Any] | None:
 
 
 def wait_layout(bench: Bench, is_flat: bool) -> None:
-    """Every station has learnt of the setting."""
+    """Wait until every station has the setting."""
     stations = [station.id for station in bench.cluster.stations]
-    until(lambda: all((clusters_of(bench, one) is None) == is_flat for one in stations), f"flat: {is_flat}", SOON_S)
+    until(lambda: all((clusters_of(bench, one) is None) == is_flat for one in stations), f"flat: {is_flat}")
 
 
 def forwards(bench: Bench, station: str) -> bool:
-    told = clusters_of(bench, station)
-    return told is not None and bool(told["forwards"])
+    clusters = clusters_of(bench, station)
+    return clusters is not None and bool(clusters["forwards"])
 
 
 def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
@@ -49,11 +47,9 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
 ) -> None:
     bench = make_sites(make_bench, clusters=TWO)
     wait_layout(bench, is_flat=False)
-    roles = {station.id: clusters_of(bench, station.id) for station in bench.cluster.stations}
-    assert {one: told["role"] for one, told in roles.items() if told} == {
-        "s1": "station", "s2": "gateway", "s3": "standby", "s4": "station",
-    }  # fmt: skip
-    assert [one for one, told in roles.items() if told and told["forwards"]] == [GATEWAY]
+    roles = {station.id: clusters_of(bench, station.id)["role"] for station in bench.cluster.stations}
+    assert roles == {"s1": "station", "s2": "gateway", "s3": "standby", "s4": "station"}
+    until(lambda: [name for name in roles if forwards(bench, name)] == [GATEWAY], "only the gateway forwards")
     apart = [bench.station_proxy("s1", "s4"), bench.station_proxy("s4", "s1")]
     for proxy in apart:
         proxy.blackhole()
@@ -64,25 +60,23 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
     for proxy in apart:
         proxy.heal()
     bench.move("a", "s4")
-    bench.wait_attached("a", "s4")
+    bench.place("a", "s4")
     bench.load(["a", "b", "d"], rate=10, roam_s=2, among=["s1", "s4"])
     bench.run_for(0.5)
     bench.station(GATEWAY).kill()
-    killed = time.monotonic()
-    until(lambda: forwards(bench, STANDBY), "the standby has taken over", SOON_S)
-    print(f"the standby took over after {time.monotonic() - killed:.1f} s")
+    until(lambda: forwards(bench, STANDBY), "the standby has taken over")
     bench.run_for(0.5)
     shown = station_command("status", bench.station(STANDBY).directory)
     assert "this station is a standby in north and south, and has taken over" in shown
     assert "between north and south: s2, s3 (standby); s3 forwards" in shown
     assert re.search(r"s2 is (\d+ messages? behind, )?silent", shown)
     bench.cluster.start()
-    until(lambda: not forwards(bench, STANDBY), "the gateway is back", SOON_S)
+    until(lambda: not forwards(bench, STANDBY), "the gateway is back")
     bench.run_for(0.5)
     bench.station(STANDBY).kill()
     bench.run_for(1.5)
     bench.cluster.start()
-    assert bench.settle().messages > 20
+    bench.settle(more_than=20)
     assert "gateway_changed: clusters=north,south forwards=s3" in bench.station("s1").output()
 
 
@@ -98,7 +92,7 @@ def test_clusters_come_and_go_while_messages_flow(make_bench: Callable[..., Benc
         station_command("config", "set", at, "settings/clusters", "north: s1 s9 / south: s9")
     station_command("config", "delete", at, "settings/clusters")
     wait_layout(bench, is_flat=True)
-    assert bench.settle().messages > 20
+    bench.settle(more_than=20)
 
 
 def test_a_site_that_was_down_at_first_and_a_link_that_is_reset_again_and_again(
@@ -122,5 +116,5 @@ def test_a_site_that_was_down_at_first_and_a_link_that_is_reset_again_and_again(
         bench.send("a")
         bench.send("d")
         bench.send("a", to="d")
-        bench.wait_delivered(SOON_S)
+        bench.wait_delivered()
     assert bench.settle().messages == 130

@@ -1,13 +1,14 @@
-"""The shared configuration while links are cut and stations die: equal everywhere in the end (BL-47, BL-52, BL-55)."""
+"""The replicated configuration converges despite partitions and crashes."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from examples.support.cluster import check_command, run_command
+from examples.support.cluster import station_command
 from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.store import read_lan
+from tests.support.forking import run_forked
 from tests.support.harness import Bench, until
 
 KEYS = [f"settings/{name}" for name in ("window-entries", "attach-burst", "retain-rows", "spool-grace")]
@@ -15,24 +16,24 @@ PLACES = {"a": "s1", "b": "s2", "c": "s3"}
 
 
 def held(bench: Bench, station: str) -> dict[str, Version]:
-    """What a station holds durably: deletions too."""
+    """Return the version of every entry in a station's store, including tombstones."""
     return {key: entry.version for key, entry in read_lan(bench.station(station).directory).entries.items()}
 
 
 def wait_equal(bench: Bench) -> None:
     first, *others = [station.id for station in bench.cluster.stations]
-    until(lambda: all(held(bench, other) == held(bench, first) for other in others), "equal configurations", 40)
+    until(lambda: all(held(bench, other) == held(bench, first) for other in others), "equal configurations")
 
 
 def write(bench: Bench, station: str) -> None:
-    """One random change at a station, whether it runs or not."""
+    """Make one random change at a station, whether it is running or not."""
     directory, key = bench.station(station).directory, bench.rng.choice(KEYS)
     if bench.rng.random() < 0.25:
-        assert run_command("mss-station", "config", "delete", directory, key).returncode in (0, 2)
+        assert run_forked("mss-station", "config", "delete", directory, key).returncode in (0, 2)
     else:
         value = f"{bench.rng.randint(1, 9)}s" if "grace" in key else str(bench.rng.randint(1_000, 60_000) // 10 * 10)
         value = "7" if "burst" in key else value
-        check_command("mss-station", "config", "set", directory, key, value)
+        station_command("config", "set", directory, key, value)
 
 
 def test_a_partition_with_writes_in_both_halves_ends_in_one_configuration(make_bench: Callable[..., Bench]) -> None:
@@ -45,13 +46,13 @@ def test_a_partition_with_writes_in_both_halves_ends_in_one_configuration(make_b
     for _ in range(3):
         for station in ("s1", "s2", "s3"):
             write(bench, station)
-    check_command("mss-station", "hosts", "enrol", bench.station("s1").directory, "x", "--out", bench.home / "x.toml")
-    check_command("mss-station", "hosts", "enrol", bench.station("s3").directory, "y", "--out", bench.home / "y.toml")
+    station_command("hosts", "enrol", bench.station("s1").directory, "x", "--out", bench.home / "x.toml")
+    station_command("hosts", "enrol", bench.station("s3").directory, "y", "--out", bench.home / "y.toml")
     for proxy in proxies:
         proxy.heal()
     wait_equal(bench)
     for station in PLACES.values():
-        assert {"x", "y"} <= {card.name for card in read_configuration(bench.station(station).directory)[2].hosts()}
+        assert {"x", "y"} <= {host.name for host in read_configuration(bench.station(station).directory)[2].hosts()}
     bench.settle()
 
 
@@ -68,10 +69,10 @@ def test_changes_survive_stations_that_are_killed_and_changed_while_they_are_dow
         victim.kill()
         for station in PLACES.values():
             write(bench, station)
-        said = held(bench, victim.id)
+        before = held(bench, victim.id)
         victim.start()
         victim.wait_ready()
         now = held(bench, victim.id)
-        assert all(now[key] >= version for key, version in said.items()), "a change that was told done went back"
+        assert all(now[key] >= version for key, version in before.items()), "a confirmed change was rolled back"
     wait_equal(bench)
     bench.settle()

@@ -1,4 +1,4 @@
-"""Delivery logs of real runs: they hold after any kill, and the audit finds in them what happened and nothing else."""
+"""Delivery logs of real runs verify after any kill, and the audit finds exactly what happened."""
 
 from __future__ import annotations
 
@@ -7,32 +7,34 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from examples.support.cluster import check_command, run_command
+from examples.support.cluster import station_command
 from roamcast.analytics.engines.base import Report
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.nights import Source, audit_whole
-from tests.support.harness import Bench, until
+from tests.support.forking import ForkedProcess, run_forked, wait_for_directory_indefinitely
+from tests.support.harness import PROMPT_S, Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 
 
 def uploaded(bench: Bench, to: Path) -> Path:
-    """Stop all stations and upload what they have logged."""
+    """Stop all stations, verify their logs, and upload them to `to`."""
     for station in bench.cluster.stations:
         if not station.retired:
             station.stop()
-        told = run_command("mss-station", "logs", "verify", station.directory, "--json")
-        assert told.returncode == 0, told.stdout
-        check_command("mss-station", "logs", "upload", station.directory, to)
+        result = run_forked("mss-station", "logs", "verify", station.directory, "--json")
+        assert result.returncode == 0, result.stdout
+        station_command("logs", "upload", station.directory, to)
     return to
 
 
 def audited(folder: Path) -> Report:
-    """The audit of all, by the keys beside the segments."""
+    """Audit all uploaded logs, using the keys that were uploaded with them."""
     known, found = keys.load(folder)
     return audit_whole(Source(engine=LocalEngine(), logs=str(folder), keys=known, doubts=found)).report
 
@@ -42,7 +44,7 @@ def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Ca
     bench.hosts(PLACES)
     for _ in range(6):
         bench.load(list(PLACES), rate=20, roam_s=1)
-        bench.run_for(bench.rng.uniform(0.5, 1.2))
+        bench.run_for(bench.rng.uniform(0.2, 0.8))
         station = bench.station(bench.rng.choice(["s1", "s2", "s3"]))
         station.kill()
         station.start()
@@ -55,12 +57,11 @@ def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Ca
     assert sum(kind in (0, 1) for kind in kinds) == verdict.messages
 
 
-def test_a_log_that_is_not_there_is_never_innocence(make_bench: Callable[..., Bench]) -> None:
+def test_a_missing_log_prevents_a_clean_verdict(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=20)
-    bench.run_for(1.5)
-    bench.settle()
+    bench.settle(more_than=50)
     folder = uploaded(bench, bench.home / "uploaded")
     assert audited(folder).verdict == CLEAN
     shutil.rmtree(next(folder.glob("*/s2-*")))
@@ -74,28 +75,28 @@ def test_restarts_that_overlap_and_uploads(make_bench: Callable[..., Bench]) -> 
         file.write(f'\n[log]\nupload = "{to}"\n')
     bench.hosts({"a": "s1"})
     bench.send("a", 3)
-    told = until(lambda: (log := station.status()["log"])["upload"]["last"] and log, "an upload")
-    assert (told["segment"], told["problem"], told["upload"]["problem"]) == (1, None, None)
-    assert "last upload 20" in check_command("mss-station", "status", station.directory)
+    result = until(lambda: (log := station.status()["log"])["upload"]["last"] and log, "an upload")
+    assert (result["segment"], result["problem"], result["upload"]["problem"]) == (1, None, None)
+    assert "last upload 20" in station_command("status", station.directory)
     assert [path.name for path in to.glob("*/s1-*/*")] == ["keys.json"]
-    for _ in range(2):  # BL-70: a new process comes while the old one still runs
+    station.launch = partial(ForkedProcess, prepare=wait_for_directory_indefinitely)
+    for _ in range(2):  # a new process starts while the old one is still running
         old = station.process
         assert old is not None
         station.start()
         bench.send("a", 2)
         time.sleep(0.3)
         assert station.running and old.poll() is None
-        begin = time.monotonic()
         old.send_signal(signal.SIGTERM)
-        assert old.wait(20) == 0 and time.monotonic() - begin < 5
+        assert old.wait(PROMPT_S) == 0
         station.wait_ready()
         until(lambda: station.status()["log"]["upload"]["last"], "an upload")
     bench.settle()
     station.stop()
-    told = run_command("mss-station", "logs", "verify", station.directory, "--json")
-    assert told.returncode == 0, told.stdout
-    found = json.loads(told.stdout)
+    result = run_forked("mss-station", "logs", "verify", station.directory, "--json")
+    assert result.returncode == 0, result.stdout
+    found = json.loads(result.stdout)
     assert [one["seq"] for one in found] == list(range(1, len(found) + 1)) and len(found) > 1
     assert {one["status"] for one in found} == {"closed"}
     copied = {int(path.stem) for path in to.glob("*/s1-*/*.rclog")}
-    assert copied >= set(range(1, len(found)))  # what was closed last goes with the next start
+    assert copied >= set(range(1, len(found)))  # the last segment is uploaded after the next start

@@ -1,4 +1,4 @@
-"""A host is enrolled at a station that stands still, or dies at its commit: its key is there, and it can come."""
+"""A host keeps a usable credential if the enrolling station is frozen or dies at the commit."""
 
 from __future__ import annotations
 
@@ -7,25 +7,27 @@ from pathlib import Path
 
 import pytest
 
-from examples.support.cluster import Station, check_command, run_command
+from examples.support.cluster import Station, station_command
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.cli import main as mh_agent
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system import control
+from tests.support.forking import run_forked
 from tests.support.harness import Bench, until
+
+REFUSAL = "the key of this side was withdrawn, or is not known at that station yet"
 
 
 def knows(station: Station, host: str) -> bool:
-    return read_configuration(station.directory)[2].named(host) is not None
+    return host in station.names("hosts")
 
 
 def can_send(credential: Path) -> bool:
     with Agent(str(credential)) as agent:
-        return agent.broadcast(b"here I am").wait(20) == "stored"
+        return agent.broadcast(b"here I am").wait(60) == "stored"
 
 
-def test_a_station_that_stands_still_enrols_the_host_later(
+def test_a_frozen_station_enrols_the_host_later(
     make_bench: Callable[..., Bench], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     bench = make_bench(stations=1)
@@ -40,7 +42,7 @@ def test_a_station_that_stands_still_enrols_the_host_later(
         assert main(command) == 3
     assert "host ann may or may not be enrolled" in capsys.readouterr().err and out.exists()
     station.thaw()
-    until(lambda: knows(station, "ann"), "the request that nobody waits for any more is served")
+    until(lambda: knows(station, "ann"), "the station executes the abandoned request")
     assert main(command) == 0
     assert can_send(out)
 
@@ -53,31 +55,35 @@ def test_a_station_that_dies_at_the_commit_leaves_the_host_its_key(
     station = bench.station("s1")
     station.start(kill_point=f"{point}:2")  # its first commit is that of its start
     station.wait_ready()
-    command = ("mss-station", "hosts", "enrol", station.directory, "ann", "--out", bench.home / "ann.toml")
-    done = run_command(*command)
-    assert done.returncode == 3 and "host ann may or may not be enrolled" in done.stderr, done
+    command = ("hosts", "enrol", station.directory, "ann", "--out", bench.home / "ann.toml")
+    done = run_forked("mss-station", *command)
+    assert done.returncode == 3 and "it is not known whether host ann is enrolled" in done.stderr, done
     assert station.wait_end() == -9
     assert knows(station, "ann") == enrolled
     if enrolled:
         station.start()
         station.wait_ready()
-    check_command(*command)
+    station_command(*command)
     if not enrolled:  # by the command itself, at a stopped station
         station.start()
         station.wait_ready()
     assert can_send(bench.home / "ann.toml")
 
 
-def test_a_host_that_was_revoked_is_told_why_it_may_be_that_it_does_not_get_in(
+def test_a_revoked_host_reports_the_possible_causes(
     make_bench: Callable[..., Bench], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Its key is not known any more, as that of a host which this station has not learned of yet: it stays queued."""
+    """The agent cannot distinguish a revoked key from one that has not replicated yet, so the message stays queued."""
     bench = make_bench(stations=1)
     bench.cluster.start()
     station = bench.station("s1")
     station.wait_ready()
     out = bench.home / "ann.toml"
-    check_command("mss-station", "hosts", "enrol", station.directory, "ann", "--out", out)
-    check_command("mss-station", "hosts", "revoke", station.directory, "ann")
-    assert mh_agent(["send", str(out), "hello", "--timeout", "2"]) == 4
-    assert "this side's key was revoked, or the station does not know it yet" in capsys.readouterr().err
+    station_command("hosts", "enrol", station.directory, "ann", "--out", out)
+    station_command("hosts", "revoke", station.directory, "ann")
+
+    def refusal_is_reported() -> bool:
+        assert mh_agent(["send", str(out), "hello", "--timeout", "1"]) == 4
+        return REFUSAL in capsys.readouterr().err
+
+    until(refusal_is_reported, "the command reports the refused key")  # a slow handshake can outlast one attempt

@@ -1,4 +1,4 @@
-"""Stations that join while hosts send and roam, and whatever dies on the way; the judge sees applications alone."""
+"""Stations join while hosts send and roam, and while the sponsor or the joining station crashes."""
 
 from __future__ import annotations
 
@@ -8,21 +8,22 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from examples.support.cluster import check_command
-from tests.support.harness import Bench, until
-from tests.support.newcomers import PATIENCE_S, begin_join, let_in, newcomer_of, serves
+from examples.support.cluster import station_command
+from tests.support.harness import TIMEOUT_S, Bench, until
+from tests.support.joining import add_station, join_group
 
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s2"}
 RESTARTS = 8
 
 
-def know(bench: Bench, station: str, hosts: Iterable[str] = PLACES) -> None:
-    """Let every host learn of a new station: it is told when it attaches."""
+def advertise(bench: Bench, station: str, hosts: Iterable[str] = PLACES) -> None:
+    """Make `hosts` reattach, which is when they learn of the new station."""
 
-    def is_told() -> bool:
-        return all(station in (one.status() or {})["group"]["told_to_hosts"] for one in bench.cluster.stations)
+    def is_advertised() -> bool:
+        statuses = [member.status() for member in bench.cluster.stations]
+        return all(status and station in status["group"]["told_to_hosts"] for status in statuses)
 
-    until(is_told, f"every station tells of {station}")
+    until(is_advertised, f"every station advertises {station}")
     for host in hosts:
         bench.ask(host, "network_changed")
     until(lambda: all(station in bench.status(host)["stations"] for host in hosts), f"all hosts know {station}")
@@ -31,58 +32,58 @@ def know(bench: Bench, station: str, hosts: Iterable[str] = PLACES) -> None:
 def test_a_station_joins_under_load_and_serves_hosts(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench(stations=2)
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=20, roam_s=2)
-    bench.run_for(1.5)
-    third = newcomer_of(bench, 3)
-    let_in(third, bench.station("s1"))
+    bench.load(list(PLACES), rate=15, roam_s=2)
+    bench.run_for(1)
+    third = add_station(bench, 3)
+    join_group(third, bench.station("s1"))
     bench.run_for(1)
     third.start()
-    until(lambda: serves(third), "the newcomer serves")
-    know(bench, "s3")
-    bench.load(list(PLACES), rate=20, roam_s=1)
-    bench.run_for(4)
+    until(third.serves, "s3 serves hosts")
+    advertise(bench, "s3")
+    bench.load(list(PLACES), rate=15, roam_s=1)
+    bench.run_for(2)
+    bench.load(list(PLACES), rate=15)
     for host in PLACES:
         bench.move(host, "s3")
-        bench.wait_attached(host, "s3")
+        bench.place(host, "s3")
     bench.run_for(1)
-    assert bench.settle().messages > 200
+    bench.settle(more_than=200)
 
 
-@pytest.mark.parametrize("commit", [2, 3], ids=["asking for the slot", "counting it in"])
+@pytest.mark.parametrize("commit", [2, 3], ids=["slot reservation", "admission"])
 @pytest.mark.parametrize("point", ["before-commit", "after-commit", "after-send"])
-def test_a_sponsor_that_dies_in_mid_join_goes_on_with_it(
+def test_a_sponsor_that_dies_during_a_join_resumes_it(
     make_bench: Callable[..., Bench], point: str, commit: int
 ) -> None:
-    """Its first commit is that of its start."""
+    """Commit 1 is the sponsor's start."""
     bench = make_bench(stations=2)
     bench.cluster.start()
     sponsor = bench.station("s1")
-    token = check_command("mss-station", "invite", sponsor.directory)
-    third = newcomer_of(bench, 3)
+    token = station_command("invite", sponsor.directory)
+    third = add_station(bench, 3)
     sponsor.stop()
     sponsor.start(kill_point=f"{point}:{commit}")
-    joining = begin_join(third, token)
+    third.join(token)
     assert sponsor.wait_end() == -9, f"{point}:{commit} was not reached:\n{sponsor.output()}"
     sponsor.start()
-    assert joining.wait(PATIENCE_S) == 0, third.output()
-    assert "in slot 3; start it" in third.output()
+    assert third.has_joined(TIMEOUT_S), third.output()
+    assert "slot 3 of group" in third.output()
     third.start()
-    until(lambda: serves(third), "the newcomer serves")
+    until(third.serves, "s3 serves hosts")
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=10)
-    bench.run_for(0.5)
-    bench.settle()
+    bench.settle(more_than=15)
 
 
-def test_a_newcomer_and_its_sponsor_die_while_the_snapshot_is_taken(make_bench: Callable[..., Bench]) -> None:
+def test_both_stations_die_during_the_snapshot_transfer(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench(stations=2)
     bench.hosts(PLACES)
-    bench.ask("d", "suspend")  # for it the log is kept
+    bench.ask("d", "suspend")  # the stations keep the messages for d
     bench.send("a", 400, size=16_000)
-    until(lambda: bench.status("a")["outbox"] == 0, "all is stored")
+    bench.wait_stored("a")
     bench.load(["b", "c"], rate=10)
-    third = newcomer_of(bench, 3)
-    let_in(third, bench.station("s1"))
+    third = add_station(bench, 3)
+    join_group(third, bench.station("s1"))
     for count in range(2, 6):
         third.start(kill_point=f"after-commit:{count}")
         third.wait_end()
@@ -90,16 +91,16 @@ def test_a_newcomer_and_its_sponsor_die_while_the_snapshot_is_taken(make_bench: 
             bench.station("s1").kill()
             bench.station("s1").start()
     third.start()
-    until(lambda: serves(third), "the newcomer serves")
+    until(third.serves, "s3 serves hosts")
     bench.ask("d", "resume")
-    know(bench, "s3")
+    advertise(bench, "s3")
     bench.move("d", "s3")
-    bench.wait_attached("d", "s3")
+    bench.place("d", "s3")
     bench.settle()
 
 
-def test_a_wiped_station_joins_anew_at_its_endpoints(make_bench: Callable[..., Bench]) -> None:
-    """Its peers owe it everything again; its hosts go on elsewhere and then there (BL-06, BL-80)."""
+def test_a_wiped_station_rejoins_at_its_old_endpoints(make_bench: Callable[..., Bench]) -> None:
+    """Its peers send it everything again. Its hosts continue elsewhere, and later return."""
     bench = make_bench(stations=3)
     bench.hosts({**PLACES, "e": "s3"})
     bench.load(["a", "c", "e"], rate=15)
@@ -109,31 +110,31 @@ def test_a_wiped_station_joins_anew_at_its_endpoints(make_bench: Callable[..., B
     wiped = bench.station("s3")
     wiped.kill()
     shutil.rmtree(wiped.directory)
-    check_command("mss-station", "stations", "retire", bench.station("s1").directory, "s3", "--lost")
+    station_command("stations", "retire", bench.station("s1").directory, "s3", "--lost")
     bench.cluster.stations.remove(wiped)
-    anew = newcomer_of(bench, 4)
-    anew.hosts, anew.stations = wiped.hosts, wiped.stations
-    let_in(anew, bench.station("s2"))
-    anew.start()
-    until(lambda: serves(anew), "the newcomer serves")
+    rejoined = add_station(bench, 4)
+    rejoined.hosts, rejoined.stations = wiped.hosts, wiped.stations
+    join_group(rejoined, bench.station("s2"))
+    rejoined.start()
+    until(rejoined.serves, "s4 serves hosts")
     bench.wait_attached("e")
-    know(bench, "s4", ["a", "c", "e"])
+    advertise(bench, "s4", ["a", "c", "e"])
     bench.load(["a", "c", "e"], rate=15)
     bench.move("e", "s4")
-    bench.wait_attached("e", "s4")
+    bench.place("e", "s4")
     bench.run_for(1)
     bench.settle()
 
 
-def test_a_station_that_is_killed_and_starts_at_once_is_no_rival_of_itself(make_bench: Callable[..., Bench]) -> None:
-    """Well within the time in which it is missed; every other time while another one is out of reach (BL-49)."""
+def test_a_quick_restart_is_not_mistaken_for_a_second_copy(make_bench: Callable[..., Bench]) -> None:
+    """The restarts are faster than failure detection. During every second one, a peer is unreachable."""
     bench = make_bench(stations=2)
     bench.hosts(PLACES)
-    third = newcomer_of(bench, 3)
-    let_in(third, bench.station("s1"))
+    third = add_station(bench, 3)
+    join_group(third, bench.station("s1"))
     third.start()
-    until(lambda: serves(third), "the newcomer serves")
-    know(bench, "s3")
+    until(third.serves, "s3 serves hosts")
+    advertise(bench, "s3")
     bench.load(list(PLACES), rate=10, roam_s=2)
     for i in range(RESTARTS):
         if i % 2:
@@ -141,7 +142,7 @@ def test_a_station_that_is_killed_and_starts_at_once_is_no_rival_of_itself(make_
         third.kill()
         third.start()
         third.wait_ready()
-        until(lambda: any(link["linked"] for link in (third.status() or {"links": []})["links"]), "it is linked")
+        until(lambda: any(link["linked"] for link in (third.status() or {"links": []})["links"]), "s3 is linked")
         bench.station("s2").thaw()
-    until(lambda: serves(third), "it serves")
+    until(third.serves, "s3 serves hosts")
     bench.settle()

@@ -1,4 +1,4 @@
-"""Links cut without goodbye, swallowed, slowed; between hosts and stations and between stations (BL-07, 10, 40, 44)."""
+"""Links between hosts and stations, and between stations, are reset, black-holed and slowed."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from examples.support.relay import Proxy
+from roamcast.middleware.model.settings import SECOND
 from tests.support.harness import Bench, until
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
@@ -14,7 +15,7 @@ HOLES = {"both ways": (True, True), "up": (True, False), "down": (False, True)}
 
 
 def proxies(bench: Bench, kind: str) -> list[Proxy]:
-    """The gates of the links of one kind."""
+    """Return the proxies of all links to "hosts" or between "stations"."""
     return list((bench.cluster.host_proxies if kind == "hosts" else bench.cluster.station_proxies).values())
 
 
@@ -22,19 +23,19 @@ def proxies(bench: Bench, kind: str) -> list[Proxy]:
 def test_cut_again_and_again(make_bench: Callable[..., Bench], kind: str) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=25)
+    bench.load(list(PLACES), rate=15)
 
     def cut() -> None:
         if bench.rng.random() < 0.1:
             bench.rng.choice(proxies(bench, kind)).cut()
 
-    bench.run_for(4, cut)
+    bench.run_for(3, cut)
     until(lambda: cut() or sum(proxy.cuts for proxy in proxies(bench, kind)) > 3, "enough links were cut")
     bench.settle()
 
 
-def test_host_link_swallowed(make_bench: Callable[..., Bench]) -> None:
-    """The agent notices by itself, goes to another station or waits, and nothing is lost (BL-10)."""
+def test_host_link_black_holed(make_bench: Callable[..., Bench]) -> None:
+    """After `network_changed` the agent attaches elsewhere or waits, and nothing is lost."""
     bench = make_bench()
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=10)
@@ -50,23 +51,23 @@ def test_host_link_swallowed(make_bench: Callable[..., Bench]) -> None:
     bench.settle()
 
 
-def test_host_link_swallowed_and_nobody_says_so(make_bench: Callable[..., Bench]) -> None:
-    """The application does nothing: silence alone makes the agent leave the dead link."""
+def test_host_link_black_holed_without_notice(make_bench: Callable[..., Bench]) -> None:
+    """A timeout alone makes the agent leave the dead link."""
     bench = make_bench()
-    bench.hosts({"a": "s1", "b": "s2"})
+    bench.hosts({"a": "s1", "b": "s2"}, settings={"answer_timeout": 2 * SECOND})
     bench.load(["a", "b"], rate=10)
     bench.host_proxy("a", "s1").blackhole()
     bench.run_for(1)
-    until(lambda: bench.status("a")["station"] not in ("s1", None), "a left the dead link", 30)
+    until(lambda: bench.status("a")["station"] not in ("s1", None), "a left the dead link")
     bench.wait_attached("a")
     bench.settle()
 
 
 @pytest.mark.parametrize("hole", list(HOLES))
-def test_station_link_swallowed(make_bench: Callable[..., Bench], hole: str) -> None:
+def test_station_link_black_holed(make_bench: Callable[..., Bench], hole: str) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=20, roam_s=2)
+    bench.load(list(PLACES), rate=15, roam_s=2)
     up, down = HOLES[hole]
     proxy = bench.station_proxy("s1", "s2")
     bench.run_for(0.5)
@@ -88,7 +89,7 @@ def test_all_links_slow(make_bench: Callable[..., Bench]) -> None:
 
 
 def test_large_frames_late_between_two_stations(make_bench: Callable[..., Bench]) -> None:
-    """Repeats are not asked for at full speed while the link is merely slow (BL-44)."""
+    """A link that is merely slow does not trigger a storm of retransmissions."""
     bench = make_bench()
     bench.hosts(PLACES)
     bench.station_proxy("s1", "s2").slow(delay_s=0.9)

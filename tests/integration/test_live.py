@@ -1,6 +1,6 @@
-"""Live messages between real processes: in time and in their place, or not at all.
+"""Live messages between real processes arrive on time and in causal order, or not at all.
 
-No particular one has to arrive: a busy machine may hold up any. So they are sent until one has.
+A busy machine may delay any single message past its deadline, so the tests send until one has arrived.
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ from typing import Any
 
 import pytest
 
-from examples.support.cluster import program, run_command, station_command
+from examples.support.cluster import program, station_command
 from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Live, Message
-from tests.support.harness import Bench, until
+from tests.support.forking import ForkedProcess, run_forked
+from tests.support.harness import TIMEOUT_S, Bench, until
 
 DEADLINE_S = 0.5
 SLACK_S = 2.0
-"""Of this process: what it measures is not what an agent does."""
-PATIENCE_S = 60.0
+"""Allows for the delay between a delivery and the moment at which this process reads the clock."""
 GAP_S = 0.05
 
 
 @pytest.fixture
 def bench(make_bench: Callable[..., Bench]) -> Bench:
-    """Two stations that run, and the hosts a and b, enrolled and known."""
+    """Two running stations, with the hosts a and b enrolled."""
     bench = make_bench(stations=2)
     bench.cluster.enrol(["a", "b"])
     bench.cluster.start()
@@ -37,14 +37,20 @@ def bench(make_bench: Callable[..., Bench]) -> Bench:
 
 @pytest.fixture
 def attach(bench: Bench) -> Iterator[Callable[[str, str], Any]]:
-    """A host's agent in this process, attached at a station."""
+    """A function that opens a host's agent in this process and attaches it at a station."""
     agents = []
 
     def open_at(host: str, station: str) -> Any:
         agent = RoutedAgent(str(bench.cluster.credentials[host]))
         agents.append(agent)
-        agent.move(station)
-        until(lambda: (agent.status["state"], agent.status["station"]) == ("open", station), f"{host} at {station}")
+
+        def attached() -> bool:
+            status = agent.status
+            if status["station"] != station:
+                agent.move(station)
+            return (status["state"], status["station"]) == ("open", station)
+
+        until(attached, f"{host} is attached at {station}")
         return agent
 
     yield open_at
@@ -53,7 +59,7 @@ def attach(bench: Bench) -> Iterator[Callable[[str, str], Any]]:
 
 
 def test_live_between_two_stations(bench: Bench, attach: Callable[[str, str], Any]) -> None:
-    """To all, to one, on a topic: each in time, and behind the durable message that was sent just before it."""
+    """Broadcast, direct and topic messages each arrive on time, after the durable message sent just before."""
     station_command("topics", "add", bench.station("s1").directory, "t", "--send", "a", "--receive", "b")
     bench.cluster.wait_topics(["t"])
     a, b = attach("a", "s1"), attach("b", "s2")
@@ -64,9 +70,9 @@ def test_live_between_two_stations(bench: Bench, attach: Callable[[str, str], An
         b"topic": lambda body: a.broadcast(body, "t", deadline=DEADLINE_S),
     }
     sent: dict[bytes, float] = {}
-    given: dict[bytes, tuple[float, Any]] = {}
+    delivered: dict[bytes, tuple[float, Any]] = {}
     came: set[bytes] = set()
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + TIMEOUT_S
     while came != set(ways):
         assert time.monotonic() < end, f"{came} came; {a.status['live']}, {b.status['live']}"
         for way, send in ways.items():
@@ -76,34 +82,31 @@ def test_live_between_two_stations(bench: Bench, attach: Callable[[str, str], An
             send(body)
         while (event := b.receive(2 * GAP_S)) is not None:
             if isinstance(event, Message | Live):
-                given[event.body] = time.monotonic(), event
+                delivered[event.body] = time.monotonic(), event
             if isinstance(event, Live):
                 came.add(event.body.split()[0])
-                assert b"before " + event.body in given, "it has overtaken a durable message"
-                assert given[event.body][0] <= sent[event.body] + DEADLINE_S + SLACK_S
-    live = [event for _, event in given.values() if isinstance(event, Live)]
-    assert {(event.sender, event.mail, event.topic) for event in live} == {
-        ("a", False, None), ("a", True, None), ("a", False, "t")
-    }  # fmt: skip
+                assert b"before " + event.body in delivered, "a live message overtook a durable one"
+                assert delivered[event.body][0] <= sent[event.body] + DEADLINE_S + SLACK_S
+    live = [event for _, event in delivered.values() if isinstance(event, Live)]
+    audiences = {(event.sender, event.mail, event.topic) for event in live}
+    assert audiences == {("a", False, None), ("a", True, None), ("a", False, "t")}
     assert b.status["live"]["given"] == len(live) and a.status["live"]["sent"] == len(sent)
     a.suspend()
     assert a.broadcast(b"x", deadline=DEADLINE_S).reason == "not-attached"
 
 
-def test_the_sender_is_told(bench: Bench, attach: Callable[[str, str], Any]) -> None:
+def test_the_receipt_reports_a_dropped_message(bench: Bench, attach: Callable[[str, str], Any]) -> None:
     a = attach("a", "s1")
     receipt = a.send("nobody", b"x", deadline=DEADLINE_S)
-    assert a.wait_for(lambda: receipt.state == "dropped", 20) and receipt.reason == "unknown"
+    assert a.wait_for(lambda: receipt.state == "dropped", TIMEOUT_S) and receipt.reason == "unknown"
     assert receipt.wait() == "dropped" and a.status["live"]["dropped"] == 1
 
 
-def test_a_stopped_process_is_given_nothing_stale(bench: Bench, attach: Callable[[str, str], Any]) -> None:
-    """What waited in its buffers meanwhile, or came as it was stopped, is over."""
+def test_a_stopped_process_receives_nothing_stale(bench: Bench, attach: Callable[[str, str], Any]) -> None:
+    """Messages that expire in the buffers of a stopped process are not delivered."""
     a, out = attach("a", "s1"), bench.home / "listened"
     with out.open("wb") as written:
-        listener = subprocess.Popen(
-            [program("mh-agent"), "listen", str(bench.cluster.credentials["b"])], stdout=written
-        )
+        listener = ForkedProcess(["mh-agent", "listen", str(bench.cluster.credentials["b"])], stdout=written)
     try:
         sent: list[tuple[float, bytes]] = []
 
@@ -114,14 +117,14 @@ def test_a_stopped_process_is_given_nothing_stale(bench: Bench, attach: Callable
             return any(body in out.read_bytes() for at, body in sent if at > since)
 
         since = 0.0
-        until(send, "something live is given", PATIENCE_S)
+        until(send, "a live message is delivered", TIMEOUT_S)
         listener.send_signal(signal.SIGSTOP)
         stopped = time.monotonic()
         bench.run_for(4, send)
         thawed = time.monotonic()
         listener.send_signal(signal.SIGCONT)
         since = thawed
-        until(send, "something live is given again", PATIENCE_S)
+        until(send, "a live message is delivered again", TIMEOUT_S)
     finally:
         listener.kill()
         listener.wait()
@@ -135,7 +138,7 @@ def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
     b = attach("b", "s2")
     file = bench.cluster.credentials["a"]
     command = [program("mh-agent"), "send", str(file), "hello", "--deadline", str(DEADLINE_S)]
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + TIMEOUT_S
     event = None
     while not isinstance(event, Live):
         assert time.monotonic() < end, "no live message has come"
@@ -144,10 +147,10 @@ def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
                 event = b.receive(GAP_S)
         assert sender.returncode in (0, 3)
     assert (event.sender, event.body) == ("a", b"hello")
-    done = run_command("mh-agent", "send", file, "hello", "--deadline", "1", "--to", "nobody")
+    done = run_forked("mh-agent", "send", file, "hello", "--deadline", "1", "--to", "nobody")
     assert (done.returncode, done.stderr) == (3, "mh-agent: dropped: unknown\n")
-    assert run_command("mh-agent", "send", file, "hello", "--deadline", "0").returncode == 2
+    assert run_forked("mh-agent", "send", file, "hello", "--deadline", "0").returncode == 2
     for station in bench.cluster.stations:
         station.stop()
-    done = run_command("mh-agent", "send", file, "hello", "--deadline", "1", "--timeout", "2")
+    done = run_forked("mh-agent", "send", file, "hello", "--deadline", "1", "--timeout", "1")
     assert done.returncode == 4 and "mh-agent: not-attached" in done.stderr

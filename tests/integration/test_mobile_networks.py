@@ -6,13 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from examples.support.cluster import station_command
 from examples.support.link_profiles import WORST_CASE, LinkProfile
 from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Agent, Presence
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import SECOND
-from tests.support.harness import until
+from tests.support.harness import TIMEOUT_S, until
 
 
 @pytest.fixture
@@ -25,7 +24,7 @@ def bench(make_bench):
 
 @pytest.fixture
 def open_agent(bench):
-    """Open a host's agent behind its gate, or with another `endpoint` in its credential."""
+    """A function that opens a host's agent behind its proxy, or with another `endpoint` in its credential."""
     with contextlib.ExitStack() as stack:
 
         def open_agent(name, endpoint=None, **options):
@@ -39,7 +38,7 @@ def open_agent(bench):
 
 
 def attached(agent):
-    until(lambda: agent.status["state"] == "open", f"{agent.name} attached", 60)
+    until(lambda: agent.status["state"] == "open", f"{agent.name} attached")
     return agent
 
 
@@ -56,7 +55,7 @@ def test_slow_and_delayed_links_carry_everything_in_one_session(bench, open_agen
     large, backlog = bench.rng.randbytes(160_000), [bench.rng.randbytes(750) for _ in range(60)]
     mail = {"bob": [large, b"behind it"], "cleo": backlog, "dan": [large[:5_000]]}
     for name, bodies in mail.items():
-        assert [ada.send(name, body) for body in bodies][-1].wait(20) == "stored"
+        assert [ada.send(name, body) for body in bodies][-1].wait(TIMEOUT_S) == "stored"
     agents = {name: open_agent(name) for name in mail}
     epochs = {}
     for name, agent in agents.items():
@@ -76,12 +75,12 @@ def test_an_agent_learns_to_keep_a_nat_open(bench, open_agent):
         ping_idle=4 * SECOND, ping_active=SECOND // 2, answer_timeout=2 * SECOND, stall_notice=SECOND // 2
     )
     bob = open_agent("bob", settings=settings, on_status=statuses.append)
-    until(lambda: bob.status["ping_idle"] < 2, "a shorter idle ping", 60)
+    until(lambda: bob.status["ping_idle"] < 2, "a shorter idle ping")
     assert any(one["state"] == "open" and "stalled" in (one["problem"] or "") for one in statuses)
     epoch = bob.status["epoch"]
     assert bob.receive(4.5) is None
     open_agent("ada").send("bob", b"after a long silence")
-    assert bob.receive(20).body == b"after a long silence" and bob.status["epoch"] == epoch
+    assert bob.receive(TIMEOUT_S).body == b"after a long silence" and bob.status["epoch"] == epoch
 
 
 def test_every_address_of_a_name_is_tried(bench, open_agent, dns):
@@ -106,29 +105,29 @@ def test_a_slow_lookup_is_reported_and_blocks_nothing(bench, open_agent, dns):
     dns.answering.set()
     until(lambda: "name lookup failed for 'station.test'" in ada.status["problem"], "a failed lookup")
     dns.records["station.test"] = ["127.0.0.1"]
-    assert receipt.wait(30) == "stored"
+    assert receipt.wait(TIMEOUT_S) == "stored"
 
 
 def test_receipts_report_refusals_even_behind_a_full_window(open_agent):
     ada, bob = open_agent("ada"), attached(open_agent("bob"))
     bodies = [bytes([n]) * 200_000 for n in range(40)]
     for body in bodies:
-        assert ada.send("bob", body).wait(20) == "stored"
+        assert ada.send("bob", body).wait(TIMEOUT_S) == "stored"
     for agent in (ada, bob):
-        assert {agent.send("nobody", b"x").wait(20) for _ in range(25)} == {"refused"}
-        assert {agent.broadcast(b"x", topic="nothing").wait(20) for _ in range(25)} == {"refused"}
+        assert {agent.send("nobody", b"x").wait(TIMEOUT_S) for _ in range(25)} == {"refused"}
+        assert {agent.broadcast(b"x", topic="nothing").wait(TIMEOUT_S) for _ in range(25)} == {"refused"}
     receipt = ada.subscribe(Presence.topic("bob"))
-    assert receipt.wait(20) == "refused" and "settings/presence is off" in receipt.reason
+    assert receipt.wait(TIMEOUT_S) == "refused" and "settings/presence is off" in receipt.reason
     assert 0 < bob.status["in_hand"] * 200_000 <= 2 << 20
-    assert [bob.receive(20).body for _ in bodies] == bodies
+    assert [bob.receive(TIMEOUT_S).body for _ in bodies] == bodies
 
 
 def test_an_oversize_message_is_refused_alone(bench, open_agent):
     ada = attached(open_agent("ada"))
     ada.suspend()
     large, small = ada.send("bob", bytes(5_000)), ada.send("bob", b"small")
-    station_command("config", "set", bench.station("s1").directory, "settings/message-bytes-max", "1KiB")
+    bench.configure("message-bytes-max", "1KiB")
     ada.resume()
-    assert (large.wait(20), small.wait(20)) == ("refused", "stored")
+    assert (large.wait(TIMEOUT_S), small.wait(TIMEOUT_S)) == ("refused", "stored")
     assert "5000 bytes" in large.reason and "1024" in large.reason
-    assert open_agent("bob").receive(20).body == b"small"
+    assert open_agent("bob").receive(TIMEOUT_S).body == b"small"

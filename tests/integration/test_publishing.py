@@ -1,4 +1,4 @@
-"""Rows and claims by PUB/SUB between station processes: used, blocked, killed, rekeyed, asked by outsiders."""
+"""PUB/SUB between station processes: in use, blocked, after a crash, after key rotation, and closed to outsiders."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 import zmq
 
-from examples.support.cluster import Station, check_command
+from examples.support.cluster import Station, station_command
 from examples.support.relay import free_port
 from roamcast.middleware.peer_link.publication import EVERYBODY
 from roamcast.mss_station.system.files import read_station
@@ -21,20 +21,20 @@ PLACES = {"a": "s1", "b": "s2", "c": "s3"}
 ELSEWHERE = "127.0.0.2"
 
 
-def configure(station: Station, line: str) -> None:
-    """One more line at the head of station.toml."""
+def prepend_to_config(station: Station, line: str) -> None:
+    """Insert a line at the top of station.toml."""
     file = station.directory / "station.toml"
     file.write_text(f"{line}\n{file.read_text()}")
 
 
-def ways(station: Station) -> dict[str, tuple[bool, bool]]:
-    """By id of each peer: whether it hears what the station publishes, and whether it is heard."""
+def directions(station: Station) -> dict[str, tuple[bool, bool]]:
+    """Return, per peer, whether it receives this station's publications, and whether this station receives its own."""
     status: dict[str, Any] = station.status() or {"links": []}
     return {link["id"]: (link["published_to"], link["published_from"]) for link in status["links"]}
 
 
 def linked(station: Station) -> bool:
-    """Whether the station is linked with all others."""
+    """Return whether the station is linked to all peers."""
     return all(link["linked"] for link in (station.status() or {"links": [{"linked": False}]})["links"])
 
 
@@ -44,25 +44,28 @@ def counter(station: Station, name: str) -> int:
     return int(status["counters"].get(name, 0))
 
 
-def test_rows_and_claims_are_published(make_bench: Callable[..., Bench]) -> None:
-    """What s2 publishes cannot be reached: it hears the others, and nobody hears it."""
+def test_entries_and_acknowledgements_are_published(make_bench: Callable[..., Bench]) -> None:
+    """The publishing port of s2 is unreachable, so s2 subscribes to the others and nobody subscribes to s2."""
     bench = make_bench()
     one, two, three = bench.cluster.stations
-    configure(two, f'bind-stations = "{two.stations.replace("127.0.0.1", ELSEWHERE)}"')
+    prepend_to_config(two, f'bind-stations = "{two.stations.replace("127.0.0.1", ELSEWHERE)}"')
     for other in (one, three):
         proxy = bench.station_proxy(other.id, two.id)
-        proxy._target = ELSEWHERE, proxy._target[1]
+        proxy.target = ELSEWHERE, proxy.target[1]
     fixed = free_port()
-    configure(three, f"publish-port = {fixed}")
+    prepend_to_config(three, f"publish-port = {fixed}")
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15)
-    assert ways(one) == {"s2": (False, False), "s3": (False, False)}
-    check_command("mss-station", "config", "set", one.directory, "settings/publish-peers", "1")
+    bench.load(list(PLACES), rate=8)
+    assert directions(one) == {"s2": (False, False), "s3": (False, False)}
+    bench.prepend_to_config("publish-peers", "1")
     expected = {"s2": (True, False), "s3": (True, True)}
-    until(lambda: ways(one) == expected, "s1 publishes and hears s3")
-    until(lambda: ways(three) == {"s1": (True, True), "s2": (True, False)}, "s3 too")
-    until(lambda: ways(two) == {"s1": (False, True), "s3": (False, True)}, "s2 hears them")
-    assert f"publishes at port {fixed}" in check_command("mss-station", "status", three.directory)
+    until(lambda: directions(one) == expected, "s1 publishes, and receives what s3 publishes")
+    until(
+        lambda: directions(three) == {"s1": (True, True), "s2": (True, False)},
+        "s3 publishes, and receives what s1 publishes",
+    )
+    until(lambda: directions(two) == {"s1": (False, True), "s3": (False, True)}, "s2 receives what both publish")
+    assert f"publishes at port {fixed}" in station_command("status", three.directory)
     before = counter(two, "heard_published")
     until(lambda: counter(two, "heard_published") > before + 10, "s2 gets its frames that way")
     assert counter(one, "published") and not counter(two, "published")
@@ -71,27 +74,33 @@ def test_rows_and_claims_are_published(make_bench: Callable[..., Bench]) -> None
     three.start()
     until(lambda: linked(three), "s3 is back")
     old = read_station(one.directory).keys
-    check_command("mss-station", "keys", "rotate", one.directory)
-    until(lambda: read_station(one.directory).keys != old, "s1 has other keys", 30)
-    until(lambda: ways(one) == expected and ways(three)["s1"] == (True, True), "all is as it was, under the new key")
-    ask_as_outsiders(bench, one)
+    station_command("keys", "rotate", one.directory)
+    until(lambda: read_station(one.directory).keys != old, "s1 has other keys")
+    until(
+        lambda: directions(one) == expected and directions(three)["s1"] == (True, True),
+        "publishing resumes with the new key",
+    )
+    subscribe_as_outsiders(bench, one)
     bench.settle()
 
 
-def ask_as_outsiders(bench: Bench, station: Station) -> None:
-    """A host, and a stranger."""
+def subscribe_as_outsiders(bench: Bench, station: Station) -> None:
+    """Assert that neither a host's key nor an unknown key can subscribe."""
     status = station.status()
     assert status is not None
     endpoint = f"tcp://127.0.0.1:{status['station']['publishes_at']}"
     context, key = new_context(), read_station(station.directory).keys.public
-    spies = []
+    subscribers = []
     outsiders: list[CurveKeys] = [read_credential(bench.cluster.credentials["a"]).keys, generate()]
     for keys in outsiders:
-        spies.append(connect_subscriber(context, endpoint, keys, key, 0, [EVERYBODY]))
-        spies[-1].setsockopt(zmq.SUBSCRIBE, b"")
-    refused = lambda: ((station.status() or {}).get("refused_keys") or {}).get("publish", 0)  # noqa: E731
+        subscribers.append(connect_subscriber(context, endpoint, keys, key, 0, [EVERYBODY]))
+        subscribers[-1].setsockopt(zmq.SUBSCRIBE, b"")
+
+    def refused() -> int:
+        return station.status()["refused_keys"].get("publish", 0)
+
     until(lambda: refused() >= len(outsiders), "they are refused")
     before = counter(station, "published")
-    until(lambda: counter(station, "published") > before + 5, "others get something")
-    assert [spy.poll(0) for spy in spies] == [0, 0]
+    until(lambda: counter(station, "published") > before + 5, "the station publishes more frames")
+    assert [subscriber.poll(0) for subscriber in subscribers] == [0, 0]
     context.destroy(0)

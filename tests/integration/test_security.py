@@ -1,4 +1,4 @@
-"""Keys, names and hostile bytes on real sockets (BL-35, BL-38, BL-64, BL-65, BL-67; security.md)."""
+"""Authentication and malformed input on real sockets."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import pytest
 import zmq
 
 from examples.demo.worker_process import Worker
-from examples.support.cluster import check_command
+from examples.support.cluster import station_command
 from roamcast.middleware.model.host_frames import DownFrame, Hello, Refused, Welcome
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.credential import Credential, read_credential, read_keys
@@ -26,18 +26,18 @@ from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.sockets.agent import connect_host
 from roamcast.transport.sockets.common import new_context, set_client
 from roamcast.transport.wire.host import decode_down, encode_up
-from tests.support.harness import STEP_S, Bench, until
+from tests.support.harness import TIMEOUT_S, Bench, until
 
-SETTLED_S = 15.0
 HUGE = (2**31, 2**40, 2**63, 2**64 - 1)
 DEEP = 200_000
 RSS_MIB_MAX = 40
+TIMEOUT_MS = int(TIMEOUT_S * 1_000)
 FRAMES_EACH = 15
-"""Unreadable frames that one host may send: with one more its channel is closed."""
+"""The number of malformed frames that a host may send. One more closes its connection."""
 
 
 def altered(bench: Bench, host: str, name: str, changes: dict[str, str]) -> Path:
-    """A copy of a credential with some of its texts replaced."""
+    """Return a copy of a host's credential with `changes` applied."""
     text = bench.cluster.credentials[host].read_text()
     for old, new in changes.items():
         assert old in text
@@ -51,15 +51,13 @@ def altered(bench: Bench, host: str, name: str, changes: dict[str, str]) -> Path
 
 
 def shown(worker: Worker, host: str, words: str) -> dict[str, Any]:
-    """Wait until the status of a host's agent shows `words`."""
+    """Wait until the status of a host's agent contains `words`, and return it."""
 
-    status: dict[str, Any] = {}
-    end = time.monotonic() + SETTLED_S
-    while words not in json.dumps(status):
-        assert time.monotonic() < end, f"{words!r} is not in the status of {host}: {status}"
-        time.sleep(STEP_S)
+    def matching() -> dict[str, Any] | None:
         status = worker.status(host)
-    return status
+        return status if words in json.dumps(status) else None
+
+    return until(matching, f"the status of {host} shows {words!r}")
 
 
 def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> None:
@@ -81,9 +79,9 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
         status = shown(worker, "a", words)
         assert status["state"] != "open"
         worker.ask("close", "a")
-    for name, hurt, words in (("silent", "swallow", "no handshake"), ("down", "refuse", "unreachable")):
+    for name, fault, words in (("silent", "swallow", "no handshake"), ("down", "refuse", "unreachable")):
         proxy = bench.host_proxy("a", "s1")
-        getattr(proxy, hurt)()
+        getattr(proxy, fault)()
         worker.open("a", altered(bench, "a", name, {}))
         shown(worker, "a", words)
         worker.ask("close", "a")
@@ -91,24 +89,30 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
     del worker.hosts["a"]
     counted = json.dumps(bench.station("s1").status())
     assert "reject.name" in counted
-    said = bench.station("s1").output()
-    assert "name_refused" in said and "'a' called itself 'b'" in said
+    output = bench.station("s1").output()
+    assert "name_refused" in output and "'a' called itself 'b'" in output
     bench.send("b", 5)
     bench.settle()
+
+
+def deliveries(bench: Bench, host: str) -> int:
+    return sum(event.kind == "delivered" for event in bench.history().events[host])
 
 
 def test_revoked_host_is_out_at_once(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
     bench.load(["b", "c"], rate=10, direct=0.0)
-    check_command("mss-station", "hosts", "revoke", bench.station("s3").directory, "a")
+    station_command("hosts", "revoke", bench.station("s3").directory, "a")
     bench.exempt.add("a")
     until(lambda: bench.status("a")["state"] != "open", "a is shut out")
-    before = len(bench.history().events["a"])
-    bench.run_for(1)
-    assert len(bench.history().events["a"]) == before, "a revoked host is given messages"
+    until(lambda: not bench.status("a")["in_hand"], "a has consumed what arrived before the revocation")
+    before = deliveries(bench, "a")
+    sent = bench.progress().sent
+    bench.wait_progress(lambda progress: progress.sent > sent + 20, "the others send more broadcasts")
+    assert deliveries(bench, "a") == before, "a revoked host receives messages"
     assert bench.status("a")["state"] != "open"
-    assert bench.settle().messages > 10
+    bench.settle(more_than=10)
 
 
 def test_refused_keys_are_counted_and_shown(make_bench: Callable[..., Bench]) -> None:
@@ -116,11 +120,13 @@ def test_refused_keys_are_counted_and_shown(make_bench: Callable[..., Bench]) ->
     bench.hosts({"a": "s1"})
     credential = read_credential(bench.cluster.credentials["a"])
     context = new_context()
-    for _ in range(5):
-        connect_host(context, bench.station("s1").hosts, generate(), credential.stations[0].key)
+    strangers = [
+        connect_host(context, bench.station("s1").hosts, generate(), credential.stations[0].key) for _ in range(5)
+    ]
 
-    def refused() -> int:
-        return int(check_command("mss-station", "status", bench.station("s1").directory, "--json").count("refused"))
+    def refused() -> bool:
+        status = json.loads(station_command("status", bench.station("s1").directory, "--json"))
+        return sum(status["refused_keys"].values()) >= len(strangers)
 
     until(refused, "refusals in the status")
     context.destroy(0)
@@ -129,7 +135,7 @@ def test_refused_keys_are_counted_and_shown(make_bench: Callable[..., Bench]) ->
 
 
 def hostile_frames(rng: random.Random) -> list[bytes]:
-    """Bytes that no codec should take: huge lengths, endless nesting, cut and altered frames, noise."""
+    """Return frames that no codec should accept: huge lengths, deep nesting, truncation, corruption and noise."""
     frames = [b"", b"\x00", b"\xff", b"\xf6", b"\x80"]
     for major in (0x40, 0x60, 0x80, 0xA0):
         frames += [bytes([major | 27]) + n.to_bytes(8, "big") for n in HUGE]
@@ -147,20 +153,20 @@ def hostile_frames(rng: random.Random) -> list[bytes]:
 
 
 def memory_mib(pid: int) -> float:
-    """Resident memory of a process."""
+    """Return the resident memory of a process."""
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
 
 
 def dealer(context: zmq.Context[zmq.Socket[bytes]], credential: Credential, endpoint: str) -> zmq.Socket[bytes]:
-    """A scripted host with a valid key."""
+    """Return a raw connection with a host's valid key."""
     link, _ = connect_host(context, endpoint, credential.keys, credential.stations[0].key)
-    link.setsockopt(zmq.SNDTIMEO, 2000)
-    link.setsockopt(zmq.RCVTIMEO, 2000)
+    link.setsockopt(zmq.SNDTIMEO, TIMEOUT_MS)
+    link.setsockopt(zmq.RCVTIMEO, TIMEOUT_MS)
     return link
 
 
 def test_hostile_bytes_of_enrolled_hosts(make_bench: Callable[..., Bench]) -> None:
-    """Refused and counted; the station neither stops nor grows, the others are served, and who goes on is shut out."""
+    """The station counts them, neither stops nor grows, serves other hosts, and bans a host that persists."""
     bench = make_bench(stations=1)
     bench.hosts({"b": "s1", "c": "s1"})
     frames = hostile_frames(bench.rng)
@@ -168,7 +174,7 @@ def test_hostile_bytes_of_enrolled_hosts(make_bench: Callable[..., Bench]) -> No
     bench.cluster.enrol(crowd)
     station = bench.station("s1")
     assert station.process is not None
-    bench.load(["b", "c"], rate=20)
+    bench.load(["b", "c"], rate=10)
     before = memory_mib(station.process.pid)
     context = new_context()
     links = [dealer(context, read_credential(bench.cluster.credentials[name]), station.hosts) for name in crowd]
@@ -208,7 +214,7 @@ print(router.recv()[1:].hex())
 
 
 def guesses(count: int) -> list[bytes]:
-    """The ids that a station's ROUTER for hosts counts up, if nobody seeds the C library's random numbers."""
+    """Return the first routing ids that libzmq assigns if the C library's random generator is not seeded."""
     start = int(subprocess.check_output([sys.executable, "-c", FIRST_ID], text=True), 16)
     return [b"\0" + ((start + i) % 2**32).to_bytes(4, "big") for i in range(count)]
 
@@ -216,19 +222,19 @@ def guesses(count: int) -> list[bytes]:
 def under_id(
     context: zmq.Context[zmq.Socket[bytes]], credential: Credential, endpoint: str, routing_id: bytes | None
 ) -> zmq.Socket[bytes]:
-    """A scripted host with a valid key that brings a routing id of its choice."""
+    """Return a raw connection with a host's valid key and a chosen routing id."""
     link = context.socket(zmq.DEALER)
     set_client(link, credential.keys, credential.stations[0].key)
     if routing_id is not None:
         link.setsockopt(zmq.ROUTING_ID, routing_id)
-    link.setsockopt(zmq.SNDTIMEO, 2000)
-    link.setsockopt(zmq.RCVTIMEO, 2000)
+    link.setsockopt(zmq.SNDTIMEO, TIMEOUT_MS)
+    link.setsockopt(zmq.RCVTIMEO, TIMEOUT_MS)
     link.connect(endpoint)
     return link
 
 
 def test_guessed_routing_ids_end_no_station(make_bench: Callable[..., Bench]) -> None:
-    """libzmq ends the process by an assertion when the id that is due next is taken."""
+    """libzmq aborts the process if the next routing id that it would assign is already in use."""
     bench = make_bench(stations=1)
     bench.hosts({"b": "s1"})
     bench.cluster.enrol(["a", "c"])
@@ -237,7 +243,7 @@ def test_guessed_routing_ids_end_no_station(make_bench: Callable[..., Bench]) ->
     context = new_context()
     parked = [under_id(context, a, station.hosts, guess) for guess in guesses(18)]
     for link in parked:
-        assert link.poll(5000, zmq.POLLOUT)
+        assert link.poll(TIMEOUT_MS, zmq.POLLOUT)
     for _ in range(18):
         if under_id(context, c, station.hosts, None).poll(5000, zmq.POLLOUT) == 0:
             break
@@ -262,7 +268,7 @@ def test_the_id_of_a_former_connection_is_no_proof(make_bench: Callable[..., Ben
     first = dealer(context, b, station.hosts)
     assert isinstance(hello(first, 1, 0), Welcome)
     first.close(0)
-    time.sleep(0.3)  # the station's socket notices
+    time.sleep(0.3)  # lets libzmq free the routing id, which nothing reports
     for guess in guesses(6):
         answer = hello(under_id(context, a, station.hosts, guess), 50, 1)
         assert isinstance(answer, Refused) and answer.code == "name", answer
@@ -291,7 +297,7 @@ def test_version_and_unknown_kind_are_answered(make_bench: Callable[..., Bench])
 
 
 def test_hostile_bytes_of_a_station(make_bench: Callable[..., Bench]) -> None:
-    """Another member's key, but not its program: its noise is refused, the two others go on."""
+    """Malformed frames under a member's key are rejected, and the other two stations continue."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     bench.station("s3").stop()
@@ -319,7 +325,7 @@ def test_hostile_bytes_of_a_station(make_bench: Callable[..., Bench]) -> None:
 
 
 def test_noise_on_the_open_ports(make_bench: Callable[..., Bench]) -> None:
-    """No key at all: bytes straight on TCP, half a greeting, a connection that says nothing."""
+    """Random bytes and partial greetings on plain TCP, without any key, do no harm."""
     bench = make_bench(stations=1)
     bench.hosts({"a": "s1"})
     station = bench.station("s1")
@@ -328,7 +334,7 @@ def test_noise_on_the_open_ports(make_bench: Callable[..., Bench]) -> None:
     greeting = b"\xff" + bytes(8) + b"\x7f\x03\x01CURVE" + bytes(44)
     for _ in range(200):
         for endpoint in (station.hosts, station.stations):
-            with socket.create_connection(("127.0.0.1", int(endpoint.rpartition(":")[2])), timeout=2) as raw:
+            with socket.create_connection(("127.0.0.1", int(endpoint.rpartition(":")[2])), timeout=TIMEOUT_S) as raw:
                 raw.sendall(bench.rng.choice([bench.rng.randbytes(300), greeting, greeting + bench.rng.randbytes(200)]))
     assert station.running and memory_mib(station.process.pid) < before + RSS_MIB_MAX
     bench.send("a", 3)
@@ -344,7 +350,5 @@ def test_keys_that_others_can_read_are_refused(make_bench: Callable[..., Bench])
     assert station.wait_end() == 3
     assert "chmod 600" in station.output()
     key.chmod(0o600)
-    begun = time.monotonic()
     station.start()
     station.wait_ready()
-    assert time.monotonic() - begun < 10

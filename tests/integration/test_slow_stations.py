@@ -8,13 +8,14 @@ from pathlib import Path
 from examples.support.cluster import Cluster, station_command
 from examples.support.relay import Relay
 from roamcast.mh_agent import Agent
+from tests.support.forking import ForkedProcess
 from tests.support.harness import until
 from tests.support.slow_stations import LARGEST, SLOW, links, random_bodies, send
 
 
 def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) -> None:
     with Relay() as relay, ExitStack() as stack:
-        cluster = Cluster(tmp_path, 1, relay, later=1)
+        cluster = Cluster(tmp_path, 1, relay, later=1, launch=ForkedProcess)
         stack.callback(cluster.close)
         for proxy in cluster.station_proxies.values():
             proxy.shape(SLOW)
@@ -29,12 +30,12 @@ def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) ->
         with Agent(cluster.credentials["ada"]) as ada:
             send(ada, "bob", random_bodies(1, LARGEST))
         s2.start()
-        until(s2.serves, "the snapshot has arrived", 90)
+        until(s2.serves, "the snapshot has arrived")
         station_command("message", s1.directory, "s2", "x" * (LARGEST // 4))
         station_command("config", "set", s1.directory, "settings/presence", "on")
-        until(lambda: not s1.status()["mail"]["waiting"], "the mail is acknowledged", 60)
+        until(lambda: not s1.status()["mail"]["waiting"], "the mail is acknowledged")
         station_command("message", s1.directory, "s2", "behind any retransmissions")
-        until(lambda: s2.status()["mail"]["inbox"]["mails"] == 2, "all mail has arrived", 60)
+        until(lambda: s2.status()["mail"]["inbox"]["mails"] == 2, "all mail has arrived")
         payload_bytes = LARGEST + LARGEST // 4
         assert payload_bytes < cluster.station_proxies["s1", "s2"].bytes_up < 1.15 * payload_bytes
         assert links(s1) == links(s2) == 1

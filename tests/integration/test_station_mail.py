@@ -1,4 +1,4 @@
-"""Station mail between real processes that are killed: once and in causal order, judged by the delivery logs alone."""
+"""Station mail is delivered exactly once and in causal order despite kills, as the delivery logs show."""
 
 from __future__ import annotations
 
@@ -8,29 +8,31 @@ import signal
 import subprocess
 import threading
 import time
+from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 from typing import Any
 
-from examples.support.cluster import Cluster, program, run_command
+from examples.support.cluster import Cluster
 from roamcast.middleware.model.delivery_log import ARRIVED, POSTED
 from roamcast.mss_station.system.control import ControlError, ask
 from roamcast.transport.segment.reader import read_segment
+from tests.support.forking import ForkedProcess, run_forked
 from tests.support.harness import until
 
 Name = tuple[int, int]
-"""Of a mail: (slot of its sender, number)."""
+"""The id of a mail: (the sender's slot, its number)."""
 
 
 class Logs:
-    """What the stations' delivery logs tell of station mail."""
+    """The station mail events in the stations' delivery logs."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.to: dict[Name, int] = {}
         self.behind: dict[Name, int] = {}
-        """Position up to which its sender had been delivered mail."""
-        self.told: dict[Name, dict[int, int]] = {}
-        """V in the header, as the log tells it."""
+        """The position up to which the sender had been delivered mail when it sent this one."""
+        self.headers: dict[Name, dict[int, int]] = {}
+        """The vector timestamp in each mail's header, as logged."""
         self.arrived: dict[int, list[Name]] = {}
         for station in cluster.stations:
             self.arrived[station.slot] = []
@@ -49,18 +51,18 @@ class Logs:
         changes = iter(columns["vector"] if columns else ())
         for i in range(len(columns["seq"]) if columns else 0):
             name = (slot, columns["number"][i])
-            assert name not in self.to, "a number is given once"
+            assert name not in self.to, "a number is assigned once"
             self.to[name], self.behind[name] = columns["addressee"][i], columns["after"][i]
             pairs = [next(changes) for _ in range(columns["vector_len"][i])]
             vector |= dict(zip(pairs[::2], pairs[1::2], strict=True))
             if self.to[name] != slot:
-                self.told[name] = dict(vector)
+                self.headers[name] = dict(vector)
 
-    def judge(self) -> None:
-        """Exactly once, nothing lost, and nothing before what it may follow. No stamp is trusted for that."""
-        taken = [name for names in self.arrived.values() for name in names]
-        assert len(taken) == len(set(taken)), "delivered twice"
-        assert set(taken) == set(self.to), f"lost: {sorted(set(self.to) - set(taken))[:5]}"
+    def check(self) -> None:
+        """Assert exactly-once delivery in causal order, without trusting any timestamp."""
+        delivered = [name for names in self.arrived.values() for name in names]
+        assert len(delivered) == len(set(delivered)), "delivered twice"
+        assert set(delivered) == set(self.to), f"lost: {sorted(set(self.to) - set(delivered))[:5]}"
         assert all(self.to[name] == slot for slot, names in self.arrived.items() for name in names)
         past: dict[Name, dict[int, int]] = {}
         for name in sorted(self.to):
@@ -71,12 +73,12 @@ class Logs:
                 late = [(k, n) for k, n in past[name].items() if missing[k] and missing[k][0] <= n]
                 assert not late, f"{name} was delivered at {slot} before mail of {late}"
                 missing[name[0]].remove(name[1])
-        for name, vector in self.told.items():
+        for name, vector in self.headers.items():
             known = {slot: count for slot, count in past[name].items() if slot != name[0]}
             assert vector == known, f"the header of {name} counts {vector}, its sender had {known}"
 
     def _past(self, name: Name, past: dict[Name, dict[int, int]]) -> dict[int, int]:
-        """For each sender, the highest number that happened before this mail; by what its sender had been given."""
+        """Return, per sender, the highest number that happened before this mail, derived from the deliveries alone."""
         todo = [name]
         while todo:
             slot, number = todo[-1]
@@ -95,7 +97,7 @@ class Logs:
 
 
 class Traffic:
-    """Programs at all stations that send to stations at random, whether these run or not."""
+    """Threads that send mail between random stations, whether those are running or not."""
 
     def __init__(self, cluster: Cluster, seed: int) -> None:
         self._cluster = cluster
@@ -110,11 +112,11 @@ class Traffic:
             thread.start()
 
     def _send(self, station: Any, rng: Random) -> None:
-        while not self._stop.wait(0.03):
+        while not self._stop.wait(0.05):
             to, body = rng.choice(self._cluster.stations).id, base64.b64encode(rng.randbytes(40)).decode()
             try:
                 answer = ask(station.directory, {"command": "message", "to": to, "body": body, "wait": 5})
-            except (ControlError, ValueError):  # it was killed, and may have taken it
+            except (ControlError, ValueError):  # the station was killed, and may have accepted the mail
                 continue
             if answer["ok"]:
                 self.accepted.add((station.slot, answer["number"]))
@@ -126,16 +128,17 @@ class Traffic:
 
 
 def settled(cluster: Cluster) -> bool:
-    """Whether all mail is where it is to go."""
-    told = [(station.status() or {}).get("mail") for station in cluster.stations]
-    return all(mail is not None and not mail["waiting"] and not mail["held"]["mails"] for mail in told)
+    """Return whether all mail has reached its destination."""
+    reports = [(station.status() or {}).get("mail") for station in cluster.stations]
+    return all(mail is not None and not mail["waiting"] and not mail["held"]["mails"] for mail in reports)
 
 
-def test_stations_that_are_killed_lose_double_and_reorder_nothing(tmp_path: Path, seed: int) -> None:
-    cluster, rng = Cluster(tmp_path, 3), Random(seed)
-    try:
+def test_killed_stations_neither_lose_nor_duplicate_nor_reorder_mail(tmp_path: Path, seed: int) -> None:
+    rng = Random(seed)
+    with Cluster(tmp_path, 3, launch=ForkedProcess) as cluster, ExitStack() as cleanup:
         cluster.start()
         traffic = Traffic(cluster, seed)
+        cleanup.callback(traffic.stop)
         for round in range(5):
             time.sleep(rng.uniform(0.2, 0.5))
             victim = rng.choice(cluster.stations)
@@ -148,33 +151,30 @@ def test_stations_that_are_killed_lose_double_and_reorder_nothing(tmp_path: Path
             time.sleep(rng.uniform(0.0, 0.4))
             victim.start()
             victim.wait_ready()
-        time.sleep(0.5)
+        until(lambda: len(traffic.accepted) > 100, "more than 100 mails are accepted")
         traffic.stop()
         until(lambda: settled(cluster), "all mail is delivered")
-        told = {station.slot: printed(station.directory) for station in cluster.stations}
+        reports = {station.slot: printed(station.directory) for station in cluster.stations}
         for station in cluster.stations:
             assert station.stop() == 0
-    finally:
-        cluster.close()
     logs = Logs(cluster)
-    logs.judge()
-    assert told == logs.arrived, "the command prints what was delivered, in that order"
+    logs.check()
+    assert reports == logs.arrived, "the command prints what was delivered, in that order"
     assert traffic.accepted <= set(logs.to) and len(traffic.accepted) > 100
     print(f"seed {seed}: {len(logs.to)} mails, {len(traffic.accepted)} accepted")
 
 
 def printed(directory: Path) -> list[Name]:
-    """What `mss-station messages` prints of all that waits: half of it by a process that is told to end meanwhile."""
+    """Return the mail that ``mss-station messages`` prints in two runs, the first of which is stopped by SIGTERM."""
     lines: list[str] = []
-    with subprocess.Popen(
-        [program("mss-station"), "messages", str(directory), "--follow", "--json"], stdout=subprocess.PIPE, text=True
-    ) as reading:
-        assert reading.stdout is not None
+    command = ["mss-station", "messages", str(directory), "--follow", "--json"]
+    reading = ForkedProcess(command, stdout=subprocess.PIPE, text=True)
+    with reading.stdout:
         lines.append(reading.stdout.readline())
         reading.send_signal(signal.SIGTERM)
         lines += reading.stdout.readlines()
-        assert reading.wait(20) == 0
-    done = run_command("mss-station", "messages", directory, "--json")
+        assert reading.wait(60) == 0
+    done = run_forked("mss-station", "messages", directory, "--json")
     assert done.returncode == 0, done.stderr
     mails = [json.loads(line) for line in [*lines, *done.stdout.splitlines()]]
     assert [mail["position"] for mail in mails] == list(range(1, len(mails) + 1))

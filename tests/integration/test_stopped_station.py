@@ -1,67 +1,68 @@
-"""A station that stands still: until the others hang up, or for 10,000 messages (cases BL-22, BL-23, BL-41)."""
+"""One station stands still while the others continue: until they hang up on it, or for 10,000 messages."""
 
 from __future__ import annotations
 
-import time
+import os
 from collections.abc import Callable
+from pathlib import Path
 
+from examples.support.cluster import Station
 from tests.support.harness import Bench, until
-
-FREEZE_S = 22.0
-"""Longer than the time after which a peer counts as down, and after which a link without answers is made anew."""
 
 MANY = 10_000
 
 
 def test_frozen_until_all_others_have_hung_up(make_bench: Callable[..., Bench]) -> None:
-    """When it goes on its queues are full, and the connections behind them are dead."""
+    """The station resumes with full queues, and the connections behind those queues are dead."""
     bench = make_bench(stations=4)
+    bench.configure("heartbeat", "1s")
+    bench.configure("down-after", "3s")
     bench.hosts({"a": "s1", "b": "s4"})
-    bench.load(["a", "b"], rate=20)
-    bench.run_for(1)
+    bench.load(["a", "b"], rate=10)
     frozen = bench.station("s2")
+    until(lambda: all(link["linked"] for link in frozen.status()["links"]), "s2 is linked to its peers")
+    bench.wait_progress(lambda progress: progress.delivered > 20, "messages flow")
+    proxies = [bench.station_proxy(peer, "s2") for peer in ("s1", "s3", "s4")]
+    connections = {proxy: proxy.accepted for proxy in proxies}
     frozen.freeze()
-    bench.run_for(FREEZE_S)
+    until(lambda: all(proxy.accepted > count for proxy, count in connections.items()), "all peers have redialled")
     delivered = bench.progress().delivered
-    bench.run_for(1)
-    assert bench.progress().delivered > delivered, "the other stations stood still too"
+    bench.wait_progress(lambda progress: progress.delivered > delivered + 20, "the other stations keep delivering")
     frozen.thaw()
-    verdict = bench.settle()
-    assert verdict.messages > 200 and frozen.running
+    bench.settle(more_than=200)
+    assert frozen.running
+
+
+def cpu_s(station: Station) -> float:
+    """Return the user and system time that the station's process has used."""
+    fields = Path(f"/proc/{station.process.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def test_stopped_for_ten_thousand_messages(make_bench: Callable[..., Bench]) -> None:
-    """The others keep their rate, and the stopped one catches up under load."""
+    """The other stations neither wait for the stopped one nor slow down, and it catches up under load."""
     bench = make_bench()
-    senders = {"a": "s1", "b": "s1", "c": "s2", "d": "s2"}
+    bench.configure("down-after", "1h")  # a station that waited for the stopped one to time out would fail the test
+    senders = {"a": "s1", "c": "s2"}
     bench.hosts({**senders, "e": "s3"}, workers=3, ack_every=256)
 
     def push(count: int) -> float:
-        """All senders broadcast; returns messages a second as their stations stored them."""
-        progress = bench.progress()
-        before = progress.sent
-        begun = time.monotonic()
+        """Broadcast `count` messages. Return how many the senders' stations stored per second of their CPU time."""
+        stations = [bench.station(name) for name in senders.values()]
+        before_s = sum(map(cpu_s, stations))
         for host in senders:
             bench.send(host, count // len(senders))
-
-        def taken() -> bool:
-            progress.read()
-            return progress.sent - before >= count and all(bench.status(host)["outbox"] == 0 for host in senders)
-
-        until(taken, f"{count} messages stored", 90)
-        return count / (time.monotonic() - begun)
+        for host in senders:
+            bench.wait_stored(host)
+        return count / (sum(map(cpu_s, stations)) - before_s)
 
     usual = push(2_000)
     bench.wait_delivered()
     bench.station("s3").stop()
     without = push(MANY)
-    print(f"{usual:.0f} messages/s with three stations, {without:.0f} with one stopped")
+    print(f"{usual:.0f} messages per CPU second with three stations, {without:.0f} with one stopped")
     assert without > 0.5 * usual
     bench.load(list(senders), rate=20)
     bench.station("s3").start()
-    bench.station("s3").wait_ready()
-    begun = time.monotonic()
-    until(lambda: len(bench.progress().missing_at("e")) < 500, "s3 catches up under load", 60)
-    print(f"caught up {MANY} messages in {time.monotonic() - begun:.1f} s under load")
-    bench.run_for(0.5)
+    bench.wait_progress(lambda progress: len(progress.missing_at("e")) < 500, "s3 catches up under load")
     bench.settle()

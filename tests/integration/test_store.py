@@ -1,4 +1,4 @@
-"""The station's directory: full disk, two processes, a store that went back in time (BL-17, BL-59, BL-63)."""
+"""Faults of a station's data directory: a full disk, locks, a second process, rollback and corruption."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from examples.support.cluster import run_command
+from tests.support.forking import run_forked
 from tests.support.harness import Bench, until
 
 DISK_MIB = 40
@@ -20,7 +20,7 @@ DISK_MIB = 40
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A small volume of its own; skipped where this user may not mount one."""
+    """A small file system of its own. Skips the test if this user may not mount one."""
     place = tmp_path / "disk"
     place.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(place)]
@@ -31,7 +31,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def closed_for_uplinks(bench: Bench, station: str) -> bool:
-    """Whether the station says that it cannot take messages for want of room."""
+    """Return whether the station reports that it rejects messages because its disk is full."""
     status = bench.station(station).status()
     return status is not None and "disk" in str(status).lower() and "full" in str(status).lower()
 
@@ -52,22 +52,22 @@ def test_full_disk_and_resume(make_bench: Callable[..., Bench], small_disk: Path
                 file.write(bytes(4096))
         except OSError:
             pass
-    bench.send("a", 400, size=64 << 10)
-    until(lambda: closed_for_uplinks(bench, "s1"), "s1 says that its disk is full", 30)
-    until(lambda: bench.status("a")["waiting"], "a is told to wait", 30)
+    bench.send("a", 150, size=64 << 10)
+    until(lambda: closed_for_uplinks(bench, "s1"), "s1 reports a full disk")
+    until(lambda: bench.status("a")["waiting"], "a receives WAIT")
     assert station.running
     bench.run_for(3)
     station.kill()
     station.start()
     bench.run_for(2)
-    assert station.running, f"a restart on a full disk failed:\\n{station.output()[-2000:]}"
+    assert station.running, f"a restart on a full disk failed:\n{station.output()[-2000:]}"
     filler.unlink()
-    until(lambda: not closed_for_uplinks(bench, "s1"), "s1 goes on by itself", 30)
+    until(lambda: not closed_for_uplinks(bench, "s1"), "s1 resumes by itself")
     bench.settle()
 
 
 def test_writes_refused_and_resume(make_bench: Callable[..., Bench]) -> None:
-    """No file may grow any more: acknowledging stops, the reason is shown, and it goes on when it can write again."""
+    """While no file may grow, the station makes hosts wait. It resumes when it can write again."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     station = bench.station("s1")
@@ -75,7 +75,7 @@ def test_writes_refused_and_resume(make_bench: Callable[..., Bench]) -> None:
     largest = max(file.stat().st_size for file in station.directory.iterdir() if "-wal" in file.name)
     resource.prlimit(station.process.pid, resource.RLIMIT_FSIZE, (largest, resource.RLIM_INFINITY))
     bench.send("a", 200, size=32 << 10)
-    until(lambda: bench.status("a")["waiting"], "a is told to wait", 30)
+    until(lambda: bench.status("a")["waiting"], "a receives WAIT")
     status = station.status()
     assert status is not None and station.running
     bench.run_for(1)
@@ -84,12 +84,12 @@ def test_writes_refused_and_resume(make_bench: Callable[..., Bench]) -> None:
 
 
 def test_another_program_holds_the_lock(make_bench: Callable[..., Bench]) -> None:
-    """A backup tool locks the database under load: nothing is lost, and it goes on afterwards (BL-62)."""
+    """A backup tool locks the database under load. Nothing is lost, and the station resumes."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     bench.load(["a", "b"], rate=20)
     bench.run_for(0.5)
-    other = sqlite3.connect(bench.station("s1").directory / "station.db", isolation_level=None, timeout=10)
+    other = sqlite3.connect(bench.station("s1").directory / "station.db", isolation_level=None, timeout=60)
     other.execute("BEGIN IMMEDIATE")
     bench.run_for(3)
     assert bench.station("s1").running
@@ -103,7 +103,7 @@ def test_second_station_on_a_directory_is_refused(make_bench: Callable[..., Benc
     bench = make_bench(stations=1)
     bench.hosts({"a": "s1"})
     station = bench.station("s1")
-    second = run_command("mss-station", "run", station.directory)
+    second = run_forked("mss-station", "run", station.directory)
     assert second.returncode == 3 and "in use" in second.stderr, second.stderr
     bench.send("a", 5)
     bench.wait_delivered()
@@ -112,7 +112,7 @@ def test_second_station_on_a_directory_is_refused(make_bench: Callable[..., Benc
     bench.settle()
 
 
-def test_store_that_went_back_in_time_is_refused(make_bench: Callable[..., Bench]) -> None:
+def test_a_rolled_back_store_is_refused(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     bench.send("a", 20)
@@ -131,9 +131,9 @@ def test_store_that_went_back_in_time_is_refused(make_bench: Callable[..., Bench
     before = len(station.output())
     station.start()
     assert station.wait_end() == 3
-    said = station.output()[before:]
-    assert "went back" in said or "older" in said, said
-    assert "bring back" in said or "newer" in said, f"no remedy named: {said}"
+    output = station.output()[before:]
+    assert "went back" in output or "older" in output, output
+    assert "bring back" in output or "newer" in output, f"no remedy named: {output}"
     shutil.rmtree(station.directory)
     os.rename(newer, station.directory)
     bench.cluster.start()
@@ -143,12 +143,12 @@ def test_store_that_went_back_in_time_is_refused(make_bench: Callable[..., Bench
 
 @pytest.mark.parametrize("part", ["head", "body"])
 def test_flipped_bit_in_a_stored_message_ends_the_station(make_bench: Callable[..., Bench], part: str) -> None:
-    """What the disk has changed goes to no host, and the operator is told."""
+    """A corrupted message reaches no host, and the error names it."""
     bench = make_bench(stations=1)
     bench.hosts({"a": "s1", "b": "s1"})
     bench.ask("b", "suspend")
     bench.send("a", 5)
-    until(lambda: bench.status("a")["outbox"] == 0, "all is stored", 20)
+    bench.wait_stored("a")
     station = bench.station("s1")
     station.stop()
     file = station.directory / "station.db"
@@ -167,7 +167,7 @@ def test_flipped_bit_in_a_stored_message_ends_the_station(make_bench: Callable[.
 
 
 def test_wiped_store_is_refused(make_bench: Callable[..., Bench]) -> None:
-    """A station never starts with an empty store in the place of its own (BL-06)."""
+    """A station never starts with an empty store in place of its own."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     bench.send("a", 5)

@@ -1,39 +1,34 @@
-"""`mss-station`, but killed (SIGKILL) where the join comes to the stage that the first argument names."""
+"""Crash points inside ``mss-station join``: the process kills itself with SIGKILL when it reaches a stage."""
 
 from __future__ import annotations
 
 import os
 import signal
-import sys
 from typing import Any
 
 from roamcast.mss_station.admin import init, join, join_files
-from roamcast.mss_station.cli import main
 
 
-def die(*_: Any, **__: Any) -> None:
-    """The end."""
+def _die(*_: Any, **__: Any) -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-def die_once_asked(asking: Any, dealer: Any) -> None:
-    """The Join is on its way, and the answer is not heard."""
-    if asking._up and asking._due > 0:
+def _die_after_request(client: Any, dealer: Any) -> None:
+    """Die after the Join frame is sent, without reading the answer."""
+    if client._up and client._due > 0:
         dealer.poll(500)
-        die()
+        _die()
 
 
-STAGES: dict[str, tuple[Any, str, Any]] = {
-    "keys": (join_files, "_generation", die),
-    "generation": (join, "_JoinClient", die),
-    "asked": (join._JoinClient, "_receive_answer", die_once_asked),
-    "answered": (join, "complete", die),
-    "store": (init, "_put", die),
-    "filled": (join_files, "write_station", die),
-    "station.toml": (join_files, "_forget", die),
-}
-
-if __name__ == "__main__":
-    holder, name, fate = STAGES[sys.argv[1]]
-    setattr(holder, name, fate)
-    sys.exit(main(sys.argv[2:]))
+def die_at(stage: str) -> None:
+    """Replace the function that follows `stage` by one that kills the process."""
+    owner, function = {
+        "keys": (join_files, join_files._generation),
+        "generation": (join, join._Asking),
+        "asked": (join._Asking, join._Asking._hear),
+        "answered": (join, join.complete),
+        "store": (init, init._put),
+        "filled": (join_files, join_files.write_station),
+        "station.toml": (join_files, join_files._forget),
+    }[stage]
+    setattr(owner, function.__name__, _die_after_request if stage == "asked" else _die)

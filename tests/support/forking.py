@@ -15,7 +15,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import IO, Any
@@ -31,7 +31,10 @@ _context.set_forkserver_preload([__name__, "pytest"])  # every child imports the
 
 
 class ForkedProcess:
-    """The part of `subprocess.Popen` that the tests use, for the programs in `MAINS`. Always starts a new session."""
+    """The part of `subprocess.Popen` that the tests use, for the programs in `MAINS`. Always starts a new session.
+
+    The child calls `prepare`, a module-level function, before it runs the program.
+    """
 
     def __init__(
         self,
@@ -43,6 +46,7 @@ class ForkedProcess:
         env: Mapping[str, str] | None = None,
         text: bool = False,
         start_new_session: bool = True,
+        prepare: Callable[[], None] | None = None,
     ) -> None:
         self.args = command
         program, *arguments = command[1:] if command[0] == sys.executable else command
@@ -51,7 +55,7 @@ class ForkedProcess:
         self.stderr, child_stderr = _open_stream(stderr, "r", text)
         with child_stdin, child_stdout, child_stderr:
             streams = (child_stdin, child_stdout, child_stderr)
-            child_arguments = (Path(program).name, arguments, dict(env or os.environ), streams)
+            child_arguments = (Path(program).name, arguments, dict(env or os.environ), streams, prepare)
             self._process = _context.Process(target=_run_child, args=child_arguments, daemon=True)
             self._process.start()
         self.pid = self._process.pid
@@ -87,6 +91,12 @@ def run_forked(program: str, *arguments: object) -> subprocess.CompletedProcess[
         return subprocess.CompletedProcess(process.args, code, output.read(), errors.read())
 
 
+def wait_for_directory_indefinitely() -> None:
+    """Make ``mss-station run`` wait for a locked directory for longer than any test, in place of a few seconds."""
+    assert station_cli.IN_USE_S >= 2
+    station_cli.IN_USE_S = 600
+
+
 def _open_stream(stream: int | IO[Any], mode: str, text: bool) -> tuple[IO[Any] | None, Connection]:
     """Return the parent's end of a standard stream, if it is a pipe, and the child's descriptor in picklable form."""
     if stream == subprocess.DEVNULL:
@@ -98,7 +108,13 @@ def _open_stream(stream: int | IO[Any], mode: str, text: bool) -> tuple[IO[Any] 
     return os.fdopen(ours, mode if text else f"{mode}b"), Connection(theirs)
 
 
-def _run_child(program: str, arguments: list[str], environment: dict[str, str], streams: Sequence[Connection]) -> None:
+def _run_child(
+    program: str,
+    arguments: list[str],
+    environment: dict[str, str],
+    streams: Sequence[Connection],
+    prepare: Callable[[], None] | None,
+) -> None:
     gc.freeze()  # a collection would copy every page that is shared with the server
     os.setsid()
     os.environ.clear()
@@ -107,4 +123,6 @@ def _run_child(program: str, arguments: list[str], environment: dict[str, str], 
         with stream:
             os.dup2(stream.fileno(), number)
     sys.stdin = os.fdopen(0, closefd=False)
+    if prepare is not None:
+        prepare()
     sys.exit(MAINS[program](arguments))

@@ -21,10 +21,12 @@ STEP_S = 0.02
 POLL_S_MAX = 0.2
 TIMEOUT_S = 60.0
 """The limit for a wait that normally takes a second or two. It only decides how soon a broken test fails."""
+PROMPT_S = 10.0
+"""The limit for a step that takes milliseconds, and must not wait for a peer or a network timeout."""
 
 
 def until(condition: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
-    """Poll, less often as time passes, until `condition` returns a true value; return it. Fail with `what` otherwise."""
+    """Poll with backoff until `condition` returns a true value, and return that. Fail with `what` otherwise."""
     started = time.monotonic()
     while not (value := condition()):
         waited_s = time.monotonic() - started
@@ -143,7 +145,7 @@ class Bench:
             self.ask(host, "load", stations=stations, duration_s=600, **fields)
 
     def quiet(self) -> None:
-        """Stop the load of all hosts, and discard what `send` has queued and their agents have not accepted."""
+        """Stop the load of all hosts."""
         for host in self._worker_of:
             self.ask(host, "quiet")
 

@@ -1,6 +1,6 @@
 """Transfers between real stations over links of 1 s round trip and 256 kbit/s. Hosts have fast links.
 
-Measure them with ``PYTHONPATH=examples .venv/bin/python tests/integration/slow_stations.py [SCENARIO ...]``.
+Measure them with ``.venv/bin/python -m tests.support.slow_stations [SCENARIO ...]``.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.support.harness import until
 BYTES_PER_S = 32_000
 SLOW = LinkProfile(round_trip_s=1, up_bits_per_s=8 * BYTES_PER_S, down_bits_per_s=8 * BYTES_PER_S)
 LARGEST = 256 << 10
-PATIENCE_S = 240
+TIMEOUT_S = 240
 
 
 @dataclass
@@ -64,7 +64,7 @@ class Group:
         return agent
 
     def spool_for_bob(self, bodies: list[bytes]) -> Agent:
-        """Leave `bodies` in bob's spool at s2, and return his suspended agent."""
+        """Leave `bodies` in bob's spool at s2, and return its suspended agent."""
         bob = self.agent("bob")
         bob.suspend()
         send(self.agent("ada"), "bob", bodies)
@@ -97,11 +97,11 @@ def random_bodies(count: int, size: int) -> list[bytes]:
 def send(agent: Agent, to: str, bodies: list[bytes]) -> None:
     for start in range(0, len(bodies), 20):
         receipts = [agent.send(to, body) for body in bodies[start : start + 20]]
-        assert receipts[-1].wait(PATIENCE_S) == "stored"
+        assert receipts[-1].wait(TIMEOUT_S) == "stored"
 
 
 def expect(agent: Agent, bodies: list[bytes]) -> None:
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + TIMEOUT_S
     for number, body in enumerate(bodies):
         event = agent.receive(max(0, end - time.monotonic()))
         assert isinstance(event, Message), f"{number} of {len(bodies)} messages arrived"
@@ -156,7 +156,7 @@ def retirement(group: Group) -> Transfer:
     group.slow_down()
     with group.measure(group.s1, len(bodies) * LARGEST) as transfer:
         station_command("stations", "retire", group.s1.directory, "s2")
-        assert group.s2.wait_end(PATIENCE_S) == 0
+        assert group.s2.wait_end(TIMEOUT_S) == 0
     bob.resume()
     expect(bob, bodies)
     return transfer
@@ -165,14 +165,14 @@ def retirement(group: Group) -> Transfer:
 def snapshot(group: Group) -> Transfer:
     ada = group.agent("ada")
     group.slow_down()
-    newcomer = group.cluster.join(group.s1)
-    assert newcomer.has_joined(PATIENCE_S)
+    joining = group.cluster.join(group.s1)
+    assert joining.has_joined(TIMEOUT_S)
     bodies = random_bodies(8, LARGEST)
     send(ada, "bob", bodies)
-    newcomer.start()
-    until(lambda: links(newcomer), "linked", 60)
-    with group.measure(newcomer, len(bodies) * LARGEST) as transfer:
-        until(newcomer.serves, "the new station serves", PATIENCE_S)
+    joining.start()
+    until(lambda: links(joining), "linked", 60)
+    with group.measure(joining, len(bodies) * LARGEST) as transfer:
+        until(joining.serves, "the new station serves", TIMEOUT_S)
     return transfer
 
 
@@ -184,7 +184,7 @@ def configuration(group: Group) -> Transfer:
         for number in range(count):
             station_command("groups", "set", group.s1.directory, f"g{number}", *members)
         listing = ("groups", "list", group.s2.directory, "--json")
-        until(lambda: time.sleep(0.5) or len(json.loads(station_command(*listing))) == count, "all groups", PATIENCE_S)
+        until(lambda: time.sleep(0.5) or len(json.loads(station_command(*listing))) == count, "all groups", TIMEOUT_S)
     return transfer
 
 
@@ -194,7 +194,7 @@ def station_mail(group: Group) -> Transfer:
     with group.measure(group.s2, count * LARGEST) as transfer:
         for _ in range(count):
             station_command("message", group.s1.directory, "s2", "x" * LARGEST)
-        until(lambda: group.s2.status()["mail"]["inbox"]["mails"] == count, "all mail", PATIENCE_S)
+        until(lambda: group.s2.status()["mail"]["inbox"]["mails"] == count, "all mail", TIMEOUT_S)
     return transfer
 
 
@@ -204,7 +204,7 @@ def key_rotation(group: Group) -> Transfer:
     group.slow_down()
     with group.measure(group.s2, 0) as transfer:
         station_command("keys", "rotate", group.s1.directory)
-        until(lambda: "keys_rotated" in group.s1.output(), "new keys in use", PATIENCE_S)
+        until(lambda: "keys_rotated" in group.s1.output(), "new keys in use", TIMEOUT_S)
         for sender, name, receiver in ((ada, "bob", bob), (bob, "ada", ada)):
             send(sender, name, [b"after"])
             expect(receiver, [b"after"])
