@@ -1,7 +1,7 @@
-"""Two hosts at two stations, all on this machine: ``python examples/quickstart.py``.
+"""Two hosts exchange messages through two stations on this machine: ``python examples/quickstart.py``.
 
-The stations are made by the same commands that an operator types (see demo/cluster.py). Alice tells everybody something
-and then writes to Bob alone; Bob is given both in that order, from another station, and answers.
+Alice broadcasts a message and then sends Bob a direct one. Bob receives both in that order at another station, moves to
+Alice's station, and replies. `talk` is the part to copy; `Cluster` only stands in for stations that an operator runs.
 """
 
 from __future__ import annotations
@@ -10,40 +10,43 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # for `examples.support`
+
 from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message
 
-PATIENCE_S = 20.0
+TIMEOUT_S = 60.0
 
 
 def next_message(agent: Agent) -> Message:
-    """The next message that `agent` is given; asking for it acknowledges the one before."""
-    event = agent.receive(timeout=PATIENCE_S)
-    if not isinstance(event, Message):
-        raise SystemExit(f"{agent.name} was given {event} where a message was due")
-    print(f"{agent.name} was given -> {event.sender}: {event.body.decode()}")
+    """Receive and print the next message. Calling `receive` acknowledges the previous one."""
+    event = agent.receive(timeout=TIMEOUT_S)
+    if not isinstance(event, Message):  # None after a timeout, or another kind of event
+        raise SystemExit(f"{agent.name} expected a message and received {event}")
+    print(f"{agent.name} received from {event.sender}: {event.body.decode()}")
     return event
 
 
+def talk(alice_credential: Path, bob_credential: Path) -> None:
+    """Run both hosts. A credential is the file that ``mss-station hosts enrol`` writes."""
+    with Agent(alice_credential) as alice, Agent(bob_credential) as bob:
+        alice.broadcast(b"hello, everybody")
+        alice.send("bob", b"only for you")
+        next_message(bob)
+        next_message(bob)
+
+        bob.move("s1")  # pending messages follow Bob, exactly once and in order
+        bob.broadcast(b"hello, alice")
+        next_message(alice)  # a sender receives its own broadcast, at its place in the causal order
+        next_message(alice)
+
+
 def main() -> None:
-    """Set up, talk, take down."""
-    with tempfile.TemporaryDirectory(prefix="roamcast-quickstart-") as home:
-        cluster = Cluster(Path(home), count=2)
-        try:
-            cluster.enrol(["alice", "bob"])
-            cluster.start()
-            with Agent(cluster.credentials["alice"]) as alice, Agent(cluster.credentials["bob"]) as bob:
-                alice.broadcast(b"hello, everybody")
-                alice.send("bob", b"only for you")
-                next_message(bob)
-                next_message(bob)
-                bob.move("s1")  # his messages follow him, each once and in order
-                bob.broadcast(b"hello, alice")
-                while next_message(alice).sender != "bob":
-                    pass
-        finally:
-            cluster.close()
+    """Start two stations in a temporary directory, enrol the hosts, and let them talk."""
+    with tempfile.TemporaryDirectory(prefix="roamcast-quickstart-") as home, Cluster(Path(home), count=2) as cluster:
+        cluster.enrol(["alice", "bob"])
+        cluster.start()
+        talk(cluster.credentials["alice"], cluster.credentials["bob"])
 
 
 if __name__ == "__main__":

@@ -1,8 +1,11 @@
-"""End-to-end sealing: the stations carry what they cannot read. ``python examples/sealed_chat.py``
+"""End-to-end encryption, so that stations cannot read what they carry: ``python examples/sealed_chat.py``.
 
-The bodies are the application's own bytes, so sealing is two calls around the agent: `seal` before a message is sent
-and `unseal` when it is given. Here all hosts share one group key (ChaCha20-Poly1305); the sender's name is bound to the
-body, so that no station can pass one host's words off as another's. Who talks to whom, and when, stays visible.
+Roamcast treats a message body as opaque bytes. An application encrypts before it sends and decrypts after it receives.
+Here all hosts share one group key (ChaCha20-Poly1305), and the sender's name is authenticated with the body, so a
+station can neither read a message, alter it, nor attribute it to another host.
+
+Limits: stations still see who sends how much to whom, and when, and could withhold or replay a message. Any host with
+the group key can encrypt under any name. Distributing and replacing the key is left to the application.
 """
 
 from __future__ import annotations
@@ -15,69 +18,73 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # for `examples.support`
+
 from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message
 
 NONCE_BYTES = 12
-PATIENCE_S = 20.0
-SECRET_WORDS = b"the meeting is at nine, behind the old mill"
+TIMEOUT_S = 60.0
+SECRET = b"the meeting is at nine, behind the old mill"
 
 
-class Seal:
-    """The hook: bytes to bytes, with a key that the group has agreed on elsewhere."""
+class GroupCipher:
+    """Authenticated encryption of message bodies with a 32-byte key that all hosts share."""
 
-    def __init__(self, group_key: bytes) -> None:
-        self._cipher = ChaCha20Poly1305(group_key)
+    def __init__(self, key: bytes) -> None:
+        self._cipher = ChaCha20Poly1305(key)
 
-    def seal(self, sender: str, body: bytes) -> bytes:
-        """Close `body` so that only the group can read it, and only as a word of `sender`."""
+    def encrypt(self, sender: str, plaintext: bytes) -> bytes:
+        """Return a message body: a random nonce, followed by the ciphertext, which is bound to `sender`."""
         nonce = os.urandom(NONCE_BYTES)
-        return nonce + self._cipher.encrypt(nonce, body, sender.encode())
+        return nonce + self._cipher.encrypt(nonce, plaintext, sender.encode())
 
-    def unseal(self, sender: str, body: bytes) -> bytes:
-        """Open it. Raises InvalidTag if it was altered, or is not of `sender`."""
+    def decrypt(self, sender: str, body: bytes) -> bytes:
+        """Return the plaintext of a message body.
+
+        Raises:
+            InvalidTag: the body was altered, or was encrypted with another key or for another sender.
+        """
+        if len(body) < NONCE_BYTES:
+            raise InvalidTag
         return self._cipher.decrypt(body[:NONCE_BYTES], body[NONCE_BYTES:], sender.encode())
 
 
-def take(agent: Agent, seal: Seal) -> bytes:
-    """The next message that `agent` is given, opened."""
-    event = agent.receive(timeout=PATIENCE_S)
-    if not isinstance(event, Message):
-        raise SystemExit(f"{agent.name} was given {event} where a message was due")
-    words = seal.unseal(event.sender, event.body)
-    print(f"{agent.name} was given -> {event.sender}: {words.decode()}")
-    return words
+def print_next_message(agent: Agent, cipher: GroupCipher) -> None:
+    """Receive, decrypt and print the next message."""
+    event = agent.receive(timeout=TIMEOUT_S)
+    if not isinstance(event, Message):  # None after a timeout, or another kind of event
+        raise SystemExit(f"{agent.name} expected a message and received {event}")
+    plaintext = cipher.decrypt(event.sender, event.body)
+    print(f"{agent.name} received from {event.sender}: {plaintext.decode()}")
 
 
-def occurrences(home: Path, words: bytes) -> int:
-    """In how many files below `home` the words stand."""
-    return sum(words in file.read_bytes() for file in home.rglob("*") if file.is_file())
+def talk(alice_credential: Path, bob_credential: Path, cipher: GroupCipher) -> None:
+    """Exchange an encrypted broadcast and an encrypted reply."""
+    with Agent(alice_credential) as alice, Agent(bob_credential) as bob:
+        alice.broadcast(cipher.encrypt(alice.name, SECRET))
+        print_next_message(bob, cipher)
+        bob.send("alice", cipher.encrypt(bob.name, b"I will be there"))
+        print_next_message(alice, cipher)  # her own broadcast
+        print_next_message(alice, cipher)
 
 
 def main() -> None:
-    """Talk, then look for the words in everything that was written."""
-    seal = Seal(ChaCha20Poly1305.generate_key())
+    """Let two hosts talk, then show that no file contains the plaintext and that a forged sender is rejected."""
+    cipher = GroupCipher(ChaCha20Poly1305.generate_key())
     with tempfile.TemporaryDirectory(prefix="roamcast-sealed-") as home:
-        cluster = Cluster(Path(home), count=2)
-        try:
+        with Cluster(Path(home), count=2) as cluster:
             cluster.enrol(["alice", "bob"])
             cluster.start()
-            with Agent(cluster.credentials["alice"]) as alice, Agent(cluster.credentials["bob"]) as bob:
-                alice.broadcast(seal.seal("alice", SECRET_WORDS))
-                take(bob, seal)
-                bob.send("alice", seal.seal("bob", b"I will be there"))
-                while take(alice, seal) != b"I will be there":
-                    pass
-        finally:
-            cluster.close()
-        if occurrences(Path(home), SECRET_WORDS):
-            raise SystemExit("the words stand in a file")
-        print("the stations saw no word of it")
+            talk(cluster.credentials["alice"], cluster.credentials["bob"], cipher)
+        for file in Path(home).rglob("*"):
+            if file.is_file() and SECRET in file.read_bytes():
+                raise SystemExit(f"the plaintext is in {file}")
+        print("no file of the stations contains the plaintext")
     try:
-        seal.unseal("mallory", seal.seal("alice", b"words"))
+        cipher.decrypt("mallory", cipher.encrypt("alice", SECRET))
     except InvalidTag:
-        print("and nobody can pass alice's words off as his own")
+        print("a message from alice is rejected if it is attributed to another sender")
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""The chat example."""
+"""A terminal chat with rooms, presence and roaming. client.py is the part to copy."""

@@ -1,4 +1,4 @@
-"""Bob and eve: hosts like any other, who answer what is said, so that the first person is not alone."""
+"""Two bots, bob and eve, so that the first user has company. They are ordinary hosts."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from examples.chat.client import ChatClient, News
+from examples.chat.client import ChatClient, Update
 from roamcast.mh_agent import Agent
 
 NAMES: Final = ("bob", "eve")
@@ -16,7 +16,7 @@ SLEEP_S: Final = 3.0
 
 
 class Companion(threading.Thread):
-    """A host with rooms to be in and things to say. `ready` is set once it is in all of them."""
+    """A bot's thread. `ready` is set once it has entered all its `rooms`."""
 
     rooms: tuple[str, ...] = ()
 
@@ -24,52 +24,52 @@ class Companion(threading.Thread):
         super().__init__(name=file.stem, daemon=True)
         self.ready = threading.Event()
         self._file = file
-        self._over = threading.Event()
+        self._closing = threading.Event()
 
     def run(self) -> None:
-        """Join, then answer until `close`."""
+        """Enter the rooms, and then react to updates until `close`."""
         with Agent(self._file) as agent:
             client = ChatClient(agent)
             for room in self.rooms:
                 client.join(room)
-            while not self._over.is_set():
+            while not self._closing.is_set():
                 event = agent.receive(timeout=POLL_S)
-                news = None if event is None else client.take(event)
-                if news is not None and news.who not in NAMES:
-                    self.react(client, news)
+                update = None if event is None else client.handle(event)
+                if update is not None and update.person not in NAMES:
+                    self.react(client, update)
                 if all(room in client.rooms for room in self.rooms):
                     self.ready.set()
                 self.idle(client)
 
-    def react(self, client: ChatClient, news: News) -> None:
-        """Something has happened that is not of another companion."""
+    def react(self, client: ChatClient, update: Update) -> None:
+        """Respond to an update that no bot has caused."""
 
     def idle(self, client: ChatClient) -> None:
-        """A moment has passed."""
+        """Do periodic work. Called after every event or timeout."""
 
     def close(self) -> None:
-        """End it."""
-        self._over.set()
+        """End the thread and wait for it."""
+        self._closing.set()
         self.join()
 
 
 class Bob(Companion):
-    """Says what the garden is about, greets, and answers questions."""
+    """The bot that sets the garden's subject, greets people and answers questions."""
 
     rooms = ("lobby", "garden")
 
-    def react(self, client: ChatClient, news: News) -> None:
-        """See the class."""
-        if news.what == "in" and news.room == "garden":
+    def react(self, client: ChatClient, update: Update) -> None:
+        """Set the subject, greet or answer."""
+        if update.kind == "subscribed" and update.room == "garden":
             client.set_subject("garden", "tomatoes, mostly")
-        elif news.what == "joins":
-            client.say(news.room, f"hello, {news.who}")
-        elif news.what == "says" and news.text.endswith("?") and "eve" not in news.text.lower():
-            client.say(news.room, f"a good question, {news.who}. I would ask eve")
+        elif update.kind == "join":
+            client.say(update.room, f"hello, {update.person}")
+        elif update.kind == "chat" and update.text.endswith("?") and "eve" not in update.text.lower():
+            client.say(update.room, f"a good question, {update.person}. I would ask eve")
 
 
 class Eve(Companion):
-    """Never stays: who names her is answered from the next station. On `good night` she sleeps for a while."""
+    """The bot that roams: she answers from the next station when she is named, and suspends on "good night"."""
 
     rooms = ("lobby", "vault")
 
@@ -77,32 +77,34 @@ class Eve(Companion):
         super().__init__(file)
         self._wakes_at = 0.0
 
-    def react(self, client: ChatClient, news: News) -> None:
-        """See the class."""
-        agent, text = client.agent, news.text.lower()
-        if news.what == "in" and news.room == "vault":
+    def react(self, client: ChatClient, update: Update) -> None:
+        """Set the subject, greet, suspend or move."""
+        agent = client.agent
+        text = update.text.lower()
+        if update.kind == "subscribed" and update.room == "vault":
             client.set_subject("vault", "where the gold is")
-        elif news.what == "joins" and news.room == "vault":
-            client.say("vault", f"who has let you in, {news.who}?")
-        elif news.what == "says" and "good night" in text:
-            client.say(news.room, f"good night, {news.who}; I sleep for {SLEEP_S:g} s")
-            self._drain(client)  # it says goodbye: no sockets any more, what is said meanwhile waits at her station
+        elif update.kind == "join" and update.room == "vault":
+            client.say("vault", f"who let you in, {update.person}?")
+        elif update.kind == "chat" and "good night" in text:
+            client.say(update.room, f"good night, {update.person}; I will sleep for {SLEEP_S:g} s")
+            self._drain(client)  # closes her sockets; new lines wait at her station
             self._wakes_at = time.monotonic() + SLEEP_S
-        elif news.what == "says" and "eve" in text:
-            here, stations = agent.status["station"], agent.status["stations"]
+        elif update.kind == "chat" and "eve" in text:
+            here = agent.status["station"]
+            stations = agent.status["stations"]
             there = stations[(stations.index(here) + 1) % len(stations)] if here in stations else stations[0]
-            agent.move(there)  # what is owed to her follows, each message once and in order
-            client.say(news.room, f"I was given that at {here}, {news.who}, and answer from {there}")
+            agent.move(there)  # her pending messages follow, exactly once and in order
+            client.say(update.room, f"I received that at {here}, {update.person}, and am answering from {there}")
 
     def idle(self, client: ChatClient) -> None:
-        """Wake up in time, and read what has waited."""
+        """Resume when the sleep is over, and report how many lines were waiting."""
         if 0 < self._wakes_at <= time.monotonic():
             self._wakes_at = 0.0
             lines = self._drain(client)
             client.agent.resume()
-            client.say("lobby", f"good morning; lines that have waited for me: {lines}")
+            client.say("lobby", f"good morning; lines that were waiting for me: {lines}")
 
     def _drain(self, client: ChatClient) -> int:
-        """Attach if need be, read all that waits, send all that waits, and go; returns how much was said meanwhile."""
-        read = [client.take(event) for event in client.agent.drain(timeout=10)]
-        return sum(news is not None and news.what == "says" and news.who not in NAMES for news in read)
+        """Receive and send everything that is pending, and suspend. Return the number of lines from users."""
+        read = [client.handle(event) for event in client.agent.drain(timeout=10)]
+        return sum(update is not None and update.kind == "chat" and update.person not in NAMES for update in read)

@@ -1,4 +1,4 @@
-"""The group under the chat: three stations as processes on this machine, rooms, and who may be in them."""
+"""The chat's infrastructure: three local stations, the rooms, and their permissions."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from examples.support.cluster import Cluster, CommandFailed, station_command
 STATIONS: Final = 3
 ROOMS: Final = ("lobby", "garden", "vault")
 INSIDERS: Final = ("bob", "eve")
-"""Who may be in the vault."""
+"""The hosts that may enter the vault."""
 
 
 class Group:
-    """All that an operator sets up, by the commands that an operator types."""
+    """The stations, set up with the commands that an operator would use."""
 
     def __init__(self, home: Path) -> None:
         self._cluster = Cluster(home, STATIONS)
 
     def start(self, people: list[str]) -> None:
-        """Make rooms, enrol people, start the stations. Raises CommandFailed."""
+        """Create the rooms, enrol `people`, and start the stations. Raises CommandFailed."""
         first = self._cluster.stations[0].directory
         station_command("config", "set", first, "settings/presence", "on")
         station_command("config", "set", first, "settings/presence-grace", "1s")
@@ -34,25 +34,25 @@ class Group:
         self._cluster.wait_topics(ROOMS)
 
     def close(self) -> None:
-        """End the stations."""
+        """Stop the stations."""
         self._cluster.close()
 
 
 def credential(home: Path, name: str) -> Path:
-    """The credential of a person, who is enrolled now if he never was. Raises CommandFailed."""
+    """Return the path of a person's credential, enrolling the person if necessary. Raises CommandFailed."""
     file = home / "hosts" / f"{name}.toml"
     if not file.exists():
         station_command("hosts", "enrol", home / "s1", name, "--out", file)
     return file
 
 
-def change_rights(home: Path, verb: str, room: str, name: str) -> Iterator[str]:
-    """`grant` or `revoke` both rights on a room, as an operator does; yields the commands and what they say."""
-    for right in ("receive", "send"):
-        words = ("topics", verb, "s1", room, right, name)
+def change_permissions(home: Path, verb: str, room: str, name: str) -> Iterator[str]:
+    """Run ``topics grant`` or ``topics revoke`` (`verb`) for both permissions. Yield the commands and their output."""
+    for permission in ("receive", "send"):
+        words = ("topics", verb, "s1", room, permission, name)
         yield f"$ mss-station {' '.join(words)}"
         try:
-            yield station_command("topics", verb, home / "s1", room, right, name).splitlines()[0]
+            yield station_command("topics", verb, home / "s1", room, permission, name).splitlines()[0]
         except CommandFailed as error:
             yield str(error).splitlines()[-1]
             return

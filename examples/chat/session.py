@@ -1,4 +1,4 @@
-"""One person at one terminal: commands in, lines out. What the chat itself is stands in client.py."""
+"""The user interface of one person: commands in, lines out. The chat protocol is in client.py."""
 
 from __future__ import annotations
 
@@ -8,52 +8,64 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from examples.chat.client import ChatClient, News
-from examples.chat.group import change_rights
+from examples.chat.client import ChatClient, Update
+from examples.chat.group import change_permissions
 from examples.chat.terminal import Terminal
 from examples.support import interrupts
 from roamcast.mh_agent import Agent, Error
 
 POLL_S: Final = 0.05
 SETTLED_S: Final = 0.3
-"""A script's next line is taken once nothing has come for so long and nothing is under way."""
+"""With piped input, the next line is read after this much silence, provided that the outbox is empty."""
 SETTLED_S_MAX: Final = 10.0
 
 HELP: Final = """\
-/join ROOM             go into a room; of one that you are in: talk there from now on
-/leave [ROOM]          go out
-/topic TEXT            set the subject of the room; who comes later is given it first
-/who                   who is in your rooms, and who of them is away
-/tell NAME TEXT        tell one person; it waits for who is away
-/move [STATION]        roam to another station, in the middle of the talk
-/grant ROOM [NAME]     as an operator: let somebody in, yourself if you name nobody
-/revoke ROOM [NAME]    as an operator: put somebody out
-/quit                  end; so does the end of the input
-Anything else is said in the room."""
+/join ROOM             enter a room, or switch to one that you are in
+/leave [ROOM]          leave a room
+/topic TEXT            set the room's subject; people who enter later see it first
+/who                   list the people in your rooms
+/tell NAME TEXT        send a private line; it waits while NAME is away
+/move [STATION]        roam to another station, or list the stations
+/grant ROOM [NAME]     as the operator: allow NAME (default: you) into a room
+/revoke ROOM [NAME]    as the operator: revoke that permission
+/quit                  exit; so does the end of the input
+Any other line is sent to the current room."""
 
 
 class Session:
-    """Runs until the person quits, the input ends, a signal comes, or the group is gone."""
+    """The main loop. It runs until the user quits, the input ends, a signal arrives, or the group is gone."""
 
     def __init__(self, home: Path, name: str, file: Path, terminal: Terminal) -> None:
-        self.home, self.name, self.file, self.terminal = home, name, file, terminal
+        self.home = home
+        self.name = name
+        self.file = file
+        self.terminal = terminal
         self.room = ""
-        self._over = False
-        self._news_at = 0.0
+        self._closing = False
+        self._activity_at = 0.0
         self._states: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
-        self._told: tuple[str, str] = ("", "")
+        self._shown_state = ""
         self._commands: dict[str, Callable[[str], None]] = {
-            "join": self._join, "leave": self._leave, "topic": self._topic, "who": self._who, "tell": self._tell,
-            "move": self._move, "grant": self._grant, "revoke": self._revoke, "help": self._help, "quit": self._quit,
-        }  # fmt: skip
+            "join": self._join,
+            "leave": self._leave,
+            "topic": self._topic,
+            "who": self._who,
+            "tell": self._tell,
+            "move": self._move,
+            "grant": self._grant,
+            "revoke": self._revoke,
+            "help": self._help,
+            "quit": self._quit,
+        }
 
     def run(self) -> None:
-        """Talk. Raises Error, also when the membership has ended."""
+        """Open the agent and chat. Raises Error if the agent fails or its membership ends."""
         with interrupts.shielded(), Agent(self.file, on_status=self._states.put) as agent:
-            self.agent, self.client = agent, ChatClient(agent)
+            self.agent = agent
+            self.client = ChatClient(agent)
             self.client.join("lobby")
             self._await(lambda: "lobby" in self.client.rooms)
-            while not self._over and not interrupts.caught():
+            while not self._closing and not interrupts.caught():
                 self._step()
                 self._take_line()
                 if not self.home.exists():
@@ -61,40 +73,42 @@ class Session:
                     return
 
     def show(self, text: str) -> None:
-        """One line for the person; what others have written may not command the terminal."""
-        self._news_at = time.monotonic()
-        self.terminal.show("".join(sign if sign.isprintable() else "\N{REPLACEMENT CHARACTER}" for sign in text))
+        """Print one line. Control characters are replaced, so that other people's text cannot drive the terminal."""
+        self._activity_at = time.monotonic()
+        self.terminal.show(
+            "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text)
+        )
 
-    # ---- what comes ----
+    # ---- events ----
 
     def _step(self) -> None:
-        event = self.agent.receive(timeout=POLL_S)  # acknowledges the one before: that one was shown
-        news = [] if event is None else [self.client.take(event)]
-        for one in (*news, *self.client.troubles()):
-            if one is not None:
-                self._follow(one)
-                self.show(line(one))
+        event = self.agent.receive(timeout=POLL_S)  # acknowledges the previous event, which has been shown
+        handled = None if event is None else self.client.handle(event)
+        for update in (handled, *self.client.failures()):
+            if update is not None:
+                self._follow(update)
+                self.show(format_update(update))
         while not self._states.empty():
             self._show_state(self._states.get())
 
-    def _follow(self, news: News) -> None:
-        """Talk in the room that one has come into, and not in one that one has left."""
-        if news.what == "in":
-            self.room = news.room
-        elif news.what in ("out", "refused") and news.room == self.room:
+    def _follow(self, update: Update) -> None:
+        """Make a newly entered room the current one, and switch away from a room that was left."""
+        if update.kind == "subscribed":
+            self.room = update.room
+        elif update.kind in ("unsubscribed", "refused") and update.room == self.room:
             self.room = next(iter(self.client.rooms), "")
 
     def _show_state(self, status: dict[str, Any]) -> None:
-        told = ("open", status["station"]) if status["state"] == "open" else ("problem", status["problem"])
-        if told[1] and told != self._told:
-            self._told = told
-            self.show(f"* you are at {told[1]}" if told[0] == "open" else f"* {told[1]}")
+        state = f"you are attached at {status['station']}" if status["state"] == "open" else status["problem"]
+        if state and state != self._shown_state:
+            self._shown_state = state
+            self.show(f"* {state}")
 
     def _await(self, condition: Callable[[], bool]) -> None:
         while not condition() and not interrupts.caught():
             self._step()
 
-    # ---- what is typed ----
+    # ---- input ----
 
     def _take_line(self) -> None:
         if not self.terminal.interactive and not self._settled():
@@ -110,14 +124,14 @@ class Session:
         elif text:
             self._try(lambda: self.client.say(self.room, text))
         if text:
-            self._news_at = time.monotonic()
+            self._activity_at = time.monotonic()
 
     def _settled(self) -> bool:
-        still = time.monotonic() - self._news_at
-        return still > SETTLED_S_MAX or (still > SETTLED_S and not self.agent.status["outbox"])
+        silent_s = time.monotonic() - self._activity_at
+        return silent_s > SETTLED_S_MAX or (silent_s > SETTLED_S and not self.agent.status["outbox"])
 
     def _try(self, call: Callable[[], object]) -> None:
-        """Do what a person may have asked for wrongly: a name that cannot be, a station that is not there."""
+        """Call `call`, and show the error if the user's input was invalid, such as an unknown station."""
         try:
             call()
         except Error as error:
@@ -126,7 +140,7 @@ class Session:
     def _join(self, room: str) -> None:
         if room in self.client.rooms:
             self.room = room
-            self.show(f"* you talk in {room} now")
+            self.show(f"* your current room is {room}")
         else:
             self._try(lambda: self.client.join(room))
 
@@ -150,7 +164,7 @@ class Session:
 
     def _tell(self, words: str) -> None:
         person, _, text = words.partition(" ")
-        self._try(lambda: self.client.tell(person, text))
+        self._try(lambda: self.client.send_direct(person, text))
 
     def _move(self, station: str) -> None:
         if station:
@@ -166,7 +180,7 @@ class Session:
 
     def _operate(self, verb: str, words: str) -> None:
         room, _, name = words.partition(" ")
-        for text in change_rights(self.home, verb, room, name.strip() or self.name):
+        for text in change_permissions(self.home, verb, room, name.strip() or self.name):
             self.show(text)
 
     def _help(self, _: str) -> None:
@@ -174,24 +188,27 @@ class Session:
             self.show(text)
 
     def _quit(self, _: str) -> None:
-        self._over = True
+        self._closing = True
 
 
-def line(news: News) -> str:
-    """News as a line."""
-    says = {
-        "says": f"[{news.room}] {news.who}: {news.text}",
-        "sets": f"[{news.room}] * {news.who} sets the subject: {news.text}",
-        "subject": f"[{news.room}] * the subject is: {news.text} ({news.who})",
-        "joins": f"[{news.room}] * {news.who} comes in",
-        "leaves": f"[{news.room}] * {news.who} goes out",
-        "tells": f"{news.who} tells you: {news.text}",
-        "in": f"* you are in {news.room}",
-        "out": f"* you are out of {news.room}" + (f": {news.text}" if news.text else ""),
-        "refused": f"* you may not go into {news.room}: {news.text}",
-        "unsaid": f"* not said to {news.room}: {news.text}",
-        "comes": f"* {news.who} is back",
-        "goes": f"* {news.who} is away",
-        "missed": "* something was missed here",
+def format_update(update: Update) -> str:
+    """Return the line that shows an update."""
+    room = update.room
+    person = update.person
+    text = update.text
+    lines = {
+        "chat": f"[{room}] {person}: {text}",
+        "direct": f"{person} (private): {text}",
+        "subject": f"[{room}] * the subject is: {text} ({person})",
+        "subject_changed": f"[{room}] * {person} set the subject: {text}",
+        "join": f"[{room}] * {person} joined",
+        "leave": f"[{room}] * {person} left",
+        "online": f"* {person} is back",
+        "offline": f"* {person} is away",
+        "subscribed": f"* you are in {room}",
+        "unsubscribed": f"* you have left {room}" + (f": {text}" if text else ""),
+        "refused": f"* you may not enter {room}: {text}",
+        "failed": f"* not delivered to {room}: {text}",
+        "missed": "* messages may have been missed",
     }
-    return says[news.what]
+    return lines[update.kind]

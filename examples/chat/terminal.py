@@ -1,4 +1,4 @@
-"""Lines from a person or a script, and lines for them. A line that comes while one is typed does not tear it."""
+"""Line input from a terminal or a pipe, and output that does not garble a half-typed line."""
 
 from __future__ import annotations
 
@@ -12,15 +12,16 @@ from typing import Final
 try:
     import readline
     import termios
-except ImportError:  # a Python without them: lines are read, only the half-typed one is not drawn again
+except ImportError:  # without these modules a half-typed line is not redrawn
     readline = termios = None  # type: ignore[assignment]
 
 PROMPT: Final = "> "
-UP_AND_CLEAR, CLEAR = "\x1b[A\x1b[2K", "\r\x1b[2K"
+UP_AND_CLEAR: Final = "\x1b[A\x1b[2K"
+CLEAR: Final = "\r\x1b[2K"
 
 
 class Terminal:
-    """`interactive`: a person types. Otherwise lines come from a file or pipe and are shown as they are taken."""
+    """Standard input and output. Unless `interactive`, lines come from a file or pipe and are echoed when read."""
 
     def __init__(self) -> None:
         self.interactive = sys.stdin.isatty() and sys.stdout.isatty()
@@ -31,7 +32,7 @@ class Terminal:
             threading.Thread(target=self._read, daemon=True).start()
 
     def show(self, text: str) -> None:
-        """One line."""
+        """Print one line, and redraw the prompt below it."""
         if self.interactive:
             half = readline.get_line_buffer() if readline else ""
             print(f"{CLEAR}{text}\n{PROMPT}{half}", end="", flush=True)
@@ -39,7 +40,7 @@ class Terminal:
             print(text, flush=True)
 
     def line(self) -> str | None:
-        """The next line that was typed, "" if there is none yet, None at the end of the input."""
+        """Return the next input line, "" if there is none yet, or None at the end of the input."""
         if not self.interactive:
             return self._line_of_script()
         try:
@@ -48,20 +49,20 @@ class Terminal:
             return ""
 
     def close(self) -> None:
-        """Leave the terminal as it was: the reader may stand in the middle of a line."""
+        """Restore the terminal's settings, which the blocked reader thread may have changed."""
         if self._saved is not None:
             termios.tcsetattr(0, termios.TCSADRAIN, self._saved)
             print(CLEAR, end="", flush=True)
 
     def _read(self) -> None:
-        """The thread that waits for a person; it ends with the process."""
+        """Read typed lines. Runs in a daemon thread until the process exits."""
         while True:
             try:
                 line = input(PROMPT)
             except EOFError:
                 self._typed.put(None)
                 return
-            print(UP_AND_CLEAR, end="", flush=True)  # it comes again in its place in the order
+            print(UP_AND_CLEAR, end="", flush=True)  # the line is shown when it is delivered
             self._typed.put(line)
 
     def _line_of_script(self) -> str | None:

@@ -1,4 +1,4 @@
-"""``python examples/demo``: stations that come, die and go, roaming hosts, cut links, live, with a verdict."""
+"""``python examples/demo``: run stations and roaming hosts under faults, then check every delivery."""
 
 from __future__ import annotations
 
@@ -18,29 +18,46 @@ from examples.support import interrupts
 from examples.support.cluster import CommandFailed
 from examples.support.link_profiles import PROFILES
 
-HOSTS_MAX, STATIONS_MAX = 200, 16
-STATIONS, STATIONS_WITH_SITES = 3, 6
+HOSTS_MAX = 200
+STATIONS_MAX = 16
+STATIONS = 3
+STATIONS_WITH_SITES = 6
 LOAD_S = 30
 LOAD_ROUND_TRIPS = 20
-"""Added to the load on a shaped network, where the steps before the retirement take longer."""
+"""Round trips added to the duration on a shaped network, where the steps before the retirement take longer."""
+
+DESCRIPTION = """\
+Run stations as local processes while hosts send, publish, subscribe and roam. During the run:
+
+  - links are reset, black-holed and slowed
+  - a station joins, and one is retired (in a group of three or more)
+  - a station is killed, and a setting is changed while it is down
+  - an agent process is killed, and a host is suspended
+  - a host's permission on a topic is revoked and granted again
+
+A checker then verifies exactly-once causal delivery from the applications' own logs.
+
+exit codes:
+  0  nothing was lost, duplicated or out of order
+  1  the checker or the audit found a violation, or an operator's step did not finish
+  2  usage error
+  3  the demo could not run"""
 
 
-def options(arguments: list[str]) -> tuple[Options, Path | None]:
-    """Read the command line; wrong use ends the process with 2."""
+def parse_options(arguments: list[str]) -> tuple[Options, Path | None]:
+    """Return the run's options and the directory to keep. Exits with code 2 on a usage error."""
     parser = argparse.ArgumentParser(
         prog="dev.py demo",
-        description="Stations as real processes on loopback: one is made, the others join it by invitation, the last "
-        "one while hosts send, publish on topics, subscribe and roam. Links break, a station and an agent process are "
-        "killed, a host sleeps, one loses a right and has it back; a setting is changed while a station is down, which "
-        "has it when it is back; of three or more stations one is retired in order. At the end figures and the "
-        "verdict of a judge that sees only what the applications sent and were given. Exit code 0: nothing lost, "
-        "doubled or out of order; 1: something was, or a change did not come to its end; 3: it could not be run.",
+        description=DESCRIPTION,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--seed", type=int, help="for load, roaming and faults (default: drawn and printed)")
-    parser.add_argument("--stations", type=int, help=f"how many; the last joins late (default {STATIONS})")
+    parser.add_argument("--seed", type=int, help="seed for load, roaming and faults (default: random)")
+    parser.add_argument(
+        "--stations", type=int, help=f"number of stations; the last one joins late (default {STATIONS})"
+    )
     parser.add_argument("--hosts", type=int, default=12, help="number of hosts (default %(default)s)")
     parser.add_argument(
-        "--seconds", type=float, help=f"length of the load (default {LOAD_S}; longer on a slow network)"
+        "--seconds", type=float, help=f"duration of the load (default {LOAD_S}; longer on a slow network)"
     )
     parser.add_argument("--keep", type=Path, metavar="DIR", help="work in DIR, which must not exist, and keep it")
     parser.add_argument(
@@ -52,8 +69,8 @@ def options(arguments: list[str]) -> tuple[Options, Path | None]:
     parser.add_argument(
         "--clusters",
         action="store_true",
-        help="the stations are two clusters, as on two sites, which a gateway joins, with a standby; the gateway is "
-        f"killed under load (at least {STATIONS_MIN} stations, {STATIONS_WITH_SITES} if nothing is said)",
+        help="split the stations into two clusters, joined by a gateway with a standby, and kill the gateway "
+        f"under load (needs {STATIONS_MIN} stations; default {STATIONS_WITH_SITES})",
     )
     parser.add_argument(
         "--audit",
@@ -61,40 +78,43 @@ def options(arguments: list[str]) -> tuple[Options, Path | None]:
         const="spark",
         choices=("spark", "local"),
         metavar="ENGINE",
-        help="at the end audit the stations' delivery logs and the agents' journals, with ENGINE (spark, or local: "
-        "without Spark; default spark), and keep the page",
+        help="also audit the delivery logs and the agents' journals, and keep the HTML report; "
+        "ENGINE is spark (default) or local",
     )
-    given = parser.parse_args(arguments)
-    if given.seconds is None:
-        round_trip_s = PROFILES[given.network].round_trip_s if given.network else 0
-        given.seconds = LOAD_S + LOAD_ROUND_TRIPS * round_trip_s
-    if given.stations is None:
-        given.stations = STATIONS_WITH_SITES if given.clusters else STATIONS
-    if given.clusters and given.stations < STATIONS_MIN:
-        parser.error(f"--clusters: of at least {STATIONS_MIN} stations")
-    if not 1 <= given.stations <= STATIONS_MAX:
-        parser.error(f"--stations: from 1 to {STATIONS_MAX}")
-    if not 2 <= given.hosts <= HOSTS_MAX:
-        parser.error(f"--hosts: from 2 to {HOSTS_MAX}")
-    if not 1 <= given.seconds <= 86_400:
-        parser.error("--seconds: from 1 to 86400")
-    if given.keep is not None and given.keep.exists():
-        parser.error(f"--keep: {given.keep} exists already")
-    seed = random.SystemRandom().randrange(1_000_000) if given.seed is None else given.seed
-    sizes = {"stations": given.stations, "hosts": given.hosts, "seconds": given.seconds}
-    return Options(seed=seed, audit=given.audit, clusters=given.clusters, network=given.network, **sizes), given.keep
+    parsed = parser.parse_args(arguments)
+    if parsed.seconds is None:
+        round_trip_s = PROFILES[parsed.network].round_trip_s if parsed.network else 0
+        parsed.seconds = LOAD_S + LOAD_ROUND_TRIPS * round_trip_s
+    if parsed.stations is None:
+        parsed.stations = STATIONS_WITH_SITES if parsed.clusters else STATIONS
+    if parsed.clusters and parsed.stations < STATIONS_MIN:
+        parser.error(f"--clusters needs at least {STATIONS_MIN} stations")
+    if not 1 <= parsed.stations <= STATIONS_MAX:
+        parser.error(f"--stations must be from 1 to {STATIONS_MAX}")
+    if not 2 <= parsed.hosts <= HOSTS_MAX:
+        parser.error(f"--hosts must be from 2 to {HOSTS_MAX}")
+    if not 1 <= parsed.seconds <= 86_400:
+        parser.error("--seconds must be from 1 to 86400")
+    if parsed.keep is not None and parsed.keep.exists():
+        parser.error(f"--keep: {parsed.keep} already exists")
+    seed = random.SystemRandom().randrange(1_000_000) if parsed.seed is None else parsed.seed
+    sizes = {"stations": parsed.stations, "hosts": parsed.hosts, "seconds": parsed.seconds}
+    return Options(
+        seed=seed, audit=parsed.audit, clusters=parsed.clusters, network=parsed.network, **sizes
+    ), parsed.keep
 
 
 def main(arguments: list[str]) -> int:
-    """Run the demo. Exit code 0 good verdict, 1 bad verdict, 2 wrong use, 3 could not run."""
-    chosen, keep = options(arguments)
+    """Run the demo, and return the exit code that the help describes."""
+    chosen, keep = parse_options(arguments)
     interrupts.catch()
     if keep is None:
         home = Path(tempfile.mkdtemp(prefix="roamcast-demo-"))
     else:
         keep.mkdir(parents=True)
         home = keep.resolve()
-    failed, run = True, None
+    failed = True
+    run = None
     try:
         run = Run(home, chosen, lambda line: print(line, flush=True))
         failed = not run.perform()
@@ -113,7 +133,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _clear(home: Path, audited: bool) -> None:
-    """Remove the run's directory, but for the report of the audit."""
+    """Remove the run's directory, except for the audit report."""
     for entry in home.iterdir() if audited else ():
         if entry.name != "audit":
             shutil.rmtree(entry) if entry.is_dir() else entry.unlink()

@@ -1,25 +1,29 @@
-"""The judge: were all messages delivered exactly once and in causal order? It sees application logs and nothing else.
+"""Check, from the application logs alone, that every message was delivered exactly once and in causal order.
 
-Program order of each host and "sent before given" make happens-before. From them every message gets a clock, one
-counter per host ("so many messages of that host happened before"), and each host's deliveries are walked once.
-Cost: entries x hosts.
+Each host's program order and "sent before delivered" define happened-before. A replay gives every message a vector
+clock with one counter per host, and one pass over each host's deliveries then finds the violations. The cost is
+proportional to log lines times hosts.
 
-- **lost**: a message was sent and a host that is owed it (all hosts, or the addressee) never counted it. One whose
-  fate the sender cannot know (killed inside the call, or receipt `unknown`) is owed by all as soon as one has it. What
-  a subscriber of a topic is owed stands in subscriptions.py.
-- **doubled**: a host counted it twice. A message that was given but not acknowledged when the host's life ended comes
-  again and counts once; if the life ended inside the acknowledgement it may come again or not.
-- **out of order**: a host was given m before x although x happened before m, and x came later. A missing x is lost. So
-  for last values, but they are no news: they count neither as delivered nor as doubled.
-- **not owed**: given to a host that was not meant, or was not subscribed; or never sent, or sent and refused.
-- **diverged**: hosts that are subscribed at the end hold different last values; or stamps that cannot be
-  (last_values.py). **ended and not told**: a right was taken back, and its host still believes to be subscribed.
-- **missed**, **repeated**: lost or doubled at a host that was told of a discontinuity or of a lost state.
-- **gone**: stored, then lost with the only station that had it, and its sender was told; hosts there may have got it.
+- **lost**: a recipient (every member, or the addressee) never acknowledged a message. If the sender cannot know
+  whether it was sent (killed inside the call, or receipt `unknown`), it is due everywhere as soon as one host has it.
+  subscriptions.py defines what is due to the subscribers of a topic.
+- **duplicated**: a message was delivered twice. A message that was unacknowledged when its process ended is delivered
+  again and counts once. If the process ended inside the acknowledgement, it may or may not be delivered again.
+- **out of order**: m was delivered before x although x happened before m. If x never comes, it is lost instead.
+  Retained messages are checked for order too, but count neither as deliveries nor as duplicates.
+- **unexpected**: delivered to a host that was not a recipient or not subscribed; or never sent, or refused.
+- **diverged**: subscribers end with different retained messages, or timestamps are inconsistent (retained.py).
+- **unreported revocations**: a permission was revoked, and the host never learned that its subscription had ended.
 
-What hosts were told of each other's presence is judged in presence.py.
+These are counted but are not violations, because the application was notified:
 
-Alone: ``python examples/demo/checker.py LOG...`` prints the verdict and exits 0 or 1.
+- **missed**, **repeated**: lost or duplicated at a host that received a Discontinuity or StateLost.
+- **lost with a station**: stored only at a station that was then lost; the sender has a `lost` receipt. Hosts of that
+  station may have received it.
+
+presence.py checks Presence events.
+
+``python examples/demo/checker.py LOG...`` prints the verdict for a set of logs, and exits with 0 or 1.
 """
 
 from __future__ import annotations
@@ -32,37 +36,37 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from examples.demo.counting import Count
+from examples.demo.deliveries import Deliveries
 from examples.demo.history import History, load
 from examples.demo.ordering import Order
 from examples.demo.presence import Presence
-from examples.demo.retained import LastValues
+from examples.demo.retained import RetainedMessages
 from examples.demo.subscriptions import Subscriptions
 from examples.demo.verdict import Case, Message, Verdict
 
 FATES = {"unknown": "doubt", "refused": "refused", "lost": "lost"}
-"""What a receipt makes of a message; any other outcome: it was sent."""
+"""Receipt outcome -> the fate of the message. Any other outcome means "sent"."""
 
 
 def check(history: History, members: Sequence[str] | None = None) -> Verdict:
-    """Judge a history.
+    """Check a history, and return the verdict.
 
     Args:
         history: the hosts' events in program order.
-        members: the hosts that are owed every broadcast; default: all that have a log.
+        members: the hosts that must receive every broadcast; by default all that have a log.
     """
-    trial = _Trial(history, members)
-    trial.find_messages()
-    trial.find_clocks()
-    for host in trial.hosts:
-        trial.walk(host)
-    trial.find_lost()
-    trial.walk_topics(history)
-    return trial.verdict
+    checker = _Checker(history, members)
+    checker.find_messages()
+    checker.find_clocks()
+    for host in checker.hosts:
+        checker.walk(host)
+    checker.find_lost()
+    checker.walk_topics(history)
+    return checker.verdict
 
 
-class _Trial:
-    """One judgement: the tables shared by its steps."""
+class _Checker:
+    """The steps of one check, and the tables that they share."""
 
     def __init__(self, history: History, members: Sequence[str] | None) -> None:
         self.events = history.events
@@ -70,11 +74,13 @@ class _Trial:
         self.members = frozenset(self.hosts if members is None else members)
         self.number = {host: i for i, host in enumerate(self.hosts)}
         self.case = Case(self.hosts, sent_by=[[] for _ in self.hosts])
-        self.messages, self.sent_by, self.verdict = self.case.messages, self.case.sent_by, self.case.verdict
+        self.messages = self.case.messages
+        self.sent_by = self.case.sent_by
+        self.verdict = self.case.verdict
         self.counted: dict[str, dict[str, int]] = {}
 
     def find_messages(self) -> None:
-        """Every call or sent makes a message; the later lines settle its fate."""
+        """Create a message for every `call` or `sent` line, and derive its fate from the later lines."""
         for host in self.hosts:
             mine = self.sent_by[self.number[host]]
             for event in self.events.get(host, ()):
@@ -97,7 +103,7 @@ class _Trial:
         self.verdict.messages = sum(m.fate in ("sent", "doubt") for m in self.messages.values())
 
     def find_clocks(self) -> None:
-        """Replay all hosts together; a host stops where it is given a message whose sending was not replayed yet."""
+        """Assign vector clocks by replaying all hosts. A host pauses at a delivery until its send has been replayed."""
         known = [[0] * len(self.hosts) for _ in self.hosts]
         place = [0] * len(self.hosts)
         waiting: dict[str, list[int]] = {}
@@ -108,10 +114,10 @@ class _Trial:
             stuck = [host for hosts in waiting.values() for host in hosts]
             if not stuck:
                 return
-            host = min(stuck)  # given before it was sent: only a faulty log or clock can say so
+            host = min(stuck)  # a delivery before its send: the logs contain a causal cycle
             event = self.events[self.hosts[host]][place[host]]
             self.verdict.out_of_order += 1
-            self.verdict.witness(f"{self.hosts[host]} was given {event.uid} before it was sent: a circle")
+            self.verdict.witness(f"{self.hosts[host]} received {event.uid} before it was sent (a causal cycle)")
             waiting[event.uid].remove(host)
             place[host] += 1
             ready.append(host)
@@ -135,8 +141,8 @@ class _Trial:
                 known[host] = mine = [max(a, b) for a, b in zip(mine, message.clock, strict=True)]
             place[host] += 1
 
-    def owed(self, message: Message, host: str) -> bool:
-        """Whether `message` was meant for `host`, or for those who were subscribed."""
+    def is_recipient(self, message: Message, host: str) -> bool:
+        """Return whether `host` may receive `message`. Subscriptions are checked separately."""
         if message.fate in ("failed", "refused"):
             return False
         if message.topic:
@@ -144,74 +150,76 @@ class _Trial:
         return host in self.members if message.to is None else message.to == host
 
     def walk(self, host: str) -> None:
-        """Count this host's deliveries and compare each with what had to come before it."""
+        """Count the deliveries of one host, and check each against its causal predecessors."""
         events = self.events.get(host, [])
-        given = [self.messages.get(event.uid) for event in events if event.kind == "delivered"]
-        order = Order(self.sent_by, [message for message in given if message is not None and self.owed(message, host)])
-        count = Count()
-        strangers: dict[str, None] = {}
-        reborn = False
+        delivered = [self.messages.get(event.uid) for event in events if event.kind == "delivered"]
+        order = Order(
+            self.sent_by, [message for message in delivered if message is not None and self.is_recipient(message, host)]
+        )
+        deliveries = Deliveries()
+        unexpected: dict[str, None] = {}
+        reincarnated = False
         for event in events:
             message = self.messages.get(event.uid)
             if event.kind in ("start", "end"):
-                order.forget(self.messages[uid] for uid in count.end_life())
+                order.forget(self.messages[uid] for uid in deliveries.end_boot())
             elif event.kind in ("acking", "acked"):
-                count.acknowledge(event)
+                deliveries.acknowledge(event)
             elif event.kind == "gap":
                 self.verdict.gaps += 1
             elif event.kind == "lost":
-                reborn = True
+                reincarnated = True
             elif event.kind not in ("delivered", "retained"):
                 continue
-            elif message is None or not self.owed(message, host) or message.topic != event.topic:
-                strangers[event.uid] = None
+            elif message is None or not self.is_recipient(message, host) or message.topic != event.topic:
+                unexpected[event.uid] = None
             elif event.kind == "retained":
                 if not message.retain:
-                    strangers[event.uid] = None
-                self._in_order(host, message, order.missing_before(message, but_on=message.topic))
+                    unexpected[event.uid] = None
+                self._report_overtaking(host, message, order.missing_before(message, but_on=message.topic))
             else:
-                order.forget(self.messages[uid] for uid in count.settle(event.uid))
-                earlier = order.give(message)
-                if count.give(event):
-                    self._in_order(host, message, earlier)
-                elif reborn:
+                order.forget(self.messages[uid] for uid in deliveries.settle(event.uid))
+                earlier = order.deliver(message)
+                if deliveries.deliver(event):
+                    self._report_overtaking(host, message, earlier)
+                elif reincarnated:
                     self.verdict.repeated += 1
                 else:
-                    self.verdict.doubled += 1
-                    self.verdict.witness(f"{host} was given {event.uid} twice: {count.story(event)}")
-        count.end_life()
-        count.settle("")
-        self.counted[host] = count.counted
-        for uid in strangers:
-            self.verdict.not_owed += 1
+                    self.verdict.duplicated += 1
+                    self.verdict.witness(f"{host} received {event.uid} twice: {deliveries.describe_duplicate(event)}")
+        deliveries.end_boot()
+        deliveries.settle("")
+        self.counted[host] = deliveries.counted
+        for uid in unexpected:
+            self.verdict.unexpected += 1
             known = self.messages.get(uid)
             why = "which nobody sent"
             if known is not None:
                 why = f"which {self.hosts[known.sender]} sent to {known.audience} ({known.fate})"
-            self.verdict.witness(f"{host} was given {uid}, {why}")
+            self.verdict.witness(f"{host} received {uid}, {why}")
 
-    def _in_order(self, host: str, message: Message, earlier: Message | None) -> None:
+    def _report_overtaking(self, host: str, message: Message, earlier: Message | None) -> None:
         if earlier is not None:
             self.verdict.out_of_order += 1
             self.verdict.witness(
-                f"{host} was given {message.uid} before {earlier.uid}, "
+                f"{host} received {message.uid} before {earlier.uid}, "
                 f"which happened before it: {self.chain(earlier, message)}"
             )
 
     def find_lost(self) -> None:
-        """What was owed to all or to one and never counted; and the sums."""
+        """Report missing broadcasts and direct messages, and compute the totals."""
         for host in self.hosts:
             counted = self.counted[host]
-            latencies = [given - self.messages[uid].t for uid, given in counted.items()]
+            latencies = [t - self.messages[uid].t for uid, t in counted.items()]
             self.verdict.latencies_us[host] = latencies
             self.verdict.deliveries += len(counted)
             self.verdict.on_topics += sum(bool(self.messages[uid].topic) for uid in counted)
             for message in self.messages.values():
-                if not message.topic and self.owed(message, host):
-                    self._miss(message, host)
+                if not message.topic and self.is_recipient(message, host):
+                    self._require(message, host)
 
-    def _miss(self, message: Message, host: str) -> None:
-        """`host` is owed this; if it does not have it, say what that means."""
+    def _require(self, message: Message, host: str) -> None:
+        """Classify `message` as lost, missed or lost with a station, unless `host` has it or nobody need have it."""
         if message.uid in self.counted[host] or (message.fate == "doubt" and message.uid not in self.seen):
             return
         if message.fate == "lost":
@@ -220,58 +228,58 @@ class _Trial:
             self.verdict.missed += 1
         else:
             self.verdict.lost += 1
-            self.verdict.witness(self._lost_story(message, host, self.counted[host]))
+            self.verdict.witness(self._describe_loss(message, host, self.counted[host]))
 
     @cached_property
     def seen(self) -> set[str]:
-        """All that some host has counted."""
+        """The messages that at least one host has acknowledged."""
         return {uid for counted in self.counted.values() for uid in counted}
 
     def walk_topics(self, history: History) -> None:
-        """What subscribers are owed and hold at the end, and what was said of who is there."""
-        values = LastValues(self.case, history.attached)
+        """Check subscriptions, retained messages and presence."""
+        values = RetainedMessages(self.case, history.attached)
         for host in self.hosts:
             events = self.events.get(host, [])
             revoked = {topic: times for (name, topic), times in history.revoked.items() if name == host}
             attached = history.attached.get(host, ())
             subscribed = Subscriptions(self.case, host, self.counted[host], revoked, attached)
             subscribed.walk(events)
-            for message in subscribed.owed():
-                if self.owed(message, host):
-                    self._miss(message, host)
+            for message in subscribed.required():
+                if self.is_recipient(message, host):
+                    self._require(message, host)
             values.walk(host, events, subscribed.at_the_end)
             Presence(self.case, host).walk(events)
         values.compare()
 
-    def _lost_story(self, message: Message, host: str, counted: dict[str, int]) -> str:
-        story = f"{host} never got {message.uid} of {self.hosts[message.sender]} (to {message.audience})"
+    def _describe_loss(self, message: Message, host: str, counted: dict[str, int]) -> str:
+        text = f"{host} never received {message.uid} of {self.hosts[message.sender]} (to {message.audience})"
         for later in self.sent_by[message.sender][message.index :]:
             if later.uid in counted:
-                return f"{story}, but it got {later.uid}, which the same host sent later"
-        return f"{story}, nor anything that host sent later"
+                return f"{text}, but it received {later.uid}, which the same host sent later"
+        return f"{text}, nor anything that host sent later"
 
     def chain(self, first: Message, last: Message) -> str:
-        """Why `first` happened before `last`, in words, from the logs."""
+        """Describe the chain of events by which `first` happened before `last`."""
         steps = [f"{self.hosts[last.sender]} sent {last.uid}"]
         while first.sender != last.sender:
             sender = self.hosts[last.sender]
             events = (event for event in self.events[sender] if event.kind in ("delivered", "retained"))
-            given = (self.messages[event.uid] for event in events if event.uid in self.messages)
-            last = next(m for m in given if m.clock and m.clock[first.sender] >= first.index)
-            steps += [f"{sender} was given {last.uid}", f"{self.hosts[last.sender]} sent {last.uid}"]
+            delivered = (self.messages[event.uid] for event in events if event.uid in self.messages)
+            last = next(m for m in delivered if m.clock and m.clock[first.sender] >= first.index)
+            steps += [f"{sender} received {last.uid}", f"{self.hosts[last.sender]} sent {last.uid}"]
         if last is not first:
             steps.append(f"{self.hosts[first.sender]} sent {first.uid}")
         return ", then ".join(reversed(steps))
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Judge the log files named on the command line. Exit code 0 good, 1 bad, 2 wrong use."""
+    """Check the log files named in `arguments`. Return 0 for a good verdict, 1 for a bad one, 2 for a usage error."""
     if not arguments:
         print("usage: checker.py LOG...", file=sys.stderr)
         return 2
     verdict = check(load(Path(argument) for argument in arguments))
-    for story in verdict.witnesses:
-        print(story)
+    for witness in verdict.witnesses:
+        print(witness)
     print(f"messages {verdict.messages}, deliveries {verdict.deliveries}: {verdict.line()}")
     return 0 if verdict.good else 1
 

@@ -1,24 +1,29 @@
-"""What test applications write down, and how it is read back.
+"""The format of the application logs, and their reader.
 
-Each agent process appends JSON lines to a file of its own, each line in one write, so a killed process leaves at most a
-torn last line. Per host (`host`, with `uid` naming a message and `t` in microseconds of the machine's monotonic clock):
+Each agent process appends JSON lines to its own file, one write per line, so a kill can truncate only the last line.
+Every line has `event`, `host` and `t` (microseconds of the machine's monotonic clock). `uid` names a message.
 
-    start   a life begins: the host's agent was opened          end      it was closed in good order
-    call    about to send: uid, to (a host, or null: everybody)  sent     broadcast() or send() returned
-    failed  broadcast() or send() raised: nothing was sent       receipt  what became of it: stored | unknown | refused,
-                                                                     or stored and later lost or refused
-    given   the application was given uid                        gap      a Discontinuity: messages were missed
-    acking  about to acknowledge all up to uid                   acked    ack() returned
-    lost    StateLost: the host goes on as a new incarnation
+    start         The agent was opened. Without an `end` before it, the previous process was killed.
+    end           The agent was closed.
+    call          The host is about to send `uid` to `to` (null: broadcast), perhaps with `topic` and `retain`.
+    sent          broadcast() or send() returned.
+    failed        broadcast() or send() raised, so nothing was sent.
+    receipt       The `outcome`: stored, unknown or refused. `stored` may be followed by lost or refused.
+    delivered     The application received `uid`, perhaps with `topic` and `stamp`.
+    retained      The application received `uid` as the retained message of `topic`, with `stamp`.
+    acking        The host is about to acknowledge everything up to `uid`.
+    acked         ack() returned.
+    gap           A Discontinuity: messages were missed.
+    lost          StateLost: the host continues as a new incarnation.
+    request       The host is about to subscribe to `topic` (`state` "in") or to unsubscribe ("out").
+    change        A Subscription event, with `topic` and `state`.
+    change_acked  That event was acknowledged during the session `epoch` (0: while detached).
+    presence      A Presence event about the host `of`, with `attempt` and `online`.
+    attached      The session `epoch` is open. Another thread writes this, so it is not in program order.
+    revoke        The operator is about to revoke the host's permission to receive on `topic`.
 
-    On topics: `topic`, `retain` of call and sent, `topic`, `stamp` of given, and
-    asking  about to subscribe: topic, state "in" or "out"       value    given uid as the topic's last value: stamp
-    change  a Subscription: topic, state                         changed  it is acknowledged, in session epoch (0: none)
-    presence  of (a host), attempt, online                       attached  session epoch is open (by another thread)
-
-A host without `end` before its next `start` was killed. `call` and `acking` make the moment before a kill decidable;
-where they are missing, `sent` and `acked` stand for them. An operator writes `revoke` before it takes the right to
-receive on `topic` from `host`. Other events (moves, attachments) may be in the file too.
+`call` and `acking` show what was in progress at a kill; where they are missing, `sent` and `acked` stand for them.
+Other events, such as moves, may appear too.
 """
 
 from __future__ import annotations
@@ -35,7 +40,7 @@ KINDS |= {"request", "retained", "change", "change_acked", "presence"}
 
 @dataclass(slots=True, frozen=True)
 class Event:
-    """One line of one host. `uid` is empty where no message is meant."""
+    """One line of a host's log. Fields that do not apply keep their defaults."""
 
     kind: str
     uid: str = ""
@@ -54,17 +59,17 @@ class Event:
 
 @dataclass(slots=True)
 class History:
-    """Per host name: its events in program order, all lives one after the other. Plus every line of another kind."""
+    """The content of all logs. `events` has each host's events in program order, over all its boots."""
 
     events: dict[str, list[Event]] = field(default_factory=dict)
     revoked: dict[tuple[str, str], list[int]] = field(default_factory=dict)
-    """Host and topic: when an operator began to take the right to receive."""
+    """(host, topic) -> the times at which the operator began to revoke the permission to receive."""
     attached: dict[str, list[tuple[int, int]]] = field(default_factory=dict)
-    """By host: when its sessions were open, and their epochs."""
+    """Host -> (time, epoch) of each session that it opened."""
     others: list[dict[str, object]] = field(default_factory=list)
 
-    def take(self, entry: dict[str, Any]) -> None:
-        """A line that is not in the order of a host's own."""
+    def add_unordered(self, entry: dict[str, Any]) -> None:
+        """Add a line that is not part of a host's program order."""
         if entry["event"] == "revoke":
             self.revoked.setdefault((entry["host"], entry["topic"]), []).append(entry["t"])
             return
@@ -74,10 +79,10 @@ class History:
 
 
 def load(paths: Iterable[Path]) -> History:
-    """Read log files. A host's lives stand in several files: they are put in the order of their first line.
+    """Read log files. The boots of a host are in separate files, and are ordered by their first lines.
 
     Raises:
-        ValueError: a line in the middle of a file is not JSON, or lacks a field.
+        ValueError: a line other than the last of its file is not JSON, or lacks a field.
     """
     blocks: dict[str, list[tuple[int, list[Event]]]] = {}
     history = History()
@@ -92,10 +97,10 @@ def load(paths: Iterable[Path]) -> History:
                 if entry["event"] in KINDS:
                     mine.setdefault(entry["host"], []).append(event_of(entry))
                 else:
-                    history.take(entry)
+                    history.add_unordered(entry)
             except (json.JSONDecodeError, KeyError) as error:
                 if number == len(lines):
-                    continue  # torn by a kill
+                    continue  # truncated by a kill
                 raise ValueError(f"{path}, line {number}: not a line of an application log: {line!r}") from error
         for host in mine:
             blocks.setdefault(host, []).append((mine[host][0].t, mine[host]))
@@ -106,7 +111,7 @@ def load(paths: Iterable[Path]) -> History:
 
 
 def event_of(entry: dict[str, Any]) -> Event:
-    """A line as an event. Raises KeyError."""
+    """Convert a log line to an event. Raises KeyError if a required field is missing."""
     more = {
         name: entry[name] for name in ("topic", "retain", "state", "of", "attempt", "online", "epoch") if name in entry
     }

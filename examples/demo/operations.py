@@ -1,4 +1,7 @@
-"""What an operator does while hosts send and roam: one more station joins, rights and a setting change, one retires."""
+"""The operator's actions during the demo: add a station, change a permission and a setting, and retire a station.
+
+No action blocks. Each registers a condition and a continuation, which `Operator.poll` evaluates.
+"""
 
 from __future__ import annotations
 
@@ -10,76 +13,78 @@ from dataclasses import dataclass
 
 from examples.demo.progress import Progress
 from examples.demo.sites import Sites
-from examples.support.cluster import READY_S_MAX, Cluster, CommandFailed, Station, station_command
+from examples.support.cluster import Cluster, CommandFailed, Station, station_command, wait_for
 
-OPEN_TOPICS, CREW = ("road", "weather"), "crew"
-"""Topics that everybody may send and receive on, and one for the hosts of a group of the same name."""
+OPEN_TOPICS = ("road", "weather")
+CREW = "crew"
+"""The name of a host group, and of a topic that is restricted to that group."""
 
-PAUSE_S = 1.5
-"""How long a right is gone."""
+REVOKED_S = 1.5
+"""The time for which a permission stays revoked."""
 
-SETTING, VALUE = "settings/away-max", "14d"
-"""What is changed while a station is down."""
+SETTING = "settings/away-max"
+VALUE = "14d"
+"""The change that is made while a station is down."""
 
-RETIRE_OF = 3
-"""So many stations there must be if one of them is to be retired."""
+RETIRE_STATIONS_MIN = 3
+"""The smallest group from which a station is retired."""
 
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
-    """Something that is to come by itself, and what is done then."""
+    """A condition that is expected to become true, and the action that follows it."""
 
     what: str
-    has_come: Callable[[], bool]
+    holds: Callable[[], bool]
     then: Callable[[], None]
-    of_load: bool
-    """It comes only while the load lasts; otherwise the run does not end well without it."""
+    optional: bool
+    """Whether the condition can only become true under load. The run fails if any other condition stays false."""
 
 
 class Operator:
-    """Types the commands. `tell` gets a line for each thing that happens."""
+    """The issuer of the ``mss-station`` commands. `report` receives one line for each step."""
 
-    def __init__(self, cluster: Cluster, progress: Progress, rng: random.Random, tell: Callable[[str], None]) -> None:
+    def __init__(self, cluster: Cluster, progress: Progress, rng: random.Random, report: Callable[[str], None]) -> None:
         self.cluster = cluster
         self.founders: list[Station] = []
-        """The stations that are there when the load begins."""
+        """The stations that exist when the load starts."""
         self.joined = 0
         self.retired = 0
         self._progress = progress
         self._rng = rng
-        self._tell = tell
+        self._report = report
         self._awaited: list[Awaited] = []
         self._loaded = True
-        self._slept = False
-        """The others were told that the sleeper is away."""
+        self._sleeper_reported = False
+        """Whether other hosts have seen the suspended host go offline."""
 
     @property
     def members(self) -> list[Station]:
-        """The stations of the group, those that join or are down too."""
-        return [station for station in self.cluster.stations if not station.retired]
+        """The stations of the group, including those that are joining or down."""
+        return self.cluster.members
 
     @property
     def awaited(self) -> list[str]:
-        """What has not come yet and must."""
-        return [one.what for one in self._awaited if not one.of_load]
+        """The descriptions of the required conditions that are not true yet."""
+        return [one.what for one in self._awaited if not one.optional]
 
     def at_rest(self) -> bool:
-        """Whether all stations serve, and nothing is awaited that must come."""
+        """Return whether all stations serve hosts and no required condition is outstanding."""
         return not self.awaited and all(station.serves() for station in self.members)
 
-    def look(self) -> None:
-        """Go on with what has come by now."""
-        for one in [one for one in self._awaited if one.has_come()]:
+    def poll(self) -> None:
+        """Run the actions whose conditions have become true."""
+        for one in [one for one in self._awaited if one.holds()]:
             self._awaited.remove(one)
             one.then()
 
     def end_load(self) -> None:
-        """Hosts do not move any more."""
+        """Drop the conditions that need load."""
         self._loaded = False
-        self._awaited = [one for one in self._awaited if not one.of_load]
+        self._awaited = [one for one in self._awaited if not one.optional]
 
     def found(self) -> None:
-        """Start the first station and let the others join it, all but one: that one comes later, by `join`."""
+        """Start the first station, and let all others join except the last, which `join` adds under load."""
         self.cluster.start()
         for _ in self.cluster.spares[1:]:
             self.cluster.join(self.cluster.stations[0])
@@ -88,7 +93,7 @@ class Operator:
         self.founders = self.cluster.stations[:]
 
     def make_topics(self, crew: Sequence[str]) -> None:
-        """Make the topics and the group, and have the stations say who is there."""
+        """Create the topics and the host group, and turn presence on."""
         first = self.cluster.stations[0].directory
         station_command("config", "set", first, "settings/presence", "on")
         station_command("config", "set", first, "settings/presence-grace", "2s")
@@ -99,144 +104,145 @@ class Operator:
         self.cluster.wait_topics((CREW, *OPEN_TOPICS))
 
     def join(self) -> None:
-        """One more station, by the invitation of any that serves."""
+        """Add the last station, invited by a random member."""
         if not self.cluster.spares:
             return
         sponsor = self._rng.choice(self.members)
-        newcomer = self.cluster.join(sponsor)
-        self._tell(f"{newcomer.id} is invited by {sponsor.id} and asks to be counted in")
+        joining = self.cluster.join(sponsor)
+        self._report(f"{joining.id} is invited by {sponsor.id} and requests to join")
 
         def start() -> None:
-            if not newcomer.running:
-                newcomer.start()
-            self._await(f"{newcomer.id} serves", newcomer.serves, serves)
+            if not joining.running:
+                joining.start()
+            self._await(f"{joining.id} serves", joining.serves, serves)
 
         def serves() -> None:
             self.joined += 1
-            self._tell(f"{newcomer.id} has joined and takes hosts, which hear of it where they attach next")
-            self._await(f"a host at {newcomer.id}", lambda: newcomer.id in self._progress.first_at, first, of_load=True)
+            self._report(f"{joining.id} has joined; hosts learn of it when they next attach")
+            self._await(f"a host at {joining.id}", lambda: joining.id in self._progress.first_at, first, optional=True)
 
         def first() -> None:
-            self._tell(f"{self._progress.first_at[newcomer.id]} is the first host at {newcomer.id}")
+            self._report(f"{self._progress.first_at[joining.id]} is the first host at {joining.id}")
 
-        self._await(f"{newcomer.id} is counted in", newcomer.has_joined, start)
+        self._await(f"{joining.id} is admitted", joining.has_joined, start)
 
     def split(self) -> Sites:
-        """Make two sites of the founders."""
+        """Split the founders into two sites, and wait until all have the setting."""
         sites = Sites(self.founders)
         sites.set()
-        end = time.monotonic() + READY_S_MAX
-        while not all((station.status() or {}).get("clusters") for station in self.founders):
-            if time.monotonic() > end:
-                raise CommandFailed("not all stations learn of the clusters")
-            time.sleep(0.02)
+        wait_for(
+            lambda: all((station.status() or {}).get("clusters") for station in self.founders),
+            "the cluster layout to replicate",
+        )
         return sites
 
     def follow_takeover(self, sites: Sites, then: Callable[[], None]) -> None:
-        """See that the standby forwards by itself while the gateway is down."""
+        """Expect the standby to take over while the gateway is down, and then call `then`."""
 
-        def taken() -> None:
-            self._tell(f"{sites.standby.id} forwards between the sites in the place of {sites.gateway.id}")
+        def taken_over() -> None:
+            self._report(f"{sites.standby.id} forwards between the sites in place of {sites.gateway.id}")
             then()
 
-        self._await(f"{sites.standby.id} forwards", sites.taken_over, taken)
+        self._await(f"{sites.standby.id} forwards", sites.taken_over, taken_over)
 
     def follow_return(self, sites: Sites) -> None:
-        """See that it leaves that to the gateway when that is back."""
-        gateway, standby = sites.gateway.id, sites.standby.id
-        told = f"{gateway} forwards again, {standby} stands by"
-        self._await(f"{gateway} forwards again", lambda: not sites.taken_over(), lambda: self._tell(told))
+        """Expect the standby to hand forwarding back to the restarted gateway."""
+        gateway = sites.gateway.id
+        line = f"{gateway} forwards again, and {sites.standby.id} is on standby"
+        self._await(f"{gateway} forwards again", lambda: not sites.taken_over(), lambda: self._report(line))
 
     def change_setting(self, down: Station) -> None:
-        """Change a setting at another station while `down` is down; that one must learn of it when it is back."""
+        """Change a setting while the station `down` is down, and expect it to replicate there after the restart."""
         others = [station for station in self.members if station is not down and station.serves()]
         if not others:
             return
         station = self._rng.choice(others)
         station_command("config", "set", station.directory, SETTING, VALUE)
-        self._tell(f"{SETTING} is set to {VALUE} at {station.id}, while {down.id} is down")
+        self._report(f"{SETTING} is set to {VALUE} at {station.id}, while {down.id} is down")
 
-        def learnt() -> bool:
+        def replicated() -> bool:
             return down.serves() and station_command("config", "get", down.directory, SETTING).split()[0] == VALUE
 
         self._await(
-            f"{down.id} learns of {SETTING}",
-            learnt,
-            lambda: self._tell(f"`config get` at {down.id} says {VALUE} too"),
+            f"{down.id} receives {SETTING}",
+            replicated,
+            lambda: self._report(f"the setting has replicated to {down.id}"),
         )
 
-    def take_right(self, host: str, subscribe: Callable[[], None]) -> None:
-        """Take a host out of the crew, and back in later; then it must `subscribe` anew."""
-        told = self._progress.changes.setdefault((host, CREW), [])
-        before = len(told)
+    def revoke_permission(self, host: str, subscribe: Callable[[], None]) -> None:
+        """Remove a host from the restricted group, add it again later, and then have it `subscribe` again."""
+        states = self._progress.changes.setdefault((host, CREW), [])
+        before = len(states)
         station = self._rng.choice([station for station in self.members if station.serves()])
-        self._note("revoke", host)
+        self._log("revoke", host)
         station_command("groups", "drop", station.directory, CREW, host)
-        self._tell(f"{host} is taken out of the {CREW} at {station.id}: it may not send or receive on that topic now")
+        self._report(f"{host} is removed from the group {CREW} at {station.id}, which revokes its permissions")
 
         def ended() -> None:
-            self._tell(f"{host} is told that its subscription to {CREW} has {told[-1]}")
-            end = time.monotonic() + PAUSE_S
-            self._await(f"{host} is back in the {CREW}", lambda: time.monotonic() >= end, back)
+            self._report(f"{host} is notified that its subscription to {CREW} has {states[-1]}")
+            end = time.monotonic() + REVOKED_S
+            self._await(f"{host} is back in the group {CREW}", lambda: time.monotonic() >= end, back)
 
         def back() -> None:
             station_command("groups", "add", station.directory, CREW, host)
             again()
 
         def again() -> None:
-            """A station that has not learnt of it yet refuses."""
-            asked = len(told)
+            """Subscribe, and retry while a station that lacks the new permission refuses."""
+            asked = len(states)
             subscribe()
             self._await(
                 f"{host} is subscribed to {CREW}",
-                lambda: len(told) > asked,
-                lambda: subscribed() if told[-1] == "subscribed" else again(),
+                lambda: len(states) > asked,
+                lambda: subscribed() if states[-1] == "subscribed" else again(),
             )
 
         def subscribed() -> None:
-            self._tell(f"{host} may again, has subscribed anew, and is given the last value of {CREW}")
+            self._report(f"{host} is back in the group, has subscribed again, and gets the retained message")
 
-        self._await(f"{host} is told of the right", lambda: len(told) > before and told[-1] != "subscribed", ended)
+        self._await(
+            f"{host} is notified of the revocation", lambda: len(states) > before and states[-1] != "subscribed", ended
+        )
 
     def follow_sleep(self, host: str) -> None:
-        """See that the others are told of a host that has fallen asleep."""
+        """Expect other hosts to see a suspended host go offline."""
         away = self._progress.away
 
-        def told() -> None:
-            self._tell(f"the others are told that {host} is away")
-            self._slept = True
+        def reported() -> None:
+            self._report(f"presence reports {host} as offline")
+            self._sleeper_reported = True
 
-        self._await(f"{host} is said to be away", lambda: away.get(host, False), told, of_load=True)
+        self._await(f"{host} is reported offline", lambda: away.get(host, False), reported, optional=True)
 
     def follow_wake(self, host: str) -> None:
-        """See that the others are told that it is back, if they were told that it was away."""
-        if self._slept:
-            self._await(f"{host} is said to be back", lambda: not self._progress.away[host], lambda: None)
+        """Expect other hosts to see the host come online, if they saw it go offline."""
+        if self._sleeper_reported:
+            self._await(f"{host} is reported online", lambda: not self._progress.away[host], lambda: None)
 
-    def _note(self, event: str, host: str) -> None:
-        """For the judge: what begins now."""
+    def _log(self, event: str, host: str) -> None:
+        """Write the start of an operator's action to a log for the checker."""
         line = {"event": event, "host": host, "topic": CREW, "t": time.monotonic_ns() // 1_000}
         with (self.cluster.home / "logs" / "operator.jsonl").open("a") as log:
             log.write(json.dumps(line) + "\n")
 
     def retire(self) -> None:
-        """One station ends in order; the others take over its hosts."""
-        if len(self.members) < RETIRE_OF:
+        """Retire one station in order. A successor takes over its hosts."""
+        if len(self.members) < RETIRE_STATIONS_MIN:
             return
-        leaver = self._rng.choice(self.founders)
-        station = self._rng.choice([station for station in self.members if station is not leaver])
-        told = json.loads(station_command("stations", "retire", station.directory, leaver.id, "--json"))
-        leaver.retired = True
-        self._tell(f"{leaver.id} is being retired in order: its hosts move, {told['heir']} is its heir")
+        retiring = self._rng.choice(self.founders)
+        station = self._rng.choice([station for station in self.members if station is not retiring])
+        result = json.loads(station_command("stations", "retire", station.directory, retiring.id, "--json"))
+        retiring.retired = True
+        self._report(f"{retiring.id} is being retired in order; its successor is {result['heir']}")
 
         def ended() -> None:
-            if leaver.wait_end():
-                raise CommandFailed(f"{leaver.id} did not retire in order:\n{leaver.output()[-4000:]}")
+            if retiring.wait_end():
+                raise CommandFailed(f"{retiring.id} did not retire in order:\n{retiring.output()[-4000:]}")
             self.retired += 1
-            self._tell(f"{leaver.id} has handed over everything and has ended by itself")
+            self._report(f"{retiring.id} has handed over its hosts and exited")
 
-        self._await(f"{leaver.id} has ended", lambda: not leaver.running, ended)
+        self._await(f"{retiring.id} exits", lambda: not retiring.running, ended)
 
-    def _await(self, what: str, has_come: Callable[[], bool], then: Callable[[], None], of_load: bool = False) -> None:
-        if self._loaded or not of_load:
-            self._awaited.append(Awaited(what, has_come, then, of_load))
+    def _await(self, what: str, holds: Callable[[], bool], then: Callable[[], None], optional: bool = False) -> None:
+        if self._loaded or not optional:
+            self._awaited.append(Awaited(what, holds, then, optional))

@@ -1,4 +1,4 @@
-"""The order of what one host was given: everything that happened before a message, and ever comes, comes before it."""
+"""Check causal order at one host: every predecessor of a message that is ever delivered there must come first."""
 
 from __future__ import annotations
 
@@ -9,34 +9,34 @@ from examples.demo.verdict import Message
 
 
 class Order:
-    """Walks one host's deliveries: per sender, which of its messages comes next here.
+    """A cursor over one host's deliveries, with the next expected message of each sender.
 
     Args:
         sent_by: the messages of each host, in order.
-        given: all that this host was ever given and is meant for it, repeats too.
+        delivered: all messages that this host ever received as a recipient, including repeats.
     """
 
-    def __init__(self, sent_by: Sequence[Sequence[Message]], given: Sequence[Message]) -> None:
+    def __init__(self, sent_by: Sequence[Sequence[Message]], delivered: Sequence[Message]) -> None:
         self._sent_by = sent_by
-        self._left = Counter(message.uid for message in given)
-        """How often each is still to be given."""
+        self._left = Counter(message.uid for message in delivered)
+        """uid -> the number of its deliveries that are still to come."""
         self._due: list[list[int]] = [[] for _ in sent_by]
-        """Per sender: indices of its messages that this host is ever given, ascending."""
-        for message in {message.uid: message for message in given}.values():
+        """Per sender, the ascending indices of its messages that this host ever receives."""
+        for message in {message.uid: message for message in delivered}.values():
             self._due[message.sender].append(message.index)
         for due in self._due:
             due.sort()
         self._next = [0] * len(sent_by)
         self._here: set[tuple[int, int]] = set()
 
-    def give(self, message: Message) -> Message | None:
-        """`message` is given now. Returns one that happened before it and is given later, if there is any."""
+    def deliver(self, message: Message) -> Message | None:
+        """Record the delivery of `message`. Return a causal predecessor that is delivered later, if there is one."""
         self._left[message.uid] -= 1
         self._here.add((message.sender, message.index))
         return self.missing_before(message)
 
     def missing_before(self, message: Message, but_on: str | None = None) -> Message | None:
-        """One, not on this topic, that happened before `message` and is given later, if there is any."""
+        """Return a causal predecessor of `message` that is delivered later and is not on the topic `but_on`, if any."""
         for sender, due in enumerate(self._due):
             place = self._next[sender]
             while place < len(due) and (sender, due[place]) in self._here:
@@ -50,7 +50,7 @@ class Order:
         return None
 
     def forget(self, messages: Iterable[Message]) -> None:
-        """These deliveries did not count. They come again; or never, if they are of a subscription that has ended."""
+        """Undo deliveries that did not count. They come again, unless their subscription has ended meanwhile."""
         for message in messages:
             self._here.discard((message.sender, message.index))
             if not self._left[message.uid]:

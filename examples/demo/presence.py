@@ -1,7 +1,7 @@
-"""Presence: nobody is heard who is said to be away, and no word about a host is older than the one before.
+"""Check Presence events: they never go back in time, and no message arrives from a host that is reported offline.
 
-A station says that a host is there before anything that the host says, and all that a host says comes before the word
-that it is away. Both are entries of the one order, so this holds at every host that follows the presence of another.
+A station publishes "online" before any message of the host, and "offline" after all of them. Both are entries in the
+causal order, so this holds at every subscriber.
 """
 
 from __future__ import annotations
@@ -15,32 +15,35 @@ PREFIX = "$presence/"
 
 
 class Presence:
-    """Walks what one host was told of others, life by life: after a kill words come again."""
+    """The check of one host's Presence events. It restarts with every boot, because a kill repeats events."""
 
     def __init__(self, case: Case, host: str) -> None:
         self._case = case
         self._host = host
         self._last: dict[str, tuple[int, bool]] = {}
-        """By host: its attempt, and whether it is away."""
+        """Host -> (attempt, offline) of the latest event about it."""
 
     def walk(self, events: Sequence[Event]) -> None:
-        """Complain of what cannot be."""
+        """Report the violations in `events`."""
         for event in events:
             message = self._case.messages.get(event.uid)
             if event.kind in ("start", "lost"):
                 self._last.clear()
             elif event.kind == "change" and event.state != "subscribed":
-                self._last.pop(event.topic.removeprefix(PREFIX), None) if event.topic else self._last.clear()
+                if event.topic:
+                    self._last.pop(event.topic.removeprefix(PREFIX), None)
+                else:
+                    self._last.clear()
             elif event.kind == "presence":
-                word = (event.attempt, not event.online)
-                if word < self._last.get(event.of, word):
-                    self._complain(f"was told something old of {event.of}: attempt {event.attempt}")
-                self._last[event.of] = word
+                report = (event.attempt, not event.online)
+                if report < self._last.get(event.of, report):
+                    self._report(f"received an outdated Presence of {event.of}: attempt {event.attempt}")
+                self._last[event.of] = report
             elif event.kind == "delivered" and message is not None:
                 sender = self._case.hosts[message.sender]
                 if self._last.get(sender, (0, False))[1]:
-                    self._complain(f"was given {message.uid} of {sender}, which it had been told is away")
+                    self._report(f"received {message.uid} of {sender}, which was reported offline")
 
-    def _complain(self, text: str) -> None:
+    def _report(self, text: str) -> None:
         self._case.verdict.out_of_order += 1
         self._case.verdict.witness(f"{self._host} {text}")

@@ -1,4 +1,4 @@
-"""The table at the end of a run, from the judge's verdict and the applications' logs."""
+"""The table of figures at the end of a run."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from examples.demo.verdict import Verdict
 
 
 def percentile(values: Sequence[float], share: float) -> float:
-    """The value below which `share` of `values` lies (nearest rank); 0 for none."""
+    """Return the nearest-rank quantile `share` (0 to 1) of `values`, or 0 if there are none."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(share * len(ordered)))] if ordered else 0.0
 
 
 def handoffs_us(history: History, asleep: frozenset[str] = frozenset()) -> list[int]:
-    """Times from a call of move() to the session at that station, microseconds.
+    """Return the microseconds from each call of move() to the session at that station.
 
-    Moves that were overtaken, and those of hosts that slept, are left out.
+    Moves that were superseded by another one, and those of the hosts `asleep`, are left out.
     """
     times = []
     asked: dict[str, tuple[object, int]] = {}
@@ -35,17 +35,17 @@ def handoffs_us(history: History, asleep: frozenset[str] = frozenset()) -> list[
 
 
 def milliseconds(values_us: Sequence[float], share: float) -> str:
-    """A percentile for the table."""
+    """Format the quantile `share` of `values_us` in milliseconds."""
     return f"{percentile(values_us, share) / 1000:,.1f} ms"
 
 
 def count(history: History, kind: str, state: str = "") -> int:
-    """How many events of this kind the applications were given."""
+    """Count the events of this kind and state in all application logs."""
     return sum(event.kind == kind and event.state == state for events in history.events.values() for event in events)
 
 
 def table(verdict: Verdict, history: History, faults: dict[str, int], asleep: Iterable[str]) -> str:
-    """The figures of a run, one a line. `asleep`: hosts whose latency is their sleep, left out of the percentiles."""
+    """Format the figures of a run, one per line. The suspended hosts `asleep` are left out of the latencies."""
     skip = frozenset(asleep)
     latencies = [value for host, values in verdict.latencies_us.items() if host not in skip for value in values]
     moves = handoffs_us(history, skip)
@@ -53,7 +53,7 @@ def table(verdict: Verdict, history: History, faults: dict[str, int], asleep: It
         "messages": f"{verdict.messages:,}",
         "deliveries": f"{verdict.deliveries:,}",
         "on topics": f"{verdict.on_topics:,}",
-        "last values": f"{count(history, 'retained'):,}",
+        "retained": f"{count(history, 'retained'):,}",
         "subscriptions": f"{count(history, 'change', 'subscribed'):,}",
         "handoffs": f"{len(moves):,}",
         **{name: f"{count:,}" for name, count in faults.items()},
@@ -64,5 +64,5 @@ def table(verdict: Verdict, history: History, faults: dict[str, int], asleep: It
     }
     if verdict.gaps:
         rows["discontinuities"] = f"{verdict.gaps:,}"
-    wide = max(map(len, rows))
-    return "\n".join(f"  {name:<{wide}}  {value:>12}" for name, value in rows.items())
+    width = max(map(len, rows))
+    return "\n".join(f"  {name:<{width}}  {value:>12}" for name, value in rows.items())

@@ -1,4 +1,4 @@
-"""Two sites as clusters: who is where, which station joins them, and which one is to take over."""
+"""Split the demo's stations into two sites, which are clusters joined by a gateway and a standby."""
 
 from __future__ import annotations
 
@@ -6,22 +6,25 @@ from collections.abc import Sequence
 
 from examples.support.cluster import Station, station_command
 
-NORTH, SOUTH = "north", "south"
+NORTH = "north"
+SOUTH = "south"
 STATIONS_MIN = 5
-"""A gateway, a standby, one more at each site, and one that joins late."""
-HEARTBEAT, DOWN_AFTER = "300ms", "1500ms"
-"""So that the standby takes over within seconds, and not within `down-after` as it is by itself (15 s)."""
+"""A gateway, a standby, one more station at each site, and one that joins late."""
+HEARTBEAT = "300ms"
+DOWN_AFTER = "1500ms"
+"""Short timers, so that the standby takes over within seconds. The default of `down-after` is 15 s."""
 
 
 class Sites:
-    """The first of these stations is the gateway, the second its standby; the others are north and south by turns.
+    """The layout: the first station is the gateway, the second the standby, and the others alternate between the sites.
 
-    One that joins later is in the north.
+    A station that joins later belongs to the north.
     """
 
     def __init__(self, stations: Sequence[Station]) -> None:
         self.gateway, self.standby, *others = stations
-        self._north, self._south = others[::2], others[1::2]
+        self._north = others[::2]
+        self._south = others[1::2]
 
     def set(self) -> None:
         """Write the settings."""
@@ -31,19 +34,19 @@ class Sites:
         station_command("config", "set", at, "settings/clusters", self.value())
 
     def value(self) -> str:
-        """The value of settings/clusters."""
+        """Return the value of settings/clusters."""
         both = [self.gateway.id, self.standby.id]
         sides = {NORTH: self._north, SOUTH: self._south}
         parts = [f"{name}: {' '.join([*both, *(one.id for one in side)])}" for name, side in sides.items()]
         return " / ".join([*parts, f"standbys: {self.standby.id}"])
 
-    def story(self) -> str:
-        """For the person who watches."""
+    def describe(self) -> str:
+        """Return the layout as a sentence."""
         north, south = (", ".join(one.id for one in side) for side in (self._north, self._south))
-        joined = f"{self.gateway.id} joins them, {self.standby.id} stands by"
+        joined = f"{self.gateway.id} is the gateway, {self.standby.id} the standby"
         return f"two sites: {north} in the north, {south} in the south; {joined}"
 
     def taken_over(self) -> bool:
-        """Whether the standby forwards."""
+        """Return whether the standby is forwarding."""
         clusters = (self.standby.status() or {}).get("clusters")
         return clusters is not None and bool(clusters["forwards"])

@@ -1,15 +1,15 @@
-"""What one host was subscribed to, and what it is owed on topics for that.
+"""Work out when a host was subscribed, and which topic messages it therefore had to receive.
 
-Between two changes in a host's log that say `subscribed` and something else, it is owed every message on the topic that
+Between a `subscribed` event and the next change, a message on the topic is required if both of these hold:
 
-- certainly follows the subscription: it happened after the call of subscribe(), that is, after something that this
-  host sent behind the call, or after something that it was given behind the change; the latter if the change was
-  acknowledged in the session in which it was given: else another station may repeat both in another order;
-- certainly precedes the end: it happened before something that the host was given before the end. If the right was
-  taken back: that it was given before the operator began with that; what came later may have been held back.
+- It certainly follows the subscription. Either it happened after a message that this host sent after calling
+  subscribe(), or after a message that this host received after the `subscribed` event. The second argument needs that
+  event to be acknowledged in the session that delivered it; otherwise another station may repeat both in another order.
+- It certainly precedes the end: it happened before a message that the host received before the end. After a
+  revocation only deliveries before the operator's command count, because later messages may have been withheld.
 
-Of the other messages on the topic it may have any. Outside it may have none. A kill leaves it open whether a change
-that was not acknowledged counts: then both are allowed, and less is owed.
+Other messages on the topic are optional during that time, and none is allowed outside it. After a kill, an
+unacknowledged change may or may not have taken effect: both outcomes are allowed, and fewer messages are required.
 """
 
 from __future__ import annotations
@@ -23,40 +23,40 @@ from examples.demo.verdict import Case, Message
 
 @dataclass(slots=True)
 class Interval:
-    """From a `subscribed` to the next change."""
+    """The time from a `subscribed` event to the next change."""
 
     topic: str
     since: int
     first: dict[int, int]
-    """By sender: index of its first message from which on everything that follows is behind the subscription."""
+    """Sender -> the index of its first message that is known to follow the subscription."""
     fresh: bool = True
-    """Its beginning is not acknowledged yet."""
+    """Whether the `subscribed` event is still unacknowledged."""
     firm: bool = False
-    """It was acknowledged in the session in which it was given."""
+    """Whether that event was acknowledged in the session that delivered it."""
     revoked: bool = False
     past: list[int] | None = None
-    """Clock of what had happened before what was given until the end; None: it has no end."""
+    """The vector clock of everything delivered before the end; None while the interval is open."""
 
 
 @dataclass(slots=True)
 class State:
-    """Whether the host is subscribed to one topic, as far as its log can tell."""
+    """The possible values of "subscribed" for one topic, as far as the host's log determines them."""
 
     may_be: set[bool] = field(default_factory=lambda: {False})
-    surely: set[bool] = field(default_factory=lambda: {False})
-    """The same if the last change is not acknowledged and does not count."""
+    acknowledged: set[bool] = field(default_factory=lambda: {False})
+    """The possible values if the latest change is unacknowledged and does not take effect."""
     interval: Interval | None = None
 
 
 class Subscriptions:
-    """Walks one host's events.
+    """The check of one host's subscriptions.
 
     Args:
         case: all messages, with their clocks.
-        host: whose events they are.
-        counted: the messages of which a delivery to it counts.
-        revoked: by topic, when an operator began to take the right to receive.
-        attached: when its sessions were open, and their epochs; if there are none, all was one session.
+        host: the host to check.
+        counted: the messages that this host has acknowledged.
+        revoked: topic -> the times at which the operator began to revoke the permission to receive.
+        attached: (time, epoch) of the host's sessions. If empty, the whole run counts as one session.
     """
 
     def __init__(
@@ -77,38 +77,38 @@ class Subscriptions:
         self._over: list[Interval] = []
         self._past = [0] * len(case.hosts)
         self._own = 0
-        """Messages sent so far."""
-        self._asked: dict[str, int] = {}
-        """By topic: how many had been sent at the last call of subscribe()."""
+        """The number of messages that the host has sent so far."""
+        self._own_at_subscribe: dict[str, int] = {}
+        """Topic -> the value of `_own` at the latest call of subscribe()."""
 
     def walk(self, events: Sequence[Event]) -> None:
-        """Follow the changes and what is given; complain of what is given while not subscribed."""
+        """Replay `events`, and report messages that were delivered without a subscription."""
         last = {event.uid: i for i, event in enumerate(events) if event.kind == "delivered"}
         for i, event in enumerate(events):
             match event.kind:
                 case "start" | "end":
-                    self._end_life()
+                    self._end_boot()
                 case "call" | "sent" if event.uid in self._case.messages:
                     self._own = max(self._own, self._case.messages[event.uid].index)
                 case "request" if event.state == "in":
-                    self._asked[event.topic] = self._own
+                    self._own_at_subscribe[event.topic] = self._own
                 case "change":
                     self._change(event)
                 case "change_acked":
                     self._acknowledge(event)
                 case "lost":
-                    self._begin_anew()
+                    self._reincarnate()
                 case "delivered" | "retained" if event.uid in self._case.messages:
                     counts = event.kind == "delivered" and last[event.uid] == i and event.uid in self._counted
-                    self._give(event, self._case.messages[event.uid], counts)
+                    self._deliver(event, self._case.messages[event.uid], counts)
         for interval in self._open():
             self._cut(interval, events[-1].t)
             if interval.revoked:
-                self._case.verdict.untold += 1
-                self._case.verdict.witness(f"{self._host} was never told that it is not subscribed to {interval.topic}")
+                self._case.verdict.unreported += 1
+                self._case.verdict.witness(f"{self._host} never learned of its revocation on {interval.topic}")
 
-    def owed(self) -> Iterator[Message]:
-        """All messages on topics that the host certainly is owed."""
+    def required(self) -> Iterator[Message]:
+        """Yield the topic messages that the host had to receive."""
         for interval in (*self._over, *self._open()):
             for message in self._case.on_topic.get(interval.topic, ()):
                 before_end = interval.past is None or interval.past[message.sender] >= message.index
@@ -117,7 +117,7 @@ class Subscriptions:
 
     @property
     def at_the_end(self) -> list[str]:
-        """Topics to which the host certainly is subscribed when its log ends."""
+        """The topics to which the host is certainly subscribed when its log ends."""
         return [interval.topic for interval in self._open() if not (interval.revoked or interval.fresh)]
 
     def _open(self) -> list[Interval]:
@@ -132,41 +132,41 @@ class Subscriptions:
                 self._close(state.interval, event.t)
                 state.interval = None
             if now and state.interval is None:
-                asked = self._asked.get(topic, self._own)
+                asked = self._own_at_subscribe.get(topic, self._own)
                 state.interval = Interval(topic, event.t, {self._number: asked + 1})
 
     def _acknowledge(self, event: Event) -> None:
         for state in [self._states[event.topic]] if event.topic else self._states.values():
-            state.surely = set(state.may_be)
+            state.acknowledged = set(state.may_be)
             interval = state.interval
             if interval is not None and interval.fresh:
                 interval.fresh = False
                 before = [epoch for t, epoch in self._attached if t < interval.since]
                 interval.firm = not self._attached or event.epoch in before
 
-    def _end_life(self) -> None:
-        """What was not acknowledged comes again, or not."""
+    def _end_boot(self) -> None:
+        """Allow for an unacknowledged change to be delivered again, or not."""
         for state in self._states.values():
-            state.may_be |= state.surely
-            state.surely = set(state.may_be)
+            state.may_be |= state.acknowledged
+            state.acknowledged = set(state.may_be)
             if state.interval is not None and state.interval.fresh:
                 state.interval = None
 
-    def _begin_anew(self) -> None:
-        """A new incarnation is subscribed to nothing, but may be given again what the one before was."""
+    def _reincarnate(self) -> None:
+        """End all subscriptions. The new incarnation may still receive what its predecessor received."""
         for state in self._states.values():
             state.may_be = {True, False}
             if state.interval is not None:
                 self._close(state.interval, 0)
                 state.interval = None
 
-    def _give(self, event: Event, message: Message, counts: bool) -> None:
+    def _deliver(self, event: Event, message: Message, counts: bool) -> None:
         for interval in self._open():
             self._cut(interval, event.t)
         if event.topic and True not in self._states.get(event.topic, State()).may_be:
             verdict = self._case.verdict
-            verdict.not_owed += 1
-            verdict.witness(f"{self._host} was given {message.uid} on {event.topic} while it was not subscribed")
+            verdict.unexpected += 1
+            verdict.witness(f"{self._host} received {message.uid} on {event.topic} while it was not subscribed")
         if counts and message.clock:
             self._past = [max(a, b) for a, b in zip(self._past, message.clock, strict=True)]
             for interval in self._open():
@@ -174,7 +174,7 @@ class Subscriptions:
                     interval.first.setdefault(message.sender, message.index)
 
     def _cut(self, interval: Interval, now: int) -> None:
-        """What is given from the moment on at which the right was taken back tells nothing of what is owed."""
+        """Freeze the interval's end at a revocation: later deliveries prove nothing about what was required."""
         if not interval.revoked and any(interval.since < t <= now for t in self._revoked.get(interval.topic, ())):
             interval.revoked = True
             interval.past = list(self._past)

@@ -1,7 +1,7 @@
-"""One page for browsers on this machine: GET of the page and its events, POST of what its buttons do, nothing else.
+"""A small HTTP server for local browsers: GET for the page and its event stream, and POST for its buttons.
 
-A page of some other site that is open in the same browser must not pull plugs. What it can send has no token (that is
-in the page, which it cannot read); a name of its own that it has made mean 127.0.0.1 is not ours in Host.
+Another site that is open in the same browser must not be able to kill stations. A POST needs a token that is embedded
+in the page, which other origins cannot read. The check of the Host header prevents DNS rebinding.
 """
 
 from __future__ import annotations
@@ -21,15 +21,22 @@ FRAME_S: Final = 0.08
 CLIENTS_MAX: Final = 24
 WATCHERS_MAX: Final = 8
 REQUEST_S_MAX: Final = 5.0
-"""Time for one read or write; also for the head of a request."""
+"""The timeout of each read and write, including the request head."""
 BODY_BYTES_MAX: Final = 256
 
 Act = Callable[[str, int], str]
-"""Do an action at a mast; returns why not, or ''."""
+"""A function that performs an action at a mast, and returns the reason for a failure, or ""."""
 
 
 class PageServer(http.server.ThreadingHTTPServer):
-    """Listens from the start; `run` in a thread of its own. Raises OSError if the port is taken."""
+    """The server. It listens once constructed, or raises OSError; call `run` in a separate thread.
+
+    Args:
+        port: the port on 127.0.0.1, or 0 for a free one.
+        first: the content of the first event of every stream.
+        frame: returns the content of each later event; see `Board.frame`.
+        act: performs the actions.
+    """
 
     daemon_threads = True
     block_on_close = False
@@ -37,7 +44,9 @@ class PageServer(http.server.ThreadingHTTPServer):
     request_queue_size = 16
 
     def __init__(self, port: int, first: dict[str, Any], frame: Callable[[int, int], dict[str, Any]], act: Act) -> None:
-        self.first, self.frame, self.act = first, frame, act
+        self.first = first
+        self.frame = frame
+        self.act = act
         self.token = secrets.token_urlsafe(24)
         self.over = threading.Event()
         self.watchers = threading.BoundedSemaphore(WATCHERS_MAX)
@@ -51,12 +60,12 @@ class PageServer(http.server.ThreadingHTTPServer):
         self.serve_forever(poll_interval=0.1)
 
     def end(self) -> None:
-        """End; may be called although `run` has not been."""
+        """End the event streams and close the port. This is safe even if `run` was never called."""
         self.over.set()
         self.server_close()
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """Give the connection a thread, if there are not too many."""
+        """Serve the connection in a new thread, or close it if there are too many."""
         if not self._clients.acquire(blocking=False):
             self.shutdown_request(request)
             return
@@ -74,13 +83,14 @@ class PageServer(http.server.ThreadingHTTPServer):
             self._clients.release()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A client that went away or said nothing is no news."""
+        """Ignore errors, which come from clients that disconnect or time out."""
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
     server: PageServer
     timeout = REQUEST_S_MAX
-    server_version, sys_version = "roamcast-positions", ""
+    server_version = "roamcast-positions"
+    sys_version = ""
 
     def do_GET(self) -> None:
         if not self._is_ours():
@@ -95,36 +105,36 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         if not self._is_ours():
             return
-        given = self.headers.get("X-Token", "")
-        if not secrets.compare_digest(given.encode(), self.server.token.encode()):
-            self._answer(HTTPStatus.FORBIDDEN, "the token is not that of this page: load it again\n")
+        token = self.headers.get("X-Token", "")
+        if not secrets.compare_digest(token.encode(), self.server.token.encode()):
+            self._answer(HTTPStatus.FORBIDDEN, "invalid token; reload the page\n")
             return
         length = self.headers.get("Content-Length", "")
         if not (length.isascii() and length.isdigit() and len(length) < 6 and int(length) <= BODY_BYTES_MAX):
-            self._answer(HTTPStatus.BAD_REQUEST, "a short body is due\n")
+            self._answer(HTTPStatus.BAD_REQUEST, "missing or invalid Content-Length\n")
             return
         try:
-            told = json.loads(self.rfile.read(int(length)))
-            number = told["mast"]
+            fields = json.loads(self.rfile.read(int(length)))
+            number = fields["mast"]
         except (ValueError, KeyError, TypeError, RecursionError):
             number = None
-        if type(number) is not int or self.path not in ("/pull", "/start", "/give-up"):
-            self._answer(HTTPStatus.BAD_REQUEST, "nothing that can be done here\n")
+        if type(number) is not int or self.path not in ("/kill", "/start", "/declare-lost"):
+            self._answer(HTTPStatus.BAD_REQUEST, "unknown action or invalid body\n")
             return
         refused = self.server.act(self.path[1:], number)
         self._answer(HTTPStatus.CONFLICT if refused else HTTPStatus.OK, (refused or "done") + "\n")
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Say nothing: a browser asks for much."""
+        """Log nothing."""
 
     def _is_ours(self) -> bool:
-        """Whether it comes from our own page, or from somebody who typed the address; else it is answered."""
+        """Return whether Host and Origin name this server. Otherwise answer with 403."""
         origin = self.headers.get("Origin")
         if self.headers.get_all("Host") in [[name] for name in self.server.names] and (
             origin is None or origin in [f"http://{name}" for name in self.server.names]
         ):
             return True
-        self._answer(HTTPStatus.FORBIDDEN, "this is not how this page is reached\n")
+        self._answer(HTTPStatus.FORBIDDEN, "unexpected Host or Origin; use the address that the example printed\n")
         return False
 
     def _page(self) -> None:
@@ -137,9 +147,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self._answer(HTTPStatus.OK, text, "text/html; charset=utf-8", {"Content-Security-Policy": policy})
 
     def _events(self) -> None:
-        """Frames until the client goes, each when it is due; who reads slowly is given fewer."""
+        """Stream frames until the client disconnects. A slow client receives fewer frames."""
         if not self.server.watchers.acquire(blocking=False):
-            self._answer(HTTPStatus.SERVICE_UNAVAILABLE, "too many are watching\n")
+            self._answer(HTTPStatus.SERVICE_UNAVAILABLE, "too many event streams\n")
             return
         try:
             self.close_connection = True
@@ -156,8 +166,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         finally:
             self.server.watchers.release()
 
-    def _event(self, kind: str, told: dict[str, Any]) -> None:
-        self.wfile.write(f"event: {kind}\ndata: {json.dumps(told, separators=(',', ':'))}\n\n".encode())
+    def _event(self, kind: str, fields: dict[str, Any]) -> None:
+        self.wfile.write(f"event: {kind}\ndata: {json.dumps(fields, separators=(',', ':'))}\n\n".encode())
 
     def _answer(
         self, code: HTTPStatus, text: str, kind: str = "text/plain; charset=utf-8", more: dict[str, str] | None = None

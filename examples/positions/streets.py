@@ -1,4 +1,4 @@
-"""The town: roads and depots drawn from a seed, masts in fixed places, and drives that are functions of time alone."""
+"""The town: roads and depots generated from a seed, masts at fixed places, and drives that depend only on time."""
 
 from __future__ import annotations
 
@@ -10,27 +10,28 @@ from bisect import bisect_right
 from dataclasses import dataclass
 from typing import Final
 
-WIDTH, HEIGHT = 1000, 620
+WIDTH: Final = 1000
+HEIGHT: Final = 620
 MASTS: Final = ((215, 185), (790, 215), (470, 470), (850, 540), (120, 530))
-"""Where stations stand, in the order of their slots."""
+"""The positions of the stations, in the order of their slots."""
 LOOKOUT: Final = (590, 335)
-"""Where the viewer stands."""
+"""The position of the viewer."""
 CROSSINGS: Final = 13
 MARGIN: Final = 55
 CANDIDATES: Final = 40
 BEND: Final = 0.16
 PIECES: Final = 20
-"""A road is drawn, and driven on, as so many straight pieces."""
+"""The number of straight segments in a road."""
 SPEED: Final = 62.0
 START_S: Final = 1.2
-"""Time to come from rest to full speed, and back."""
+"""The time to accelerate to full speed, and to brake."""
 REST_S: Final = (1.0, 3.5)
 
 Point = tuple[float, float]
 
 
 class Town:
-    """Crossings and roads by a seed. `roads[a, b]` is the way from a to b as points; both directions are there."""
+    """The crossings and roads of a seed. `roads[a, b]` lists the points from a to b, for both directions."""
 
     def __init__(self, seed: int) -> None:
         rng = random.Random(f"{seed} town")
@@ -39,7 +40,7 @@ class Town:
             drawn = [_anywhere(rng) for _ in range(CANDIDATES)]
             self.crossings.append(max(drawn, key=lambda point: self._room(point)))
         self.depots = self._depots()
-        """Crossings where drives begin and end, one near each mast: no mast is without hosts for long."""
+        """The crossings at which trips start and end. One is near each mast, so that every station has visitors."""
         self.roads: dict[tuple[int, int], list[Point]] = {}
         for a, b in itertools.combinations(range(CROSSINGS), 2):
             if self._neighbours(a, b):
@@ -47,8 +48,9 @@ class Town:
                 self.roads[a, b], self.roads[b, a] = road, road[::-1]
 
     def way(self, start: int, end: int) -> list[Point]:
-        """The shortest way between two crossings, along roads."""
-        best, reached = [(0.0, [start])], set()
+        """Return the points of the shortest route between two crossings."""
+        best = [(0.0, [start])]
+        reached = set()
         while best:
             length, path = heapq.heappop(best)
             if path[-1] == end:
@@ -71,39 +73,43 @@ class Town:
         return min(math.dist(point, other) for other in (*self.crossings, *MASTS, LOOKOUT))
 
     def _neighbours(self, a: int, b: int) -> bool:
-        """Whether nothing is between them (the Gabriel graph: connected, and no two of its lines cross)."""
+        """Return whether a and b are adjacent in the Gabriel graph, which is connected and planar."""
         one, two = self.crossings[a], self.crossings[b]
-        middle, radius = ((one[0] + two[0]) / 2, (one[1] + two[1]) / 2), math.dist(one, two) / 2
+        middle = ((one[0] + two[0]) / 2, (one[1] + two[1]) / 2)
+        radius = math.dist(one, two) / 2
         return all(math.dist(middle, point) >= radius for i, point in enumerate(self.crossings) if i not in (a, b))
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a drive is at some time."""
+    """A vehicle's position at one moment."""
 
     x: float
     y: float
     arrivals: int
-    """Drives that have ended so far, the last one at `depot` (from 1 on; 0: none yet)."""
+    """The number of completed trips. The last one ended at `depot` (from 1; 0 before the first arrival)."""
     depot: int
 
 
 class Drive:
-    """One vehicle's day: from depot to depot by the shortest ways, with a rest at each. By seed and name."""
+    """One vehicle's itinerary, determined by seed and name: shortest routes between depots, with a rest at each."""
 
     def __init__(self, town: Town, seed: int, name: str) -> None:
-        self._town, self._rng = town, random.Random(f"{seed} drive {name}")
+        self._town = town
+        self._rng = random.Random(f"{seed} drive {name}")
         self._at = self._rng.choice(town.depots)
-        self._arrivals, self._depot = 0, 0
+        self._arrivals = 0
+        self._depot = 0
         self._begin = self._end = 0.0
         self._path: list[Point] = [town.crossings[self._at]]
         self._marks = [0.0]
         self._leave(self._rng.uniform(0, REST_S[1]))
 
     def at(self, now: float) -> Place:
-        """The place at `now`, in seconds since the beginning, which never decreases from call to call."""
+        """Return the place at `now`, in seconds since the start. `now` must not decrease between calls."""
         while now >= self._end:
-            self._arrivals, self._depot = self._arrivals + 1, self._town.depots.index(self._at) + 1
+            self._arrivals += 1
+            self._depot = self._town.depots.index(self._at) + 1
             self._leave(self._end + self._rng.uniform(*REST_S))
         along = _covered(now - self._begin, self._marks[-1])
         i = min(max(bisect_right(self._marks, along), 1), len(self._path) - 1)
@@ -115,12 +121,14 @@ class Drive:
     def _leave(self, begin: float) -> None:
         there = self._rng.choice([depot for depot in self._town.depots if depot != self._at])
         self._path = [self._town.crossings[self._at], *self._town.way(self._at, there)]
-        self._marks, self._at = _lengths(self._path), there
-        self._begin, self._end = begin, begin + self._marks[-1] / SPEED + START_S
+        self._marks = _lengths(self._path)
+        self._at = there
+        self._begin = begin
+        self._end = begin + self._marks[-1] / SPEED + START_S
 
 
 def _covered(elapsed: float, length: float) -> float:
-    """How far a vehicle has come: it gathers speed, drives, and brakes; before its start it rests."""
+    """Return the distance covered after `elapsed` seconds of a trip: accelerate, cruise, and brake."""
     total = length / SPEED + START_S
     elapsed = min(max(elapsed, 0.0), total)
     if elapsed < START_S:
@@ -135,7 +143,7 @@ def _anywhere(rng: random.Random) -> Point:
 
 
 def _curve(one: Point, two: Point, bend: float) -> list[Point]:
-    """A quadratic curve between two points that leaves the straight line by `bend` of its length."""
+    """Return a quadratic Bézier curve whose control point is off the chord by `bend` times its length."""
     across = (two[1] - one[1], one[0] - two[0])
     pull = tuple((one[i] + two[i]) / 2 + across[i] * bend for i in (0, 1))
     parts = [i / PIECES for i in range(PIECES + 1)]
@@ -149,5 +157,5 @@ def _curve(one: Point, two: Point, bend: float) -> list[Point]:
 
 
 def _lengths(path: list[Point]) -> list[float]:
-    """How far each point is from the first, along the path."""
+    """Return the distance along the path from the first point to each point."""
     return [0.0, *itertools.accumulate(itertools.starmap(math.dist, itertools.pairwise(path)))]

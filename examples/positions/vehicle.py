@@ -1,13 +1,14 @@
-"""A vehicle: a host that drives, tells its position live ten times a second, and its arrivals for good.
+"""A vehicle: a host that reports its position as live messages and its arrivals as durable ones. Copy this file.
 
-This is the part to copy, and all that it takes: a position is worth something for a moment, so it is sent with a
-deadline, kept nowhere and never repeated; an arrival is kept until everybody has it. Both are in one causal order, and
-each tells what its sender had been given before: so who receives them can see whether that is true (board.py).
+A position is soon outdated, so it is sent with a deadline: it is never stored or retransmitted, and is dropped if it is
+late. An arrival is an ordinary broadcast, which the stations keep until every host has it. Both share one causal order.
+
+Each body also lists the arrivals that its sender had received. An application does not need that; the viewer
+(board.py) uses it to check the order.
 """
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
 import threading
@@ -16,108 +17,139 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from examples.positions.group import TOPIC
-from examples.positions.streets import Drive
+from examples.positions.streets import Drive, Place
 from roamcast.mh_agent import Agent, Error, Message, OutboxFull
 
-DEADLINE_S: Final = 0.4
-STAY: Final = 0.92
-"""A host leaves its cell when another mast is nearer than this part of the distance to its own."""
+TOPIC: Final = "positions"
 
-Air = Callable[[], list[tuple[str, int, int]]]
+DEADLINE_S: Final = 0.4
+"""A position that cannot be delivered within this time is dropped."""
+
+HYSTERESIS: Final = 0.92
+"""A host moves to another station only if that is nearer than this fraction of the distance to its current one."""
+
+Scan = Callable[[], list[tuple[str, int, int]]]
+"""A function that returns (id, x, y) of every station that is up. It stands in for a radio scan."""
 
 
 class Roaming:
-    """Has an agent attach at the nearest mast of those that are on the air."""
+    """The policy that keeps an agent attached to the nearest station."""
 
-    def __init__(self, air: Air) -> None:
+    def __init__(self, scan: Scan) -> None:
         self.moves = 0
-        self._air = air
-        self._cell = ""
+        self._scan = scan
+        self._station = ""
 
     def step(self, agent: Agent, x: float, y: float) -> None:
-        """The host is here now."""
-        far = {id: math.dist((x, y), (mast_x, mast_y)) for id, mast_x, mast_y in self._air()}
-        nearest = min(far, key=far.__getitem__, default="")
-        if not nearest or nearest == self._cell or far[nearest] > STAY * far.get(self._cell, math.inf):
+        """Move `agent` if another station is clearly nearer to the position (x, y)."""
+        distances = {id: math.dist((x, y), (mast_x, mast_y)) for id, mast_x, mast_y in self._scan()}
+        if not distances:
             return
-        if nearest in agent.status["stations"]:  # a newcomer is known as soon as the agent was told of it
-            agent.move(nearest)
-            self.moves += bool(self._cell)
-            self._cell = nearest
+        nearest = min(distances, key=lambda id: distances[id])
+        if nearest == self._station or distances[nearest] > HYSTERESIS * distances.get(self._station, math.inf):
+            return
+        if nearest not in agent.status["stations"]:  # the agent learns of a new station when it next attaches
+            return
+        agent.move(nearest)
+        if self._station:
+            self.moves += 1
+        self._station = nearest
 
 
 class Vehicle(threading.Thread):
-    """One host with its drive. `begin` is the time (monotonic) at which all drives begin."""
+    """The thread of one vehicle.
 
-    def __init__(self, file: Path, drive: Drive, air: Air, begin: float, rate: float) -> None:
-        super().__init__(name=file.stem, daemon=True)
+    Args:
+        credential: the file that ``mss-station hosts enrol`` wrote.
+        drive: the vehicle's position as a function of time.
+        scan: lists the stations that are up.
+        start_time: the moment at which the drive starts, on the monotonic clock.
+        rate: positions per second.
+    """
+
+    def __init__(self, credential: Path, drive: Drive, scan: Scan, start_time: float, rate: float) -> None:
+        super().__init__(name=credential.stem, daemon=True)
         self.status: dict[str, Any] = {"state": "off", "station": None, "waiting": None}
-        """What the agent has said last of itself."""
-        self.dropped = self.outbox = 0
+        """The agent's latest status."""
+        self.dropped = 0
+        """The number of positions that the agent could not send, for example while it was not attached."""
+        self.outbox = 0
+        """The number of arrivals that no station has stored yet."""
         self.failure: Exception | None = None
-        self._file, self._drive, self._begin, self._period = file, drive, begin, 1 / rate
-        self._over = threading.Event()
-        self._numbers = 0
-        self._arrivals = 0
-        self._heard: dict[str, int] = {}
-        """By vehicle: how many of its arrivals this one was given (of its own: has sent)."""
-        self._roaming = Roaming(air)
-
-    def run(self) -> None:
-        """Drive until `close`."""
-        try:
-            with Agent(self._file, on_status=self._note) as agent:
-                due = time.monotonic()
-                while not self._over.is_set():
-                    self._listen(agent, due)
-                    due = max(due + self._period, time.monotonic() - self._period)
-                    self._step(agent)
-        except Error as error:
-            self.failure = error
+        """The error that ended the thread."""
+        self._credential = credential
+        self._drive = drive
+        self._start_time = start_time
+        self._period_s = 1 / rate
+        self._roaming = Roaming(scan)
+        self._closing = threading.Event()
+        self._positions_sent = 0
+        self._known_arrivals: dict[str, int] = {}
+        """Vehicle -> the number of its arrivals that this one has received or, for itself, sent."""
 
     @property
     def moves(self) -> int:
-        """How often it has gone to another station."""
+        """The number of handoffs that the vehicle has requested."""
         return self._roaming.moves
 
-    def close(self) -> None:
-        """End it."""
-        self._over.set()
+    def run(self) -> None:
+        """Drive and report until `close`."""
+        try:
+            with Agent(self._credential, on_status=self._on_status) as agent:
+                due = time.monotonic()
+                while not self._closing.is_set():
+                    self._receive_until(agent, due)
+                    due = max(due + self._period_s, time.monotonic() - self._period_s)  # no burst after a stall
+                    place = self._drive.at(time.monotonic() - self._start_time)
+                    self._roaming.step(agent, place.x, place.y)
+                    self._report_arrival(agent, place)
+                    self._report_position(agent, place)
+                    self.outbox = agent.status["outbox"]
+        except Error as error:
+            self.failure = error
 
-    def _note(self, status: dict[str, Any]) -> None:
+    def close(self) -> None:
+        """Ask the thread to end. `join` waits for that."""
+        self._closing.set()
+
+    def _on_status(self, status: dict[str, Any]) -> None:
         self.status = status
 
-    def _listen(self, agent: Agent, until: float) -> None:
-        """Take what comes until it is time to speak."""
-        while (left := until - time.monotonic()) > 0:
-            event = agent.receive(timeout=left)
-            if isinstance(event, Message) and not event.own and (told := read(event.body)):
-                self._heard[event.sender] = told["arrivals"]
+    def _receive_until(self, agent: Agent, end: float) -> None:
+        """Consume events until the time `end`. Every host has to, or its station keeps the broadcasts for it."""
+        while (left_s := end - time.monotonic()) > 0:
+            event = agent.receive(timeout=left_s)
+            if isinstance(event, Message) and not event.own and (arrival := decode(event.body)):
+                self._known_arrivals[event.sender] = arrival["arrivals"]
 
-    def _step(self, agent: Agent) -> None:
-        place = self._drive.at(time.monotonic() - self._begin)
-        self._roaming.step(agent, place.x, place.y)
-        if place.arrivals > self._arrivals:
-            with contextlib.suppress(OutboxFull):  # a station is down for very long: it is told once there is room
-                agent.broadcast(self._body(arrivals=place.arrivals, depot=place.depot))
-                self._arrivals = self._heard[self.name] = place.arrivals
-        body = self._body(x=round(place.x, 1), y=round(place.y, 1), number=self._numbers + 1)
-        if agent.broadcast(body, TOPIC, deadline=DEADLINE_S).state == "sent":
-            self._numbers += 1
+    def _report_arrival(self, agent: Agent, place: Place) -> None:
+        """Broadcast a new arrival durably."""
+        if place.arrivals <= self._known_arrivals.get(self.name, 0):
+            return
+        try:
+            agent.broadcast(self._encode(arrivals=place.arrivals, depot=place.depot))
+        except OutboxFull:  # no station has been reachable for a long time; the next step tries again
+            return
+        self._known_arrivals[self.name] = place.arrivals
+
+    def _report_position(self, agent: Agent, place: Place) -> None:
+        """Publish the position as a live message. The deadline is all that makes it one."""
+        body = self._encode(x=round(place.x, 1), y=round(place.y, 1), number=self._positions_sent + 1)
+        receipt = agent.broadcast(body, topic=TOPIC, deadline=DEADLINE_S)
+        if receipt.state == "sent":  # handed to the link; this does not confirm delivery
+            self._positions_sent += 1
         else:
             self.dropped += 1
-        self.outbox = agent.status["outbox"]
 
-    def _body(self, **fields: Any) -> bytes:
-        told = {**fields, "heard": self._heard, "at": self.status["station"], "sent": time.monotonic()}
-        return json.dumps(told, separators=(",", ":")).encode()
+    def _encode(self, **fields: Any) -> bytes:
+        fields |= {"known": self._known_arrivals, "at": self.status["station"], "sent": time.monotonic()}
+        return json.dumps(fields, separators=(",", ":")).encode()
 
 
-def read(body: bytes) -> dict[str, Any]:
-    """What a body tells; empty if it is none of ours."""
+def decode(body: bytes) -> dict[str, Any]:
+    """Return the fields of a vehicle's message, or an empty dict for any other body."""
     try:
-        told = json.loads(body)
+        fields = json.loads(body)
     except ValueError:
         return {}
-    return told if isinstance(told, dict) and "heard" in told else {}
+    return fields if isinstance(fields, dict) and "known" in fields else {}

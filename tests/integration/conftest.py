@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 from tests.support.harness import Bench
+from tests.support.programs import Example
 
 
 @pytest.fixture
@@ -22,3 +24,10 @@ def make_bench(tmp_path: Path, seed: int) -> Iterator[Callable[..., Bench]]:
     yield make
     for bench in benches:
         bench.close()
+
+
+@pytest.fixture
+def start_example(tmp_path: Path) -> Iterator[Callable[..., Example]]:
+    """A function that starts an example by name and arguments. The processes are ended after the test."""
+    with ExitStack() as cleanup:
+        yield lambda name, *arguments: cleanup.enter_context(closing(Example(tmp_path, name, *arguments)))

@@ -1,4 +1,4 @@
-"""The demo's judge against hand-made histories: a good one, and one for each thing it must find."""
+"""The demo's checker on small histories: a correct one, and one for each violation that it must find."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from examples.demo.verdict import Verdict
 
 
 def run(script: str, members: list[str] | None = None) -> Verdict:
-    """A history from lines ``HOST EVENT [UID [TO or OUTCOME]]``, in program order; `members` as in judge."""
+    """Check the history written as lines of ``HOST EVENT [UID [TO or OUTCOME]]`` in program order."""
     history = History()
     for t, line in enumerate(filter(None, script.splitlines())):
         host, kind, *rest = line.split()
@@ -64,63 +64,63 @@ C end
     )
     assert verdict.good and not verdict.witnesses
     assert (verdict.messages, verdict.deliveries) == (2, 6)
-    assert verdict.line() == "lost 0, doubled 0, out of order 0"
+    assert verdict.line() == "lost 0, duplicated 0, out of order 0"
     assert verdict.latencies_us["B"] == [2000, 5000]
 
 
 def test_lost_broadcast_is_found_and_does_not_count_as_disorder() -> None:
     verdict = run(CHAIN + "C delivered m\nC acked m\n")
-    assert (verdict.lost, verdict.doubled, verdict.out_of_order) == (1, 0, 0)
-    assert verdict.witnesses == ["C never got x of A (to all), nor anything that host sent later"]
+    assert (verdict.lost, verdict.duplicated, verdict.out_of_order) == (1, 0, 0)
+    assert verdict.witnesses == ["C never received x of A (to all), nor anything that host sent later"]
 
 
-def test_given_but_never_acknowledged_is_lost() -> None:
+def test_delivered_but_never_acknowledged_is_lost() -> None:
     verdict = run("A start\nB start\nA sent m B\nB delivered m\n")
     assert verdict.lost == 1
 
 
-def test_doubled_within_a_life_and_across_lives() -> None:
+def test_duplicates_within_a_boot_and_across_boots() -> None:
     once = run("A start\nA sent m B\nB delivered m\nB delivered m\nB acked m\n")
-    assert (once.lost, once.doubled) == (0, 1)
+    assert (once.lost, once.duplicated) == (0, 1)
     again = run("A start\nA sent m B\nB start\nB delivered m\nB acked m\nB start\nB delivered m\nB acked m\n")
-    assert (again.lost, again.doubled) == (0, 1)
-    assert again.witnesses == ["B was given m twice: the second time 0.003 s after the first"]
+    assert (again.lost, again.duplicated) == (0, 1)
+    assert again.witnesses == ["B received m twice: the second time 0.003 s after the first"]
 
 
 def test_acknowledgement_is_cumulative() -> None:
     sent = "A sent m\nA sent n\nA sent o\n"
     verdict = run(sent + "A delivered m\nA delivered n\nA delivered o\nA acked n\nA start\nA delivered n\nA acked n\n")
-    assert (verdict.lost, verdict.doubled) == (1, 1)
+    assert (verdict.lost, verdict.duplicated) == (1, 1)
 
 
 def test_kill_inside_the_acknowledgement_leaves_both_ways_open() -> None:
-    life = "A sent m\nA sent n\nA delivered m\nA delivered n\n"
-    held = run(life + "A acking n\nA start\n")
+    boot = "A sent m\nA sent n\nA delivered m\nA delivered n\n"
+    held = run(boot + "A acking n\nA start\n")
     assert held.good and held.deliveries == 2
-    fell = run(life + "A acking n\nA start\nA delivered m\nA delivered n\nA acked n\nA end\n")
-    assert fell.good and fell.deliveries == 2
-    half = run(life + "A acking n\nA start\nA delivered n\nA acked n\nA end\n")
+    repeated = run(boot + "A acking n\nA start\nA delivered m\nA delivered n\nA acked n\nA end\n")
+    assert repeated.good and repeated.deliveries == 2
+    half = run(boot + "A acking n\nA start\nA delivered n\nA acked n\nA end\n")
     assert half.good and half.deliveries == 2
-    lost = run(life + "A acking m\nA start\nA end\n")
+    lost = run(boot + "A acking m\nA start\nA end\n")
     assert (lost.lost, lost.deliveries) == (1, 1)
 
 
-def test_order_broken_through_a_third_host_is_told_as_a_chain() -> None:
+def test_a_violation_through_a_third_host_is_described_as_a_chain() -> None:
     verdict = run(CHAIN + "C delivered m\nC delivered x\nC acked x\n")
-    assert (verdict.lost, verdict.doubled, verdict.out_of_order) == (0, 0, 1)
+    assert (verdict.lost, verdict.duplicated, verdict.out_of_order) == (0, 0, 1)
     assert verdict.witnesses == [
-        "C was given m before x, which happened before it: A sent x, then B was given x, then B sent m"
+        "C received m before x, which happened before it: A sent x, then B received x, then B sent m"
     ]
 
 
 def test_order_broken_within_one_sender() -> None:
     verdict = run("A sent m B\nA sent n B\nB delivered n\nB delivered m\nB acked m\n")
     assert verdict.out_of_order == 1
-    assert verdict.witnesses == ["B was given n before m, which happened before it: A sent m, then A sent n"]
+    assert verdict.witnesses == ["B received n before m, which happened before it: A sent m, then A sent n"]
 
 
-def test_mail_and_broadcast_are_one_order() -> None:
-    """u by mail to C; then b to all; B answers b with mail v to C, which comes first."""
+def test_direct_messages_and_broadcasts_share_one_order() -> None:
+    """A sends u to C and then broadcasts b. B answers b by sending v to C, and v arrives first."""
     verdict = run(
         """
 A sent u C
@@ -140,7 +140,7 @@ A acked b
     assert "A sent u, then A sent b, then B was given b, then B sent v" in verdict.witnesses[0]
 
 
-def test_a_message_seen_in_a_life_that_ended_still_happened_before() -> None:
+def test_an_unacknowledged_delivery_still_creates_a_dependency() -> None:
     """B saw x, was killed before acknowledging it, and had sent m: x comes before m for everybody."""
     verdict = run(
         """
@@ -159,63 +159,63 @@ A delivered m
 A acked m
 """
     )
-    assert (verdict.lost, verdict.doubled, verdict.out_of_order) == (0, 0, 1)
+    assert (verdict.lost, verdict.duplicated, verdict.out_of_order) == (0, 0, 1)
 
 
-def test_disorder_in_a_life_that_was_taken_back_is_found_too() -> None:
+def test_disorder_among_unacknowledged_deliveries_is_found() -> None:
     verdict = run(
         "A sent m B\nA sent n B\nB delivered n\nB delivered m\nB start\nB delivered m\nB delivered n\nB acked n\n"
     )
-    assert (verdict.lost, verdict.doubled, verdict.out_of_order) == (0, 0, 1)
+    assert (verdict.lost, verdict.duplicated, verdict.out_of_order) == (0, 0, 1)
 
 
-def test_message_in_doubt_is_owed_by_all_or_by_none() -> None:
+def test_a_message_in_doubt_is_required_everywhere_or_nowhere() -> None:
     assert run("A call m\nA start\nB start\n").good
     assert run("A call m\nA sent m\nA receipt m unknown\nB start\n").good
     seen = run("A call m\nA start\nA end\nB delivered m\nB acked m\n")
     assert seen.lost == 1
 
 
-def test_what_a_lost_station_took_along_is_owed_to_nobody_once_the_sender_was_told() -> None:
-    """Hosts of that station may have got it."""
+def test_a_message_with_a_lost_receipt_is_not_required() -> None:
+    """Hosts of the lost station may have received it."""
     script = "A start\nB start\nC start\nA call x\nA sent x\nA receipt x stored\nA delivered x\nA acked x\n"
     verdict = run(script)
     assert (verdict.lost, verdict.gone) == (2, 0)
     verdict = run(script + "A receipt x lost\n")
-    assert (verdict.lost, verdict.gone, verdict.not_owed, verdict.good) == (0, 2, 0, True)
-    assert "gone with a station and told 2" in verdict.line()
+    assert (verdict.lost, verdict.gone, verdict.unexpected, verdict.good) == (0, 2, 0, True)
+    assert "lost with a station 2" in verdict.line()
 
 
-def test_not_owed_is_found() -> None:
+def test_unexpected_deliveries_are_found() -> None:
     wrong = run("A sent m B\nB delivered m\nB acked m\nC delivered m\nC acked m\n")
-    assert wrong.not_owed == 1 and not wrong.good
-    assert wrong.line() == "lost 0, doubled 0, out of order 0, not owed 1"
-    assert run("A start\nB delivered m\nB acked m\n").not_owed == 1
-    assert run("A call m B\nA failed m\nB delivered m\nB acked m\n").not_owed == 1
+    assert wrong.unexpected == 1 and not wrong.good
+    assert wrong.line() == "lost 0, duplicated 0, out of order 0, unexpected 1"
+    assert run("A start\nB delivered m\nB acked m\n").unexpected == 1
+    assert run("A call m B\nA failed m\nB delivered m\nB acked m\n").unexpected == 1
     assert run("A call m X\nA sent m X\nA receipt m refused\n").good
 
 
-def test_missing_after_a_discontinuity_was_told() -> None:
+def test_a_loss_after_a_discontinuity_is_no_violation() -> None:
     verdict = run("A sent m B\nA sent n B\nB gap\nB delivered n\nB acked n\n")
     assert verdict.good and (verdict.lost, verdict.missed, verdict.gaps) == (0, 1, 1)
 
 
-def test_repeat_after_a_lost_state_was_told() -> None:
+def test_a_repeat_after_state_lost_is_no_violation() -> None:
     verdict = run("A sent m B\nB delivered m\nB acked m\nB start\nB lost\nB delivered m\nB acked m\n")
     assert verdict.good and verdict.repeated == 1
 
 
-def test_only_members_are_owed_broadcasts() -> None:
+def test_only_members_must_receive_broadcasts() -> None:
     assert run("A sent m\nA delivered m\nA acked m\nB start\n", members=["A"]).good
     assert run("A sent m\nA delivered m\nA acked m\n", members=["A", "B"]).lost == 1
 
 
-def test_logs_that_run_in_a_circle_are_an_order_fault() -> None:
+def test_a_causal_cycle_is_an_order_violation() -> None:
     verdict = run("A delivered m\nA sent n\nB delivered n\nB sent m\nA acked m\n")
     assert verdict.out_of_order >= 1 and not verdict.good
 
 
-def test_load_joins_lives_in_order_and_bears_a_torn_last_line(tmp_path: Path) -> None:
+def test_load_orders_boots_and_tolerates_a_truncated_last_line(tmp_path: Path) -> None:
     first = [
         {"event": "start", "host": "A", "t": 5},
         {"event": "call", "host": "A", "uid": "m", "to": None, "t": 6},
@@ -245,10 +245,10 @@ def test_command_line_exit_codes(tmp_path: Path) -> None:
     lines += [{"event": kind, "host": "A", "uid": "m", "t": 2} for kind in ("delivered", "acked")]
     log.write_text("".join(json.dumps(line) + "\n" for line in lines))
     good = subprocess.run([*command, str(log)], capture_output=True, text=True)
-    assert good.returncode == 0 and "messages 1, deliveries 1: lost 0, doubled 0, out of order 0" in good.stdout
+    assert good.returncode == 0 and "messages 1, deliveries 1: lost 0, duplicated 0, out of order 0" in good.stdout
 
 
-def test_a_large_history_is_judged_quickly() -> None:
+def test_a_large_history_is_checked_quickly() -> None:
     history = History()
     hosts = [f"h{i:02}" for i in range(12)]
     uids = [f"{hosts[i % 12]}:{i}" for i in range(6000)]

@@ -1,4 +1,4 @@
-"""The demo's judge on topics, last values and presence: a good history, and one for each promise that may be broken."""
+"""The demo's checker on topics, retained messages and presence: correct histories, and one for each violation."""
 
 from __future__ import annotations
 
@@ -8,23 +8,29 @@ from examples.demo.checker import check
 from examples.demo.history import History, event_of
 from examples.demo.verdict import Verdict
 
+FIELDS = {
+    "sent": ("uid", "topic", "retain"),
+    "delivered": ("uid", "topic", "stamp"),
+    "retained": ("uid", "topic", "stamp"),
+    "receipt": ("uid", "outcome"),
+    "request": ("topic", "state"),
+    "change": ("topic", "state"),
+    "change_acked": ("topic", "epoch"),
+    "attached": ("epoch",),
+    "presence": ("of", "attempt", "online"),
+    "revoke": ("topic",),
+}
+
 
 def run(script: str) -> Verdict:
-    """A history from lines in program order; t is the number of the line, in milliseconds.
+    """Check the history written as lines of ``HOST EVENT [FIELD ...]``, with the fields of `FIELDS`.
 
-    H start|end|lost|gap, H sent UID [TOPIC [retain]], H receipt UID OUTCOME, H delivered UID [TOPIC [STAMP]],
-    H retained UID TOPIC STAMP, H acked UID, H request TOPIC in|out, H change TOPIC STATE,
-    H change_acked TOPIC EPOCH, H presence OF ATTEMPT on|off, H revoke TOPIC, H attached EPOCH. A topic of '*' is none: all.
+    Lines are in program order, one millisecond apart. The topic '*' stands for all topics.
     """
     history = History()
     for t, line in enumerate(filter(None, map(str.strip, script.splitlines()))):
         host, kind, *rest = line.split()
-        names = {
-            "sent": ("uid", "topic", "retain"), "delivered": ("uid", "topic", "stamp"), "retained": ("uid", "topic", "stamp"),
-            "receipt": ("uid", "outcome"), "request": ("topic", "state"), "change": ("topic", "state"),
-            "change_acked": ("topic", "epoch"), "attached": ("epoch",), "presence": ("of", "attempt", "online"),
-            "revoke": ("topic",),
-        }.get(kind, ("uid",))  # fmt: skip
+        names = FIELDS.get(kind, ("uid",))
         entry = {"event": kind, "host": host, "t": t * 1000, **dict(zip(names, rest, strict=False))}
         if entry.get("topic") == "*":
             entry["topic"] = ""
@@ -35,7 +41,7 @@ def run(script: str) -> Verdict:
         if kind == "presence":
             entry |= {"attempt": int(entry["attempt"]), "online": entry["online"] == "on"}
         if kind in ("revoke", "attached"):
-            history.take(entry)
+            history.add_unordered(entry)
         else:
             history.events.setdefault(host, []).append(event_of(entry))
     return check(history)
@@ -60,14 +66,14 @@ A sent m road
 B delivered m road 10
 B acked m
 """
-"""A's m on road follows x, which B was given behind its subscription: B is owed m."""
+"""A's message m on road follows x, which B received after subscribing, so B must receive m."""
 
 END = "B request road out\nB change road unsubscribed\nB change_acked road\n"
 VALUE = "A sent w road retain\n" + SUBSCRIBED + "B retained w road 10\n"
 
 
 def without(script: str, *lines: str) -> str:
-    """The script without these lines."""
+    """Return the script without these lines."""
     assert all(line in script.splitlines() for line in lines)
     return "\n".join(line for line in script.splitlines() if line not in lines)
 
@@ -81,7 +87,7 @@ def test_a_good_history_on_topics_is_clean() -> None:
 def test_a_subscriber_misses_what_certainly_follows_its_subscription() -> None:
     verdict = run(without(SUBSCRIBED + TALK, "B delivered m road 10", "B acked m"))
     assert verdict.lost == 1
-    assert verdict.witnesses == ["B never got m of A (to topic road), nor anything that host sent later"]
+    assert verdict.witnesses == ["B never received m of A (to topic road), nor anything that host sent later"]
 
 
 def test_what_is_concurrent_with_the_subscription_may_come_or_not() -> None:
@@ -89,8 +95,8 @@ def test_what_is_concurrent_with_the_subscription_may_come_or_not() -> None:
     assert run(SUBSCRIBED + "A sent m road\nB delivered m road 10\nB acked m\n").good
 
 
-def test_what_follows_the_call_is_owed_before_the_change_is_told() -> None:
-    """B sends y behind its subscribe(), and A answers it on the topic."""
+def test_messages_that_follow_the_call_of_subscribe_are_required() -> None:
+    """B sends y after subscribe(), and A answers it on the topic."""
     script = """
 B start
 A start
@@ -108,16 +114,16 @@ B acked y
     assert run(script + "B delivered m road 10\nB acked m\n").good
 
 
-def test_what_follows_is_owed_up_to_what_was_given_before_the_end() -> None:
-    """z follows m: who was given z before the end was owed m, and of what came later nothing is certain."""
+def test_predecessors_of_deliveries_before_the_end_are_required() -> None:
+    """z follows m. If B receives z before its subscription ends, it must receive m; otherwise m is optional."""
     script = without(SUBSCRIBED + TALK, "B delivered m road 10", "B acked m") + "\nA sent z\nA delivered z\nA acked z\n"
     seen, end = "B delivered z\nB acked z\n", END
     assert run(script + seen + end).lost == 1
     assert run(script + end + seen).good
 
 
-def test_what_was_given_behind_a_change_is_no_proof_if_that_was_not_acknowledged_in_its_session() -> None:
-    """At the next station x stands before the subscription, and so may m."""
+def test_a_change_acknowledged_in_another_session_proves_nothing() -> None:
+    """The next station may order x, and so m, before the subscription."""
     script = without("B attached 1" + SUBSCRIBED + TALK, "B delivered m road 10", "B acked m")
     assert run(script.replace("change_acked road", "change_acked road 1")).lost == 1
     assert run(script.replace("change_acked road", "change_acked road 0")).good
@@ -131,28 +137,28 @@ def test_own_messages_come_back_to_subscribers() -> None:
 
 
 @pytest.mark.parametrize("change", ["unsubscribed", "refused", "ended"])
-def test_what_is_given_outside_of_a_subscription_is_not_owed(change: str) -> None:
+def test_a_delivery_outside_a_subscription_is_unexpected(change: str) -> None:
     early = "A start\nB start\nA sent m road\nB delivered m road 10\nB acked m\n"
-    assert run(early).witnesses == ["B was given m on road while it was not subscribed"]
+    assert run(early).witnesses == ["B received m on road while it was not subscribed"]
     late = (
         SUBSCRIBED + f"A sent m road\nB change road {change}\nB change_acked road\nB delivered m road 10\nB acked m\n"
     )
     verdict = run(late)
-    assert (verdict.not_owed, verdict.lost, verdict.good) == (1, 0, False)
-    assert run(late.replace("change road", "change *").replace("change_acked road", "change_acked *")).not_owed == 1
+    assert (verdict.unexpected, verdict.lost, verdict.good) == (1, 0, False)
+    assert run(late.replace("change road", "change *").replace("change_acked road", "change_acked *")).unexpected == 1
 
 
-def test_given_on_another_topic_than_it_was_sent_on_is_not_owed() -> None:
-    assert run(SUBSCRIBED + "A sent m map\nB delivered m road 10\nB acked m\n").not_owed == 1
+def test_a_delivery_on_the_wrong_topic_is_unexpected() -> None:
+    assert run(SUBSCRIBED + "A sent m map\nB delivered m road 10\nB acked m\n").unexpected == 1
     assert (
-        run(SUBSCRIBED + "A sent m road\nA receipt m stored\nA receipt m refused\nB delivered m road 10\n").not_owed
+        run(SUBSCRIBED + "A sent m road\nA receipt m stored\nA receipt m refused\nB delivered m road 10\n").unexpected
         == 1
     )
     assert run(SUBSCRIBED + TALK.replace("B delivered m road 10\nB acked m\n", "A receipt m refused\n")).good
 
 
-def test_doubled_on_a_topic() -> None:
-    assert run(SUBSCRIBED + TALK + "B delivered m road 10\nB acked m\n").doubled == 1
+def test_a_duplicate_on_a_topic() -> None:
+    assert run(SUBSCRIBED + TALK + "B delivered m road 10\nB acked m\n").duplicated == 1
 
 
 def test_causal_order_holds_between_a_topic_and_everything_else() -> None:
@@ -161,29 +167,29 @@ def test_causal_order_holds_between_a_topic_and_everything_else() -> None:
         + "A sent x\nA sent m road\nB delivered m road 10\nB delivered x\nB acked x\nA delivered x\nA acked x\n"
     )
     assert verdict.out_of_order == 1
-    assert verdict.witnesses == ["B was given m before x, which happened before it: A sent x, then A sent m"]
+    assert verdict.witnesses == ["B received m before x, which happened before it: A sent x, then A sent m"]
 
 
-# ---- rights ----
+# ---- permissions ----
 
 
-def test_after_a_right_is_taken_back_nothing_more_is_certain() -> None:
+def test_nothing_more_is_required_after_a_revocation() -> None:
     script = without(SUBSCRIBED + TALK, "B delivered m road 10", "B acked m")
-    told = "B change road ended\nB change_acked road\n"
-    assert run(script + "\nA sent z\nB delivered z\nB acked z\nA delivered z\nA acked z\n" + told).lost == 1
-    assert run(script + "\nB revoke road\nA sent z\nB delivered z\nB acked z\nA delivered z\nA acked z\n" + told).good
+    ended = "B change road ended\nB change_acked road\n"
+    assert run(script + "\nA sent z\nB delivered z\nB acked z\nA delivered z\nA acked z\n" + ended).lost == 1
+    assert run(script + "\nB revoke road\nA sent z\nB delivered z\nB acked z\nA delivered z\nA acked z\n" + ended).good
 
 
-def test_a_right_is_taken_back_and_the_host_is_not_told() -> None:
+def test_an_unreported_revocation_is_found() -> None:
     verdict = run(SUBSCRIBED + "B revoke road\nB end\n")
-    assert (verdict.untold, verdict.good) == (1, False)
-    assert verdict.witnesses == ["B was never told that it is not subscribed to road"]
-    assert verdict.line() == "lost 0, doubled 0, out of order 0, ended and not told 1"
+    assert (verdict.unreported, verdict.good) == (1, False)
+    assert verdict.witnesses == ["B never learned of its revocation on road"]
+    assert verdict.line() == "lost 0, duplicated 0, out of order 0, unreported revocations 1"
     assert run(SUBSCRIBED + "B revoke road\nB change road ended\nB change_acked road\nB end\n").good
     assert run("A start\nB start\nB revoke road\nB end\n").good
 
 
-def test_who_subscribes_again_after_the_right_is_given_back_is_owed_again() -> None:
+def test_a_new_subscription_after_a_revocation_counts_again() -> None:
     script = SUBSCRIBED + "B revoke road\nB change road ended\nB change_acked road\n"
     script += SUBSCRIBED.removeprefix("\nA start\nB start\n") + TALK
     assert run(script).good
@@ -203,11 +209,11 @@ def test_a_kill_leaves_open_whether_an_unacknowledged_change_counts() -> None:
         + "\nA sent m road\nB start\nB delivered m road 10\nB acked m\n"
     )
     assert run(over).good
-    assert run(over.replace("B start\nB delivered", "B change_acked road\nB start\nB delivered")).not_owed == 1
+    assert run(over.replace("B start\nB delivered", "B change_acked road\nB start\nB delivered")).unexpected == 1
 
 
-def test_a_message_that_was_not_acknowledged_need_not_come_again_behind_the_end() -> None:
-    """At the next station the end of the subscription stands before it; nothing is out of order for that."""
+def test_an_unacknowledged_message_need_not_be_repeated_after_the_end() -> None:
+    """The next station may order the end of the subscription before it."""
     script = SUBSCRIBED + "A sent m road\nA sent x\nB delivered m road 10\nB start\n" + END
     assert run(script + "B delivered x\nB acked x\nA delivered x\nA acked x\n").good
 
@@ -218,40 +224,40 @@ def test_a_lost_state_ends_all_subscriptions() -> None:
     ).good
 
 
-# ---- last values ----
+# ---- retained messages ----
 
 
-def test_a_last_value_is_no_delivery_and_no_double() -> None:
+def test_a_retained_message_is_neither_a_delivery_nor_a_duplicate() -> None:
     verdict = run(SUBSCRIBED + TALK.replace("m road\n", "m road retain\n") + END + VALUE.split("\n", 4)[4] + "\n")
-    assert (verdict.doubled, verdict.deliveries) == (0, 3)
+    assert (verdict.duplicated, verdict.deliveries) == (0, 3)
 
 
 def test_a_value_must_have_been_retained_on_this_topic() -> None:
     assert run(VALUE).good
-    assert run(VALUE.replace("w road retain", "w road")).not_owed == 1
-    assert run(VALUE.replace("sent w road", "sent w map")).not_owed == 1
-    assert run(VALUE.replace("retained w", "retained q")).not_owed == 1
-    assert run("A sent w road retain\nA receipt w refused\n" + VALUE.split("\n", 1)[1]).not_owed == 1
-    assert run("A sent w road retain\nB start\nB retained w road 10\n").not_owed == 1
+    assert run(VALUE.replace("w road retain", "w road")).unexpected == 1
+    assert run(VALUE.replace("sent w road", "sent w map")).unexpected == 1
+    assert run(VALUE.replace("retained w", "retained q")).unexpected == 1
+    assert run("A sent w road retain\nA receipt w refused\n" + VALUE.split("\n", 1)[1]).unexpected == 1
+    assert run("A sent w road retain\nB start\nB retained w road 10\n").unexpected == 1
 
 
 def test_what_happened_before_a_value_comes_before_it() -> None:
     script = "A sent x\n" + VALUE + "B delivered x\nB acked x\nA delivered x\nA acked x\n"
     verdict = run(script)
     assert verdict.out_of_order == 1
-    assert verdict.witnesses[0] == "B was given w before x, which happened before it: A sent x, then A sent w"
+    assert verdict.witnesses[0] == "B received w before x, which happened before it: A sent x, then A sent w"
 
 
-def test_a_value_is_known_to_who_was_given_it() -> None:
-    """B answers the value; C has the answer before something that the value follows."""
+def test_a_retained_message_creates_a_dependency() -> None:
+    """B answers the retained message, and C receives the answer before a predecessor of that message."""
     script = "C start\nA sent x\n" + VALUE.replace(
         "B retained", "B delivered x\nB acked x\nA delivered x\nA acked x\nB retained"
     )
     script = script.replace("B delivered x\nB acked x\n", "") + "B sent v\nC delivered v\nC delivered x\nC acked x\n"
-    assert "A sent x, then A sent w, then B was given w, then B sent v" in run(script).witnesses[0]
+    assert "A sent x, then A sent w, then B received w, then B sent v" in run(script).witnesses[0]
 
 
-def test_nothing_that_a_value_follows_is_given_after_it_in_the_same_session() -> None:
+def test_no_predecessor_follows_a_retained_message_in_the_same_session() -> None:
     script = VALUE.replace("A sent w", "A sent m road\nA sent w")
     assert run(script + "B delivered m road 9\nB acked m\n").out_of_order == 1
     assert run(script + "B delivered w road 10\nB acked w\n").out_of_order == 1
@@ -264,7 +270,7 @@ def test_all_subscribers_end_with_the_newest_value() -> None:
     )
     verdict = run(VALUE + newer)
     assert (verdict.diverged, verdict.good) == (1, False)
-    assert verdict.witnesses == ["B ends with w as the last value of road, others with v"]
+    assert verdict.witnesses == ["B ends with w as the retained message of road, others with v"]
     assert run(VALUE + newer + "B delivered v road 20\nB acked v\n").good
     assert run(VALUE + END + newer).good
 
@@ -282,21 +288,21 @@ def test_stamps_are_the_same_everywhere_and_follow_the_order() -> None:
 # ---- presence ----
 
 
-def test_nobody_is_heard_who_is_said_to_be_away() -> None:
+def test_no_message_arrives_from_a_host_that_is_reported_offline() -> None:
     script = (
         "A start\nB start\nB change $presence/A subscribed\nB change_acked $presence/A\nB presence A 1 {}\nA sent x\n"
     )
     script += "B delivered x\nB acked x\nA delivered x\nA acked x\n"
     assert run(script.format("on")).good
-    assert run(script.format("off")).witnesses == ["B was given x of A, which it had been told is away"]
+    assert run(script.format("off")).witnesses == ["B received x of A, which was reported offline"]
     assert run(script.format("off").replace("A sent x", "A sent x\nB presence A 2 on")).good
     ended = "B change $presence/A ended\nB change_acked $presence/A"
     assert run(script.format("off").replace("A sent x", f"A sent x\n{ended}")).good
 
 
-def test_no_word_of_presence_is_older_than_the_one_before() -> None:
+def test_presence_never_goes_back_in_time() -> None:
     script = "B start\nB presence A 2 on\nB presence A 2 off\n"
     assert run(script).good
     assert run(script + "B presence A 2 on\n").out_of_order == 1
-    assert run(script + "B presence A 1 off\n").witnesses == ["B was told something old of A: attempt 1"]
+    assert run(script + "B presence A 1 off\n").witnesses == ["B received an outdated Presence of A: attempt 1"]
     assert run(script + "B presence A 3 on\nB start\nB presence A 2 off\n").good

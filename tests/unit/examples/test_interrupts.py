@@ -1,4 +1,4 @@
-"""Signals end a run once, and never while a process is being started."""
+"""A signal ends a run once, and never while a process is being started."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def caught() -> Iterator[None]:
         signal.signal(number, handler)
 
 
-def test_the_first_signal_unwinds_and_later_ones_leave_the_ending_alone() -> None:
+def test_the_first_signal_raises_and_later_ones_do_not() -> None:
     with pytest.raises(SystemExit) as ending:
         os.kill(os.getpid(), signal.SIGINT)
     assert ending.value.code == 130
@@ -29,7 +29,7 @@ def test_the_first_signal_unwinds_and_later_ones_leave_the_ending_alone() -> Non
     os.kill(os.getpid(), signal.SIGTERM)
 
 
-def test_a_signal_waits_until_a_process_is_held() -> None:
+def test_a_signal_is_deferred_in_a_shielded_block() -> None:
     held = False
     with pytest.raises(SystemExit) as ending, interrupts.shielded():
         os.kill(os.getpid(), signal.SIGTERM)
@@ -37,7 +37,7 @@ def test_a_signal_waits_until_a_process_is_held() -> None:
     assert held and ending.value.code == 143
 
 
-def test_a_signal_that_was_swallowed_is_raised_again_at_the_next_look() -> None:
+def test_check_raises_a_swallowed_signal_again() -> None:
     interrupts.check()
     with pytest.raises(SystemExit):
         os.kill(os.getpid(), signal.SIGINT)

@@ -1,4 +1,4 @@
-"""The parts of the example of live positions that need no station: the town, the drives, and the judge of the order."""
+"""The parts of the positions example that need no station: the town, the drives, roaming, and the order check."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_no_mast_is_without_a_host_for_long(seed: int) -> None:
         assert max(b - a for a, b in itertools.pairwise([*times, end])) < 30
 
 
-def test_a_drive_is_that_of_its_seed_and_name_however_often_it_is_looked_at() -> None:
+def test_a_drive_depends_only_on_seed_name_and_time() -> None:
     often, seldom = Drive(Town(7), 7, "ada"), Drive(Town(7), 7, "ada")
     for i in range(1_000):
         often.at(i / 10)
@@ -60,8 +60,8 @@ def test_a_drive_is_that_of_its_seed_and_name_however_often_it_is_looked_at() ->
     assert Town(8).crossings != Town(7).crossings
 
 
-class Phone:
-    """What roaming needs of an agent."""
+class FakeAgent:
+    """The part of an agent that `Roaming` uses."""
 
     def __init__(self) -> None:
         self.status = {"stations": ["s1", "s2"]}
@@ -71,19 +71,19 @@ class Phone:
         self.moved.append(station)
 
 
-def test_a_host_roams_to_the_nearest_mast_on_the_air_and_does_not_flutter() -> None:
-    air = [("s1", 0, 0), ("s2", 100, 0), ("s3", 1000, 0)]
-    phone, roaming = Phone(), Roaming(lambda: air)
+def test_a_host_roams_to_the_nearest_running_station_with_hysteresis() -> None:
+    stations = [("s1", 0, 0), ("s2", 100, 0), ("s3", 1000, 0)]
+    agent, roaming = FakeAgent(), Roaming(lambda: stations)
     for x in (10, 49, 51, 49, 51, 60, 990):  # at 51 the other one is a little nearer; s3 is not known yet
-        roaming.step(phone, x, 0)  # type: ignore[arg-type]
-    assert phone.moved == ["s1", "s2"] and roaming.moves == 1
-    phone.status["stations"].append("s3")
-    roaming.step(phone, 990, 0)  # type: ignore[arg-type]
-    del air[2]
-    roaming.step(phone, 990, 0)  # type: ignore[arg-type]
-    air.clear()
-    roaming.step(phone, 0, 0)  # type: ignore[arg-type]
-    assert phone.moved == ["s1", "s2", "s3", "s2"]
+        roaming.step(agent, x, 0)  # type: ignore[arg-type]
+    assert agent.moved == ["s1", "s2"] and roaming.moves == 1
+    agent.status["stations"].append("s3")
+    roaming.step(agent, 990, 0)  # type: ignore[arg-type]
+    del stations[2]
+    roaming.step(agent, 990, 0)  # type: ignore[arg-type]
+    stations.clear()
+    roaming.step(agent, 0, 0)  # type: ignore[arg-type]
+    assert agent.moved == ["s1", "s2", "s3", "s2"]
 
 
 @pytest.fixture
@@ -92,30 +92,30 @@ def board() -> Board:
     return Board(Path("viewer.toml"), list, vehicles)
 
 
-def body(heard: dict[str, int], **fields: Any) -> bytes:
-    return json.dumps({**fields, "heard": heard, "at": "s1", "sent": time.monotonic()}).encode()
+def body(known: dict[str, int], **fields: Any) -> bytes:
+    return json.dumps({**fields, "known": known, "at": "s1", "sent": time.monotonic()}).encode()
 
 
-def position(who: str, number: int, **heard: int) -> Live:
-    return Live(lambda token: None, 0, who, body(heard, x=1.0, y=2.0, number=number), False, "positions", (0, 0))
+def position(who: str, number: int, **known: int) -> Live:
+    return Live(lambda token: None, 0, who, body(known, x=1.0, y=2.0, number=number), False, "positions", (0, 0))
 
 
-def arrival(who: str, arrivals: int, **heard: int) -> Message:
-    told = body(heard, arrivals=arrivals, depot=3)
-    return Message(lambda token: None, 0, who, told, False, False, (0, 0))
+def arrival(who: str, arrivals: int, **known: int) -> Message:
+    encoded = body(known, arrivals=arrivals, depot=3)
+    return Message(lambda token: None, 0, who, encoded, False, False, (0, 0))
 
 
 def counts(board: Board, *events: object) -> dict[str, int]:
     for event in events:
-        board._take(event)
+        board.handle(event)
     found: dict[str, int] = board.frame(0, 0)["counts"]
     return found
 
 
-def test_what_is_in_order_is_not_blamed(board: Board) -> None:
-    story = [arrival("ada", 1), position("ada", 1, ada=1), arrival("bob", 1, ada=1), position("ada", 2, ada=1, bob=1)]
-    found = counts(board, *story)
-    assert (found["checked"], found["broken"], found["live"], found["durable"]) == (4, 0, 2, 2)
+def test_causal_order_is_no_violation(board: Board) -> None:
+    events = [arrival("ada", 1), position("ada", 1, ada=1), arrival("bob", 1, ada=1), position("ada", 2, ada=1, bob=1)]
+    found = counts(board, *events)
+    assert (found["checked"], found["violations"], found["live"], found["durable"]) == (4, 0, 2, 2)
     frame = board.frame(0, 0)
     assert frame["tape"] == [("ada", True), ("ada", False), ("bob", True), ("ada", False)]
     assert [line["who"] for line in frame["feed"]] == ["ada", "bob"]
@@ -126,29 +126,29 @@ def test_what_is_in_order_is_not_blamed(board: Board) -> None:
     [position("bob", 1, ada=1), arrival("bob", 1, ada=1), arrival("ada", 2, ada=1)],
     ids=["a position that knows of an arrival", "an arrival that does", "the second arrival before the first"],
 )
-def test_what_overtakes_is_blamed(board: Board, late: object) -> None:
-    assert counts(board, late)["broken"] == 1
+def test_overtaking_is_a_violation(board: Board, late: object) -> None:
+    assert counts(board, late)["violations"] == 1
 
 
-def test_what_the_viewer_was_told_to_have_missed_is_not_blamed(board: Board) -> None:
+def test_arrivals_missed_in_a_discontinuity_are_no_violation(board: Board) -> None:
     gap = Discontinuity(lambda token: None, 0)
-    assert counts(board, gap, position("bob", 1, ada=3), arrival("ada", 4, ada=3))["broken"] == 0
-    assert counts(board, position("bob", 2, ada=5))["broken"] == 1
+    assert counts(board, gap, position("bob", 1, ada=3), arrival("ada", 4, ada=3))["violations"] == 0
+    assert counts(board, position("bob", 2, ada=5))["violations"] == 1
 
 
 def test_positions_that_never_came_are_counted_and_foreign_bodies_are_not(board: Board) -> None:
     foreign = Live(lambda token: None, 0, "ada", b"\xff", False, "positions", (0, 0))
     found = counts(board, position("ada", 5), position("ada", 9), foreign, position("eve", 1))
-    assert (found["live"], found["gone"]) == (2, 3)
+    assert (found["live"], found["skipped"]) == (2, 3)
 
 
-def test_a_reader_is_given_what_is_new_to_it(board: Board) -> None:
+def test_a_frame_contains_only_what_the_reader_lacks(board: Board) -> None:
     for number in range(1, 4):
-        board._take(position("ada", number))
+        board.handle(position("ada", number))
     assert len(board.frame(1, 0)["tape"]) == 2 and board.frame(3, 0)["tape"] == []
     for number in range(4, TAPE + 10):
-        board._take(position("ada", number))
+        board.handle(position("ada", number))
     assert len(board.frame(3, 0)["tape"]) == TAPE
-    board.tell("a plug is pulled")
-    board.tell("and another one")
-    assert [line["text"] for line in board.frame(0, 1)["feed"]] == ["and another one"]
+    board.add_notice("s1 was killed")
+    board.add_notice("s2 was killed")
+    assert [line["text"] for line in board.frame(0, 1)["feed"]] == ["s2 was killed"]

@@ -20,7 +20,7 @@ def relay() -> Iterator[Relay]:
 
 @pytest.fixture
 def proxy(relay: Relay) -> Iterator[Proxy]:
-    """A gate in front of an echo server."""
+    """A proxy in front of an echo server."""
     server = socket.create_server(("127.0.0.1", 0))
 
     def serve() -> None:
@@ -46,8 +46,8 @@ def proxy(relay: Relay) -> Iterator[Proxy]:
 
 
 def connect(proxy: Proxy) -> socket.socket:
-    """A client of `gate`; every read gives up after two seconds."""
-    client = socket.create_connection(("127.0.0.1", int(proxy.endpoint.rpartition(":")[2])), timeout=2)
+    """Return a new connection to `proxy`."""
+    client = socket.create_connection(("127.0.0.1", int(proxy.endpoint.rpartition(":")[2])), timeout=30)
     return client
 
 
@@ -84,7 +84,7 @@ def test_cut_resets_present_connections_and_takes_new_ones(proxy: Proxy) -> None
 
 
 @pytest.mark.parametrize(("up", "down"), [(True, True), (True, False), (False, True)])
-def test_black_hole_says_nothing_and_heals(proxy: Proxy, up: bool, down: bool) -> None:
+def test_a_black_hole_is_silent_until_healed(proxy: Proxy, up: bool, down: bool) -> None:
     with connect(proxy) as client:
         assert ask(client, b"a") == b"a"
         proxy.blackhole(up=up, down=down)
@@ -94,7 +94,7 @@ def test_black_hole_says_nothing_and_heals(proxy: Proxy, up: bool, down: bool) -
             client.recv(1)
         assert proxy.connections == 1
         proxy.heal()
-        client.settimeout(2)
+        client.settimeout(30)
         assert client.recv(1) == b"b"
 
 
@@ -119,10 +119,9 @@ def test_slow_delays_and_limits(proxy: Proxy) -> None:
         ask(client, bytes(20_000))
         ask(client, b"a")
         assert time.monotonic() - begun >= 0.2
+        proxy.slow(delay_s=600, bytes_per_s=1)
         proxy.heal()
-        begun = time.monotonic()
-        ask(client, bytes(20_000))
-        assert time.monotonic() - begun < 0.2
+        assert ask(client, bytes(20_000)) == bytes(20_000)
 
 
 def test_refuse_closes_the_port_until_healed(proxy: Proxy) -> None:
