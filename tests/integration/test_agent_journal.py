@@ -113,7 +113,7 @@ def check_journal(boots: list[Boot], segments: list[Segment]) -> None:
         else:
             assert rows == sure
         assert segment.status == ("open" if boot.killed_at else "unsigned")
-        note = f"segment {number} was not closed: what came last may be missing"
+        note = f"segment {number} was not closed: its last events may be missing"
         assert segment.header.note == (note if number else "")
         assert segment.header.prev == (segments[number - 1].end if number else b"")
         assert len(columns_of(segment, LOST)) == (number == 0)

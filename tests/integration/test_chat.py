@@ -20,10 +20,10 @@ def test_rooms_subjects_permissions_presence_and_roaming(start_example: Callable
     ada.type("\x1b[2J", r"\[garden\] ada: \N{REPLACEMENT CHARACTER}\[2J")
     ada.type("/topic beans", r"\[garden\] \* ada set the subject: beans")
     ada.type("/join vault", "you may not enter vault: no right to receive")
-    ada.type("/grant vault", r"\$ mss-station topics grant s1 vault receive ada", "who may receive on vault: ada")
+    ada.type("/grant vault", r"\$ mss-station topics grant s1 vault receive ada", "may receive on vault: ada")
     ada.type("/join vault", "you are in vault", "the subject is: where the gold is")
     ada.type("/move s3", "you are attached at s3")
-    ada.type("/revoke vault", "who may send on vault: bob, eve", "you have left vault: the permission was revoked")
+    ada.type("/revoke vault", "may send on vault: bob, eve", "you have left vault: the permission was revoked")
 
     cleo = start_example("chat", "--as", "cleo", "--join", home)
     ada.wait_for(r"\[lobby\] \* cleo joined")

@@ -15,7 +15,7 @@ from roamcast.mss_station.system import control
 from tests.support.forking import run_forked
 from tests.support.harness import Bench, until
 
-REFUSAL = "the key of this side was withdrawn, or is not known at that station yet"
+REFUSAL = "this side's key was revoked, or the station does not know it yet"
 
 
 def knows(station: Station, host: str) -> bool:
@@ -57,7 +57,7 @@ def test_a_station_that_dies_at_the_commit_leaves_the_host_its_key(
     station.wait_ready()
     command = ("hosts", "enrol", station.directory, "ann", "--out", bench.home / "ann.toml")
     done = run_forked("mss-station", *command)
-    assert done.returncode == 3 and "it is not known whether host ann is enrolled" in done.stderr, done
+    assert done.returncode == 3 and "host ann may or may not be enrolled" in done.stderr, done
     assert station.wait_end() == -9
     assert knows(station, "ann") == enrolled
     if enrolled:

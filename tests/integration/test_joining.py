@@ -67,7 +67,7 @@ def test_a_sponsor_that_dies_during_a_join_resumes_it(
     assert sponsor.wait_end() == -9, f"{point}:{commit} was not reached:\n{sponsor.output()}"
     sponsor.start()
     assert third.has_joined(TIMEOUT_S), third.output()
-    assert "slot 3 of group" in third.output()
+    assert "in slot 3; start it" in third.output()
     third.start()
     until(third.serves, "s3 serves hosts")
     bench.hosts(PLACES)

@@ -209,7 +209,7 @@ def test_declaring_a_running_station_lost_requires_force(make_bench: Callable[..
     first = bench.station("s1").directory
     until(lambda: all(link["linked"] for link in bench.station("s1").status()["links"]), "s1 is linked to its peers")
     done = run_forked("mss-station", "stations", "retire", first, "s3", "--lost")
-    assert done.returncode == 2 and "it lives" in done.stderr
+    assert done.returncode == 2 and "is still running and linked" in done.stderr
     assert seen(bench, "s1", "s3")["state"] == "active"
     bench.load(["a", "c"], rate=20)
     bench.run_for(0.5)

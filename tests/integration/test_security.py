@@ -261,8 +261,8 @@ def test_the_id_of_a_former_connection_is_no_proof(make_bench: Callable[..., Ben
     a, b = (read_credential(bench.cluster.credentials[name]) for name in "ab")
     context = new_context()
 
-    def hello(link: zmq.Socket[bytes], e: int, last_epoch: int) -> DownFrame:
-        link.send(encode_up(Hello((1, 0), "b", 7, False, e, 1, last_epoch, -1 if last_epoch else 0, 1, 5)))
+    def hello(link: zmq.Socket[bytes], epoch: int, last_epoch: int) -> DownFrame:
+        link.send(encode_up(Hello((1, 0), "b", 7, False, epoch, 1, last_epoch, -1 if last_epoch else 0, 1, 5)))
         return decode_down(link.recv())
 
     first = dealer(context, b, station.hosts)

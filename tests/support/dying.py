@@ -24,8 +24,8 @@ def die_at(stage: str) -> None:
     """Replace the function that follows `stage` by one that kills the process."""
     owner, function = {
         "keys": (join_files, join_files._generation),
-        "generation": (join, join._Asking),
-        "asked": (join._Asking, join._Asking._hear),
+        "generation": (join, join._JoinClient),
+        "asked": (join._JoinClient, join._JoinClient._receive_answer),
         "answered": (join, join.complete),
         "store": (init, init._put),
         "filled": (join_files, join_files.write_station),

@@ -93,8 +93,8 @@ def run_forked(program: str, *arguments: object) -> subprocess.CompletedProcess[
 
 def wait_for_directory_indefinitely() -> None:
     """Make ``mss-station run`` wait for a locked directory for longer than any test, in place of a few seconds."""
-    assert station_cli.IN_USE_S >= 2
-    station_cli.IN_USE_S = 600
+    assert station_cli.run.LOCK_WAIT_S >= 2
+    station_cli.run.LOCK_WAIT_S = 600
 
 
 def _open_stream(stream: int | IO[Any], mode: str, text: bool) -> tuple[IO[Any] | None, Connection]:

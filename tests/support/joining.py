@@ -58,7 +58,7 @@ class JoiningStation:
                 who,
                 fill=partial(fill, self.path, wall=wall),
                 wall=wall,
-                tell=self.told.append,
+                progress=self.told.append,
                 timeout_s=TIMEOUT_S,
             )
         except Error as error:
