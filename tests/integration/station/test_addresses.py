@@ -20,7 +20,7 @@ from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.errors import CannotBind
 from tests.support.harness import until
-from tests.support.newcomers import invite
+from tests.support.joining import invite
 
 pytestmark = pytest.mark.usefixtures("dns")
 MakeGroup = Callable[[int], Any]

@@ -20,7 +20,7 @@ from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
 from roamcast.transport.segment.reader import read_segment
-from tests.support.newcomers import MINUTE_US, JoiningStation, invite
+from tests.support.joining import MINUTE_US, JoiningStation, invite
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]

@@ -204,7 +204,7 @@ def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
 
 
 def test_a_newcomer_gets_mail_and_sends_some(make_group: MakeGroup, until: Until) -> None:
-    from tests.support.newcomers import JoiningStation, invite
+    from tests.support.joining import JoiningStation, invite
 
     group = make_group(1)
     a = group.start("s1").station

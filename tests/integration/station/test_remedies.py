@@ -13,7 +13,7 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import StoreError
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
-from tests.support.newcomers import MINUTE_US, JoiningStation, invite
+from tests.support.joining import MINUTE_US, JoiningStation, invite
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]
