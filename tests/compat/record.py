@@ -1,4 +1,4 @@
-"""Write ``recorded/`` by running released code from the git history: ``python tests/compat/record.py [PART ...]``.
+"""Write ``recorded/`` by running released code from the git history: ``python -m tests.compat.record [PART ...]``.
 
 Keys and ports are random, so each recording differs. Record again only to cover more, never to make a test pass.
 """

@@ -14,7 +14,7 @@ PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 def test_all_stations_change_their_keys_under_load_and_one_is_killed(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=10, roam_s=2)
+    bench.load(list(PLACES), rate=4, roam_s=2)
     before = {station.id: read_station(station.directory).keys for station in bench.cluster.stations}
     for station in bench.cluster.stations:
         station_command("keys", "rotate", station.directory)

@@ -25,12 +25,12 @@ def test_cut_again_and_again(make_bench: Callable[..., Bench], kind: str) -> Non
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=15)
 
-    def cut() -> None:
-        if bench.rng.random() < 0.1:
-            bench.rng.choice(proxies(bench, kind)).cut()
+    def connected() -> list[Proxy]:
+        return [proxy for proxy in proxies(bench, kind) if proxy.connections]
 
-    bench.run_for(3, cut)
-    until(lambda: cut() or sum(proxy.cuts for proxy in proxies(bench, kind)) > 3, "enough links were cut")
+    while sum(proxy.cuts for proxy in proxies(bench, kind)) < 12:
+        bench.run_for(bench.rng.uniform(0, 0.4))
+        bench.rng.choice(until(connected, "a link is connected")).cut()
     bench.settle()
 
 

@@ -57,7 +57,7 @@ def test_entries_and_acknowledgements_are_published(make_bench: Callable[..., Be
     bench.hosts(PLACES)
     bench.load(list(PLACES), rate=8)
     assert directions(one) == {"s2": (False, False), "s3": (False, False)}
-    bench.prepend_to_config("publish-peers", "1")
+    bench.configure("publish-peers", "1")
     expected = {"s2": (True, False), "s3": (True, True)}
     until(lambda: directions(one) == expected, "s1 publishes, and receives what s3 publishes")
     until(

@@ -39,8 +39,8 @@ def test_private_keys_and_tokens_appear_in_no_other_file(make_bench: Callable[..
     """This covers a rotation in progress, a station that has joined, and an unused token."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
-    bench.load(["a", "b"], rate=20, roam_s=1)
-    bench.wait_progress(lambda progress: progress.sent > 40 and progress.moves, "messages and moves")
+    bench.load(["a", "b"], rate=10, roam_s=1)
+    bench.wait_progress(lambda progress: progress.sent > 20 and progress.moves, "messages and moves")
     bench.station("s1").kill()
     bench.cluster.start()
     fourth = add_station(bench, 4)

@@ -79,7 +79,7 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
         status = shown(worker, "a", words)
         assert status["state"] != "open"
         worker.ask("close", "a")
-    for name, fault, words in (("silent", "swallow", "no handshake"), ("down", "refuse", "unreachable")):
+    for name, fault, words in (("silent", "blackhole", "no handshake"), ("down", "refuse", "unreachable")):
         proxy = bench.host_proxy("a", "s1")
         getattr(proxy, fault)()
         worker.open("a", altered(bench, "a", name, {}))
