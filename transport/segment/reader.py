@@ -138,4 +138,3 @@ def _signature_status(segment: Segment, trailer: SegmentTrailer, verify: Verify 
     message = signed_message(header, trailer.events, trailer.end, trailer.closed)
     whole = len(trailer.signature) == SIGNATURE_BYTES
     return CLOSED if whole and verify(header.key, message, trailer.signature) else FORGED
-from roamcast.transport.segment.contents import *  # noqa

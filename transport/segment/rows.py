@@ -177,4 +177,3 @@ def _columns(layout: Layout, events: Sequence[Packed]) -> dict[str, Any]:
             column = pack_array(LENGTH_CODE, unpack_array(column))
         result[key] = column
     return result
-from roamcast.transport.segment.tail import *  # noqa

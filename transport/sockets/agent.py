@@ -44,5 +44,3 @@ def connect_host(
         socket.close()
         raise
     return socket, monitor
-from roamcast.transport.sockets.common import *  # noqa
-from roamcast.transport.sockets.monitor import *  # noqa

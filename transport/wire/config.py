@@ -88,4 +88,3 @@ LAN_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
 def signed_bytes(group_name: str, entry: Entry) -> bytes:
     """Return the bytes that an entry's author signs: the group's name, and the entry without signature and holders."""
     return dumps([DOMAIN, group_name, entry.key, entry.version, entry.value, entry.after])
-from roamcast.transport.wire.config_value import *  # noqa

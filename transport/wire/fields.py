@@ -202,4 +202,3 @@ LIVE_PAST = _past(array(group(NATURAL, SLOT), limits.LIVE_ENTRIES_MAX), NATURAL)
 LIVE_TAGS = ascending(group(COUNTER, LIVE_PAST), limits.ROWS_MAX, lambda tag: int(tag[0]))
 EXT = Field(_read_ext, _plain_ext)
 SPOOL_ITEM = Field(_read_spool_item, _plain_spool_item)
-from roamcast.transport.wire.deltas import *  # noqa

@@ -208,4 +208,3 @@ GROUP_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
         _DURABLE_VIEW,
     ),
 )
-from roamcast.transport.wire.join import *  # noqa
