@@ -1,4 +1,7 @@
-"""The agent of Roamcast: causally ordered broadcast, mail and topics for a program on a mobile host."""
+"""The client library for mobile hosts: broadcasts, direct messages and topics, exactly once and in causal order.
+
+Start with `Agent`, or `AsyncAgent` for asyncio. The package depends only on pyzmq and cbor2.
+"""
 
 from typing import TYPE_CHECKING, Any
 
@@ -47,6 +50,6 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name != "AsyncAgent":
         raise AttributeError(name)
-    from roamcast.mh_agent.async_agent import AsyncAgent  # when it is asked for: asyncio takes longer than all the rest
+    from roamcast.mh_agent.async_agent import AsyncAgent  # lazily: importing asyncio takes longer than all the rest
 
     return AsyncAgent

@@ -1,4 +1,4 @@
-"""Track which reader holds which event, and how far the stream may be acknowledged.
+"""Track the events that each reader holds, and how far the stream may be acknowledged.
 
 The protocol's acknowledgement is cumulative, but readers finish their events in any order. The stream is acknowledged
 up to the newest finished event, and unfinished ones before it are parked in the agent's state. The events of a reader
@@ -45,7 +45,7 @@ class Request:
 @dataclass(slots=True, order=True)
 class _Entry:
     token: int
-    given: Delivered | Notice = field(compare=False)
+    content: Delivered | Notice = field(compare=False)
     reader: Reader | None = None
     exception: BaseException | None = None
     delivery: int = 0
@@ -80,13 +80,13 @@ class Acknowledgements:
         self._blocked_since: int | None = None
         self._warned = False
 
-    def deliver(self, given: Delivered | Notice, request: Request) -> None:
+    def deliver(self, content: Delivered | Notice, request: Request) -> None:
         """Record that `request` returns this event."""
-        if given.token > 0 and given.token not in self._unfinished:  # neither restored nor delivered before
-            self._tokens.append(given.token)
+        if content.token > 0 and content.token not in self._unfinished:  # neither restored nor delivered before
+            self._tokens.append(content.token)
         self.deliveries += 1
-        entry = _Entry(given.token, given, request.reader, request.exception, self.deliveries)
-        self._unfinished[given.token] = entry
+        entry = _Entry(content.token, content, request.reader, request.exception, self.deliveries)
+        self._unfinished[content.token] = entry
         self._held.setdefault(request.reader, deque()).append(entry)
 
     def put_back(self, token: int) -> None:
@@ -103,7 +103,7 @@ class Acknowledgements:
         while self._abandoned:
             entry = heapq.heappop(self._abandoned)
             if entry.token in self._unfinished:
-                return entry.given
+                return entry.content
         return None
 
     def collect(self, successor: Reader) -> bool:
@@ -153,7 +153,7 @@ class Acknowledgements:
         token = None
         while self._tokens and self._tokens[0] <= self._newest_finished:
             overtaken = self._unfinished.get(self._tokens[0])
-            if overtaken is not None and not parking.park(overtaken.given):
+            if overtaken is not None and not parking.park(overtaken.content):
                 self._blocked_since = self._blocked_since or clock.now()
                 break
             token = self._tokens.popleft()

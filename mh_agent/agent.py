@@ -1,4 +1,4 @@
-"""The agent's interface for synchronous code. docs/applications/agent.md is its manual."""
+"""The agent's interface for synchronous code. See docs/applications/messaging.md."""
 
 from __future__ import annotations
 
@@ -41,35 +41,50 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import CredentialSource, load_credential
 
 LIVE_TODO_MAX: Final = 64
-"""Live frames that may wait for the thread."""
+"""Live frames that may wait for the network thread. Further ones are dropped as congested."""
 POLL_S: Final = 0.05
 HANDLER_GRACE_S: Final = 1.0
-"""How long `close` waits for other readers to finish their events."""
+"""The time that `close` waits for other readers to finish their events."""
 INTERRUPTED_CLOSE_S: Final = 1.0
-"""How long queued messages get to leave after Ctrl-C."""
+"""The time that `close` waits for queued messages after Ctrl-C."""
 LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
 DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
 DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them"
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("roamcast.mh_agent.agent")
 _open_agents: set[Agent] = set()
 
 
 class Agent(Driver):
-    """One mobile host: a thread-safe context manager, and an iterator of events that ends on `leave` or `close`.
+    """The connection of one mobile host to its group of stations.
+
+    An agent queues outgoing messages on disk, reconnects by itself in a background thread, and delivers incoming events
+    in causal order. Creating one does not wait for the network. All methods are thread-safe.
+
+    As a context manager it calls `close` on exit. Iterating over it yields events until it is closed or the host has
+    left.
 
     Args:
-        file: the credential that `mss-station hosts enrol` wrote: its path, or its content (then give `state` too).
-        state: a path or a StateStore. None makes an ephemeral member, which is removed a minute after its link ends.
-        acknowledge: "auto" acknowledges an event when the thread that received it asks for the next one, or closes
-            the agent without an exception. "manual" leaves that to `event.ack()`.
-        on_status: called with `status` when that changes, in a thread of its own. It may call the agent.
-        settings: limits and timers.
-        journal: a folder for the witness journal, see docs/reference/delivery-log.md.
-        ping_idle: seconds between pings on an idle connection, from 1 to 86,400. Overrides `settings`.
+        file: The credential that `mss-station hosts enrol` wrote: its path, or its content (which requires `state`).
+        state: The path of the state file, or a `StateStore`. The default is the credential's path with the suffix
+            `.state`. None keeps no state: the host is ephemeral, and is removed a minute after its connection ends.
+        acknowledge: `"auto"` acknowledges an event when the thread that received it asks for the next one, or closes
+            the agent without an exception. `"manual"` leaves that to `event.ack()`.
+        on_status: Called with `status` when that changes, in a thread of its own. It may call the agent.
+        settings: Limits and timers.
+        journal: A folder in which to record sent and received messages for the audit.
+        ping_idle: Seconds between pings on an idle connection, from 1 to 86,400. Overrides `settings`.
+
+    Attributes:
+        name (str): The host's name.
+        watchers (list[Callable[[], None]]): Functions that are called, under the agent's lock, whenever something may
+            have changed. They must not block. Most programs use `on_status` instead.
 
     Raises:
-        KeyFileError, StateError, OSError: the credential or the state cannot be used.
-        TypeError, ValueError: an argument is invalid.
+        KeyFileError: The credential is missing, invalid, or accessible to other users.
+        StateError: The state is damaged, or in use by another agent.
+        OSError: The state file or the journal folder cannot be opened.
+        TypeError: An argument has the wrong type.
+        ValueError: `acknowledge` or `ping_idle` is invalid.
     """
 
     def __init__(
@@ -126,54 +141,112 @@ class Agent(Driver):
     def broadcast(
         self, body: Body, topic: str | None = None, retain: bool = False, deadline: float | None = None
     ) -> Receipt:
-        """Send to every host, or to the subscribers of a topic. The message is in the state when this returns.
+        """Send a message to every host, or to the subscribers of a topic.
+
+        A durable message is synced to the agent's state before this returns, and is sent once a station is reachable.
+        If the call raises, the message is not sent.
 
         Args:
-            body: bytes, or text to send as UTF-8.
-            retain: keep it as the topic's last value, which later subscribers receive. An empty body clears that.
-            deadline: send a live message: now or not at all, in the same order as the others. It is delivered within
-                this many seconds of reaching the station (at most 86,400, and at most `live-delta`), or never.
+            body: Bytes, or text to send as UTF-8. The limit is 256 KiB, or the group's `message-bytes-max` if that is
+                lower; for a live message it is 64 KiB.
+            topic: The topic to publish on. None sends to every host, including this one.
+            retain: Keep the message as the topic's retained message, which later subscribers receive. An empty body
+                clears it. Requires `topic`, and excludes `deadline`.
+            deadline: Seconds, up to 86,400. Makes this a live message, which is sent now or dropped. It is delivered
+                within this time of reaching the station (and within the group's `live-delta`), or never.
+
+        Returns:
+            A receipt, which the agent updates as it learns the outcome.
 
         Raises:
-            OutboxFull, MessageTooLarge, BadAddressee, StateWriteError, AgentEnded, AgentClosed, TypeError, ValueError:
-                the message is not sent.
+            OutboxFull: Too many messages are waiting for a station.
+            MessageTooLarge: The body exceeds the limit.
+            BadAddressee: The topic's name is invalid, or `retain` was delivery without a topic.
+            StateWriteError: The state could not be written.
+            AgentEnded: The host's membership has ended.
+            AgentClosed: The agent is closed.
+            TypeError: An argument has the wrong type.
+            ValueError: `deadline` is out of range, or was combined with `retain`.
         """
         kind = Kind.RETAINED if retain else Kind.BROADCAST if topic is None else Kind.TOPIC
         return self._submit(body, topic, kind, deadline)
 
     def send(self, host: str, body: Body, deadline: float | None = None) -> Receipt:
-        """Send to one host, in one order with all broadcasts. See `broadcast`."""
+        """Send a direct message to one host, in the same causal order as broadcasts.
+
+        Args:
+            host: The recipient's name. If there is no such host, the receipt becomes `refused`.
+            body: As for `broadcast`.
+            deadline: Seconds. Makes this a live message, as for `broadcast`.
+
+        Returns:
+            A receipt, which the agent updates as it learns the outcome.
+
+        Raises:
+            BadAddressee: `host` is not 1 to 64 bytes long.
+            Error: As for `broadcast`.
+        """
         return self._submit(body, host, Kind.MAIL, deadline)
 
     def subscribe(self, topic: str) -> Receipt:
-        """Subscribe to `topic`, also across restarts. Queued like a message; raises as `broadcast`.
+        """Subscribe to `topic`. The subscription lasts across moves and restarts.
 
-        A Subscription event marks where its messages begin. The last value follows it, also on a repeated call.
+        The request is queued like a message. A `Subscription` event marks the point from which the topic's messages are
+        delivered, or reports a refusal. The topic's retained message follows it, also when the call is repeated.
+
+        Args:
+            topic: The topic's name, or `Presence.topic(host)`.
+
+        Returns:
+            The receipt of the request.
+
+        Raises:
+            BadAddressee: The topic's name is invalid.
+            Error: As for `broadcast`.
         """
         return self._submit(b"", topic, Kind.SUB)
 
     def unsubscribe(self, topic: str) -> Receipt:
-        """Cancel the subscription to `topic`. Queued like a message; raises as `broadcast`."""
+        """Cancel the subscription to `topic`.
+
+        The request is queued like a message. The topic's messages are delivered up to the `Subscription` event that
+        confirms it.
+
+        Args:
+            topic: The topic's name.
+
+        Returns:
+            The receipt of the request.
+
+        Raises:
+            BadAddressee: The topic's name is invalid.
+            Error: As for `broadcast`.
+        """
         return self._submit(b"", topic, Kind.UNSUB)
 
     def flush(self, timeout: float | None = None) -> bool:
-        """Wait until no message queued before this call is pending, including those of earlier runs.
+        """Wait until a station has answered every message queued before this call, including those of earlier runs.
 
-        Returns False after `timeout` seconds, or once the agent is closed or its membership has ended.
-        A refused message is not pending: check its receipt.
+        A refusal counts as an answer: check the message's receipt.
+
+        Args:
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            False if messages are still pending after `timeout`, or when the agent is closed or its membership ends.
         """
         return self._wait_for_station(self._flush_condition(), timeout)
 
-    def _submit(self, body: Body, to: str | None, kind: Kind, within: float | None = None) -> Receipt:
+    def _submit(self, body: Body, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
         data = body_bytes(body)
         with self._lock:
-            if within is None:
+            if deadline_s is None:
                 number = self._tick(lambda core: core.submit(data, to, kind), submits=True)
                 self._submitted += 1
                 receipt = Receipt(self._wait_for_station, number)
             else:
-                room = sum(isinstance(one, do.SendLive) for one in self._todo) < LIVE_TODO_MAX
-                live = self._tick(lambda core: core.send_live(data, deadline_of(within), to, kind, room))
+                room = sum(isinstance(effect, do.SendLive) for effect in self._todo) < LIVE_TODO_MAX
+                live = self._tick(lambda core: core.send_live(data, deadline_of(deadline_s), to, kind, room))
                 receipt = Receipt(self._wait_for_station, live.number, live.state, live.reason)
             self._receipts[receipt.number] = receipt
         return receipt
@@ -192,7 +265,18 @@ class Agent(Driver):
     # ---- receiving ----
 
     def receive(self, timeout: float | None = None) -> Event | None:
-        """Return the next event, or None after `timeout` seconds. Raises AgentEnded, AgentClosed."""
+        """Return the next event. In auto mode this acknowledges the caller's previous event.
+
+        Args:
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            The event, or None if none arrived within `timeout`.
+
+        Raises:
+            AgentEnded: The host's membership has ended, and all its events have been delivered.
+            AgentClosed: The agent is closed.
+        """
         end = None if timeout is None else time.monotonic() + timeout
         request = self._request()
         with self._lock:
@@ -204,9 +288,15 @@ class Agent(Driver):
             return event
 
     def drain(self, timeout: float = 30.0) -> Drain:
-        """Attach, yield all waiting events, send all queued messages, and suspend; for a wake-up by push.
+        """Attach, yield all waiting events, send all queued messages, and suspend. Use it after a push notification.
 
-        The iteration also ends after `timeout` seconds. The result's `complete` attribute is then False.
+        Leaving the loop early leaves the agent attached.
+
+        Args:
+            timeout: Seconds after which the iteration ends and the agent suspends, even if it has not finished.
+
+        Returns:
+            An iterator of events. Its `complete` attribute is True once it has ended without a timeout.
         """
         return Drain(self._drain(timeout))
 
@@ -229,33 +319,33 @@ class Agent(Driver):
                 held = status["state"] == "open" and status["unacknowledged"] > status["in_hand"]
                 problem = status["problem"] or (DRAIN_UNACKNOWLEDGED if held else DRAIN_UNFINISHED)
                 _log.warning("%s: drain timed out: %s", self.name, problem)
-        self._rest(AgentCore.detach)
+        self._disconnect(AgentCore.detach)
         return complete
 
     def _request(self) -> Request:
         return Request(current_reader(), sys.exception(), self._acks.deliveries)
 
     def _poll(self, request: Request) -> Event | None:
-        given = self._tick(lambda _: self._take(request))
-        if given is None:
+        delivery = self._tick(lambda _: self._take(request))
+        if delivery is None:
             if self._closing:
                 raise AgentClosed("the agent is closed")
             return None
-        if isinstance(given, do.Ended):
-            self._end_code = given.code
-            raise AgentEnded(f"{given.code}: {given.text}")
-        if isinstance(given, do.LiveDelivered):  # its token is that of an earlier event, perhaps another reader's
-            return event_of(given, lambda _: self._acknowledge(self._acks.finish_before, request))
-        return event_of(given, functools.partial(self._acknowledge, self._acks.finish_through))
+        if isinstance(delivery, do.Ended):
+            self._end_code = delivery.code
+            raise AgentEnded(f"{delivery.code}: {delivery.text}")
+        if isinstance(delivery, do.LiveDelivered):  # its token is that of an earlier event, perhaps another reader's
+            return event_of(delivery, lambda _: self._acknowledge(self._acks.finish_before, request))
+        return event_of(delivery, functools.partial(self._acknowledge, self._acks.finish_through))
 
     def _take(self, request: Request) -> do.Given | None:
         self._finish_previous(request)
         if self._closing:
             return None
-        given = self._acks.next_abandoned() or self._core.parking.take() or self._core.take()
-        if given is not None and not isinstance(given, (do.Ended, do.LiveDelivered)):
-            self._acks.deliver(given, request)
-        return given
+        delivery = self._acks.next_abandoned() or self._core.parking.take() or self._core.take()
+        if delivery is not None and not isinstance(delivery, (do.Ended, do.LiveDelivered)):
+            self._acks.deliver(delivery, request)
+        return delivery
 
     def _put_back(self, event: Event) -> None:
         """Deliver `event` again, unless it is live and might miss its deadline."""
@@ -284,23 +374,51 @@ class Agent(Driver):
     # ---- the link ----
 
     def move(self, station: str) -> None:
-        """Attach at this station first, one of `status["stations"]`. Raises LocalProtocolError for another one."""
+        """Move to another station. This returns at once; if the station is unreachable, the agent tries the others.
+
+        Args:
+            station: One of `status["stations"]`.
+
+        Raises:
+            LocalProtocolError: The station is unknown.
+            AgentClosed: The agent is closed.
+        """
         self._tick(lambda core: core.move(station))
 
     def suspend(self) -> None:
-        """Close all network sockets until `resume`. Messages sent meanwhile are queued."""
-        self._rest(AgentCore.suspend)
+        """Close all network sockets until `resume`. Messages sent meanwhile are queued.
+
+        Raises:
+            AgentClosed: The agent is closed.
+        """
+        self._disconnect(AgentCore.suspend)
 
     def resume(self) -> None:
-        """Attach again after `suspend` or `drain`."""
+        """Attach again after `suspend` or `drain`. This does not wait for the connection.
+
+        Raises:
+            AgentClosed: The agent is closed.
+        """
         self._tick(AgentCore.resume)
 
     def network_changed(self) -> None:
-        """Reconnect now. Call this when the device changes network."""
+        """Reconnect now. Call this when the device changes network.
+
+        Raises:
+            AgentClosed: The agent is closed.
+        """
         self._tick(AgentCore.network_changed)
 
     def leave(self, timeout: float = 30.0) -> None:
-        """End the membership. Raises TimeoutError if no station confirms in time; the agent keeps asking."""
+        """End the host's membership permanently. Iteration over the agent then ends.
+
+        Args:
+            timeout: Seconds to wait for a station's confirmation.
+
+        Raises:
+            TimeoutError: No station confirmed in time. The agent keeps asking while it is open.
+            AgentClosed: The agent is closed.
+        """
         self._begin_leave()
         if not self.wait_for(self._has_ended, timeout):
             raise TimeoutError(LEAVE_UNCONFIRMED)
@@ -309,24 +427,51 @@ class Agent(Driver):
         self._tick(AgentCore.leave)
         self.resume()
 
-    def _rest(self, call: Callable[[AgentCore], None]) -> None:
+    def _disconnect(self, call: Callable[[AgentCore], None]) -> None:
+        """Run a call that disconnects, and wait until the network thread has closed the sockets."""
         self._tick(call)
-        self.wait_for(lambda: self._reached == self._asked)
+        self.wait_for(lambda: self._switches_done == self._switches_requested)
 
     # ---- status ----
 
     @property
     def ended_well(self) -> bool:
-        """Whether the stream of events ends because the host has left or the agent was closed."""
+        """Whether the stream of events ends normally (`leave` or `close`), rather than by a failure or revocation."""
         return self._failure is None and self._end_code in ("", "left")
 
     @property
     def status(self) -> dict[str, Any]:
-        """state (off, paused, attaching, open, ended), station, stations, waiting, problem, outbox, and more."""
+        """A snapshot of the connection and the queues. Reading it raises `AgentClosed` after `close`.
+
+        | Key | Value |
+        |--|--|
+        | `name` | The host's name. |
+        | `state` | `off` (suspended), `attaching`, `paused` (between attempts), `open` or `ended`. |
+        | `station`, `stations` | The id of the current station or None; the ids of all known stations. |
+        | `problem` | The reason why the last attempt failed or the session is stalled, or None. |
+        | `waiting` | `reason`, `station` and `since` (Unix microseconds) while a station asks to wait, or None. |
+        | `outbox` | Messages that no station has stored yet. |
+        | `in_hand` | Events that have arrived and have not been read. |
+        | `unacknowledged` | Events that have arrived and are neither acknowledged nor parked. |
+        | `parked` | Unfinished events that are saved in the agent's state. |
+        | `live` | Counters of live messages. |
+        | `round_trip` | The measured round trip in seconds, or None without a session. |
+        | `ping_idle` | The current idle ping interval in seconds. |
+        | `epoch`, `incarnation` | The number of the latest attempt to attach; the identity of the state, in hex. |
+        | `journal` | With a journal: its last write error (`problem`) and the count of `unwritten` events. |
+        """
         return self._tick(lambda _: self._status())
 
     def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Wait until `condition` holds, `timeout` seconds pass or the agent closes. Return whether it holds."""
+        """Wait until `condition` is true, the timeout passes or the agent closes.
+
+        Args:
+            condition: A function of the agent's status or receipts. It runs under the agent's lock and must not block.
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            The last result of `condition`.
+        """
         with self._lock:
             self._changed.wait_for(lambda: condition() or self._stopped, _finite(timeout))
             return condition()
@@ -342,13 +487,17 @@ class Agent(Driver):
     # ---- closing ----
 
     def close(self, timeout: float | None = None) -> None:
-        """Give queued messages time to leave, detach and release the state. The membership stays.
+        """Wait for queued messages to be sent, detach and release the state. The host stays a member.
 
         In auto mode this acknowledges the caller's last event, unless an exception or a signal is being handled.
+        Messages that are still queued are sent by the next run. Closing twice does nothing.
 
         Args:
-            timeout: seconds to wait for queued messages. By default the wait lasts while the link makes progress,
+            timeout: Seconds to wait for queued messages. By default the wait lasts while the link makes progress,
                 30 s at most, and ends at once if every station refuses the connection.
+
+        Raises:
+            StateWriteError: The final acknowledgements could not be saved. The agent is closed nevertheless.
         """
         if self._pid != os.getpid():
             return
@@ -406,7 +555,7 @@ def _finite(timeout: float | None) -> float | None:
 
 @atexit.register
 def _flush_at_exit() -> None:
-    """Give the messages of agents that were not closed time to leave. They stay open for other exit handlers."""
+    """Wait for the queued messages of agents that were not closed. The agents stay open for other exit handlers."""
     started = clock.now()
     for agent in list(_open_agents):
         if agent._pid == os.getpid() and not agent._closed:

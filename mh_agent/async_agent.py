@@ -56,10 +56,13 @@ class NotOpen(AgentClosed, AttributeError):
 
 
 class AsyncAgent:
-    """Agent for asyncio: `async with AsyncAgent(...) as agent`, `async for event in agent`, `await agent.send(...)`.
+    """The asyncio counterpart of `Agent`, with the same arguments.
 
-    It takes the arguments of Agent. Calls take effect in the order in which they start, and each task is one reader.
-    A plain `on_status` runs in a thread of the agent; a coroutine function runs in the event loop.
+    Open it with `async with AsyncAgent(...) as agent`, and read events with `async for event in agent`. Calls take
+    effect in the order in which they start, and each task is one reader. Disk writes run outside the event loop.
+
+    A plain `on_status` function runs in a thread of the agent; a coroutine function runs in the event loop. Errors of
+    the credential or the state are raised on entering the `async with` block.
     """
 
     def __init__(
@@ -88,7 +91,7 @@ class AsyncAgent:
 
     async def __aenter__(self) -> Self:
         self._loop = asyncio.get_running_loop()
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._polling = asyncio.Lock()
         self._receiving = asyncio.Lock()
         self._deliveries = 0
@@ -129,51 +132,59 @@ class AsyncAgent:
 
     @property
     def status(self) -> dict[str, Any]:
-        """See Agent.status. It reflects every call that has returned."""
+        """The same as `Agent.status`. It reflects every call that has returned."""
         self.agent._require_open()
         return dict(self._snapshot)
 
     @property
     def ended_well(self) -> bool:
-        """See Agent.ended_well."""
+        """The same as `Agent.ended_well`."""
         return self.agent.ended_well
 
     @property
     def watchers(self) -> list[Callable[[], None]]:
-        """See Agent.watchers. They are called outside the event loop."""
+        """The same as `Agent.watchers`. They are called outside the event loop."""
         return self.agent.watchers
 
     async def broadcast(
         self, body: Body, topic: str | None = None, retain: bool = False, deadline: float | None = None
     ) -> Receipt:
-        """See Agent.broadcast. If the call is cancelled, the message may still be sent."""
+        """Send a message to every host or to a topic, like `Agent.broadcast`. A cancelled call may still send it."""
         return await self._call(self.agent.broadcast, body_bytes(body), topic, retain, deadline)
 
     async def send(self, host: str, body: Body, deadline: float | None = None) -> Receipt:
-        """See Agent.send. If the call is cancelled, the message may still be sent."""
+        """Send a direct message to one host, like `Agent.send`. A cancelled call may still send it."""
         return await self._call(self.agent.send, host, body_bytes(body), deadline)
 
     async def subscribe(self, topic: str) -> Receipt:
-        """See Agent.subscribe."""
+        """Subscribe to `topic`, like `Agent.subscribe`."""
         return await self._call(self.agent.subscribe, topic)
 
     async def unsubscribe(self, topic: str) -> Receipt:
-        """See Agent.unsubscribe."""
+        """Cancel the subscription to `topic`, like `Agent.unsubscribe`."""
         return await self._call(self.agent.unsubscribe, topic)
 
     async def flush(self, timeout: float | None = None) -> bool:
-        """See Agent.flush."""
+        """Wait up to `timeout` seconds until no earlier message is pending, like `Agent.flush`."""
         flushed = await self._call(self.agent._flush_condition)
         await self._until(lambda: self._call(lambda: flushed() or self.agent._has_ended()), timeout)
         return await self._call(flushed)
 
     async def wait(self, receipt: Receipt, timeout: float | None = None) -> str:
-        """Like `receipt.wait(timeout)`, without blocking the event loop."""
+        """Wait until a receipt is no longer pending. Unlike `Receipt.wait`, this does not block the event loop.
+
+        Args:
+            receipt: A receipt from this agent.
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            The receipt's state, which is still `pending` after a timeout.
+        """
         await self.wait_for(lambda: receipt.state != "pending" or self._snapshot["state"] == "ended", timeout)
         return receipt.state
 
     async def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
-        """See Agent.wait_for. `condition` runs in the event loop."""
+        """Wait up to `timeout` seconds for `condition`, like `Agent.wait_for`. It is evaluated in the event loop."""
 
         async def check() -> bool:
             return condition()
@@ -182,15 +193,23 @@ class AsyncAgent:
 
     @coroutine_method
     def receive(self, timeout: float | None = None) -> Coroutine[Any, Any, Event | None]:
-        """See Agent.receive. Cancelling the call loses no durable event."""
+        """Return the next event, like `Agent.receive`. Cancelling the call loses no durable event."""
         return self._receive(self._request(), timeout)
 
     async def ack(self, event: Event) -> None:
-        """Like `event.ack()`, without blocking the event loop."""
+        """Acknowledge an event and its reader's earlier ones. Unlike `event.ack()`, this does not block the event loop.
+
+        Args:
+            event: An event from this agent.
+
+        Raises:
+            StateWriteError: The state could not be written.
+            AgentClosed: The agent is closed.
+        """
         await self._call(event.ack)
 
     def drain(self, timeout: float = 30.0) -> AsyncDrain:
-        """See Agent.drain; use `async for`."""
+        """Attach, exchange all waiting messages and suspend, like `Agent.drain`. Iterate with `async for`."""
         agent = self.agent
         end: float | None = None
 
@@ -208,30 +227,30 @@ class AsyncAgent:
         return AsyncDrain(lambda: step(self._request()))
 
     async def move(self, station: str) -> None:
-        """See Agent.move."""
+        """Move to another station, like `Agent.move`."""
         await self._call(self.agent.move, station)
 
     async def suspend(self) -> None:
-        """See Agent.suspend."""
+        """Close all network sockets until `resume`, like `Agent.suspend`."""
         await self._call(self.agent.suspend)
 
     async def resume(self) -> None:
-        """See Agent.resume."""
+        """Attach again after `suspend` or `drain`, like `Agent.resume`."""
         await self._call(self.agent.resume)
 
     async def network_changed(self) -> None:
-        """See Agent.network_changed."""
+        """Reconnect now, like `Agent.network_changed`."""
         await self._call(self.agent.network_changed)
 
     async def leave(self, timeout: float = 30.0) -> None:
-        """See Agent.leave."""
+        """End the host's membership permanently, like `Agent.leave`."""
         await self._call(self.agent._begin_leave)
         if not await self.wait_for(lambda: self._snapshot["state"] == "ended", timeout):
             raise TimeoutError(LEAVE_UNCONFIRMED)
 
     @coroutine_method
     def close(self, timeout: float | None = None) -> Coroutine[Any, Any, None]:
-        """See Agent.close. Once started, closing continues even if the call is cancelled."""
+        """Close the agent, like `Agent.close`. Once started, closing continues even if the call is cancelled."""
         return self._close(self._request(), timeout, failed=False)
 
     # ---- in the event loop ----
@@ -304,14 +323,14 @@ class AsyncAgent:
         end = None if timeout is None else time.monotonic() + timeout
         while True:
             stopped = self.agent._stopped
-            news = self._news
+            changed = self._changed
             result = await check()
             left = None if end is None else end - time.monotonic()
             if result or stopped or (left is not None and left <= 0):
                 return result
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(left):
-                    await news.wait()
+                    await changed.wait()
 
     async def _call(self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.wrap_future(self._submit(function, *arguments))
@@ -334,8 +353,8 @@ class AsyncAgent:
             return done
 
     def _announce(self) -> None:
-        self._news.set()
-        self._news = asyncio.Event()
+        self._changed.set()
+        self._changed = asyncio.Event()
 
     def _start_callback(self, call: Awaitable[object]) -> None:
         task = asyncio.ensure_future(call)

@@ -30,7 +30,7 @@ class Connection:
         self.dealer: zmq.Socket[bytes] | None = None
         """The socket whose handshake succeeded."""
         self.failure: str | None = None
-        """Why the connection could not be made, or has ended."""
+        """The reason why the connection could not be made, or has ended."""
         self._lookup = lookup
         self._connect = connect
         self._sockets: list[Monitored] = []
@@ -40,7 +40,7 @@ class Connection:
 
     @property
     def stage(self) -> str:
-        """What the unfinished connection is waiting for, worded as a problem."""
+        """The step that the unfinished connection is waiting for, worded as a problem."""
         if not self._lookup.done:
             return f"name lookup for {self._lookup.host!r} has not finished"
         return next((monitor.reason for _, monitor in self._sockets if monitor.reason != UNREACHABLE), self._error)
@@ -95,7 +95,7 @@ class Connection:
                 self.failure = change  # the socket stays open, because it may still hold received frames
                 return
             else:
-                if change != UNREACHABLE:  # a refused key says more than another address's silence
+                if change != UNREACHABLE:  # a refused key is more informative than another address's silence
                     self._error = change
                 self._close_socket(monitored)
                 return

@@ -9,7 +9,7 @@ from roamcast.mh_agent.events import Event
 
 
 class Drain(Generator[Event, None, None]):
-    """The events of one `Agent.drain`.
+    """The iterator that `Agent.drain` returns.
 
     Attributes:
         complete: True once everything was received and sent; False until then, and after a timeout.
@@ -32,7 +32,7 @@ class Drain(Generator[Event, None, None]):
 
 
 class AsyncDrain(AsyncIterator[Event]):
-    """The events of one `AsyncAgent.drain`. `step` returns the next event, or finally the value of `complete`.
+    """The asynchronous iterator that `AsyncAgent.drain` returns.
 
     Attributes:
         complete: True once everything was received and sent; False until then, and after a timeout.
@@ -41,6 +41,7 @@ class AsyncDrain(AsyncIterator[Event]):
     def __init__(self, step: Callable[[], Awaitable[Event | bool]]) -> None:
         self.complete = False
         self._step = step
+        """Returns the next event, or finally the value of `complete`."""
         self._ended = False
 
     def __anext__(self) -> Awaitable[Event]:

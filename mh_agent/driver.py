@@ -1,4 +1,4 @@
-"""Run an agent's core against the clock, its state and the network.
+"""Run the protocol core against the clock, the durable state and the network.
 
 One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
 returns. Messages are synced at once; acknowledgements are synced before a frame reports them. One background thread
@@ -11,6 +11,7 @@ discards the core's frames until the state has been rewritten. The next session 
 from __future__ import annotations
 
 import contextlib
+import functools
 import logging
 import os
 import random
@@ -70,9 +71,10 @@ class Driver:
         self._running = True
         self._failure: Exception | None = None
         self._todo: list[do.Connect | do.Disconnect | do.SendUp] = []
-        self._asked = 0
+        """Effects that wait for the network thread."""
+        self._switches_requested = 0
         """Connects and disconnects that the core has requested."""
-        self._reached = 0
+        self._switches_done = 0
         """Connects and disconnects that the thread has performed."""
         self._sleep_until = NEVER
         self._repair_at = NEVER
@@ -106,9 +108,9 @@ class Driver:
     def _make_core(self, credential: Credential, settings: AgentSettings, journal: Path | None) -> AgentCore:
         make: Callable[..., AgentCore] = AgentCore
         if journal is not None:
-            from roamcast.mh_agent.journal import witnessed
+            from roamcast.mh_agent.journal import JournalingCore
 
-            make = witnessed(journal, credential.group, self._resources)
+            make = functools.partial(JournalingCore, journal, credential.group, self._resources)
         return make(
             name=self.name,
             stations=tuple((known.id, known.slot, known.endpoint, known.key.encode()) for known in credential.stations),
@@ -150,7 +152,7 @@ class Driver:
                     self._require_saved()
                 result = call(self._core)
                 self._perform(self._core.flush(), submits)
-            except (KeyboardInterrupt, SystemExit):  # the core may be ahead of the state: only a new agent can tell
+            except (KeyboardInterrupt, SystemExit):  # the core may now be ahead of the saved state
                 self._fail(AgentClosed("a call was interrupted"))
                 raise
             finally:
@@ -168,7 +170,7 @@ class Driver:
                 self._report(effect)
             elif not isinstance(effect, do.Save) and (self._state.error is None or isinstance(effect, do.Disconnect)):
                 self._todo.append(effect)
-                self._asked += not isinstance(effect, do.SendUp)
+                self._switches_requested += not isinstance(effect, do.SendUp)
         if error is None:
             return
         if submits:
@@ -264,7 +266,7 @@ class Driver:
 
     def _run(self) -> None:
         try:
-            while self._turn():
+            while self._run_once():
                 pass
         except Exception as error:
             _log.exception("%s: the agent has stopped", self.name)
@@ -279,21 +281,23 @@ class Driver:
                 self._callback.stop()
             self._link.close()
 
-    def _turn(self) -> bool:
+    def _run_once(self) -> bool:
         """Wait, read, run one tick of the core and perform its effects. Return whether to continue."""
         self._link.wait(min(SLEEP_MS_MAX, max(0, (self._sleep_until - clock.now() + 999) // 1_000)))
         events, frames, lost = self._link.read()
         with self._mutex:
             self._woken = False
             now = clock.now()
-            if go_on := not self._stopped:
+            if keep_running := not self._stopped:
                 self._core.begin(now)
                 if now >= self._repair_at:
                     self._repair()
                 for event in events:
                     self._core.connection_changed(event)
                     self._linger.connection_changed(event)
-                if self._reached == self._asked:  # else these are of a connection that the core has given up
+                if (
+                    self._switches_done == self._switches_requested
+                ):  # otherwise they belong to a connection that the core has abandoned
                     for frame in frames:
                         self._core.receive(frame)
                     if lost is not None:
@@ -307,16 +311,16 @@ class Driver:
             self._notify()
         dropped = self._link.perform(todo)
         if status["state"] in ("off", "ended"):
-            self._link.rest()
+            self._link.release_sockets()
         if todo:
             with self._mutex:
-                self._reached += sum(not isinstance(effect, do.SendUp) for effect in todo)
+                self._switches_done += sum(not isinstance(effect, do.SendUp) for effect in todo)
                 for number, reason in dropped:
                     self._settle(self._core.drop_live(number, reason))
                 self._notify()
         if self._callback is not None:
             self._callback.offer(status)
-        return go_on
+        return keep_running
 
     # ---- stopping ----
 

@@ -1,4 +1,4 @@
-"""What an application is given, in its own words; `effects.Delivered` and the notices are the core's."""
+"""The events that an application receives, and their conversion from the protocol core's deliveries."""
 
 from __future__ import annotations
 
@@ -12,29 +12,43 @@ from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, No
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind, MessageId
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
 
-_STATES = {Kind.SUB: "subscribed", Kind.UNSUB: "unsubscribed", Kind.NOSUB: "refused"}
+_SUBSCRIPTION_STATES = {Kind.SUB: "subscribed", Kind.UNSUB: "unsubscribed", Kind.NOSUB: "refused"}
 
 
 @dataclass(slots=True)
-class _Given:
+class _Acknowledgeable:
     _acknowledge: Callable[[int], None] = field(repr=False, compare=False)
     _token: int = field(repr=False, compare=False)
 
     def ack(self) -> None:
         """Acknowledge this event and all earlier events that the same reader (thread or task) received.
 
-        The events of other readers stay unacknowledged. Raises StateWriteError, AgentClosed.
+        Acknowledged events are not delivered again. The events of other readers stay unacknowledged. Any thread may
+        call this; in asyncio code use `AsyncAgent.ack`.
+
+        Raises:
+            StateWriteError: the state could not be written. The acknowledgement is saved when writing works again.
+            AgentClosed: the agent is closed.
         """
         self._acknowledge(self._token)
 
 
 @dataclass(slots=True)
-class Message(_Given):
-    """A broadcast, a `mail` for this host alone, or a message on a `topic`; `own`: sent by this host itself.
+class Message(_Acknowledgeable):
+    """A durable message: a broadcast, a direct message, or a message on a topic.
 
-    `id` is (slot of the station where it entered, its number there), the same at every host. On a topic the newest
-    message has the largest `stamp`: who keeps that one ends with the same value as everybody. `retained`: it is the
-    last value as this host subscribed, no news. An empty body may mean that the topic has no last value any more.
+    Attributes:
+        sender: The name of the sending host.
+        body: The payload. On a topic, an empty body may mean that the retained message was cleared.
+        own: Whether this host sent the message. A sender receives its own broadcasts, in their place in the order.
+        mail: Whether it is a direct message to this host.
+        id: The message's identity, the same at every host: the slot of the station that accepted it, and its sequence
+            number there.
+        topic: The topic, or None for a broadcast or a direct message.
+        retained: Whether it is the topic's retained message, delivered because this host subscribed. It may be older
+            than messages that were already received.
+        stamp: On a topic, a hybrid timestamp (microseconds) and a station slot. The message with the largest stamp is
+            the topic's newest, and every host agrees on that.
     """
 
     sender: str
@@ -48,11 +62,20 @@ class Message(_Given):
 
 
 @dataclass(slots=True)
-class Subscription(_Given):
-    """What became of a subscription, in its place: messages on the topic come from `subscribed` on, to any other state.
+class Subscription(_Acknowledgeable):
+    """A change of one of this host's subscriptions. The topic's messages are delivered while it is `subscribed`.
 
-    `state`: subscribed; unsubscribed; refused: `reason` says why; ended: by others (a right was taken back, the topic
-    deleted; '' for all topics: a station was lost, or this host was away too long). Subscribe again if it matters.
+    Attributes:
+        topic: The topic. An empty string with the state `ended` means all topics.
+        state: One of
+
+            - `subscribed`: messages on the topic follow.
+            - `unsubscribed`: `Agent.unsubscribe` has taken effect.
+            - `refused`: the station refused the subscription; see `reason`.
+            - `ended`: the permission was revoked or the topic removed. All subscriptions end when this host's station
+              is lost, or the host was away for too long. Subscribe again if you still need them.
+
+        reason: The station's explanation of a refusal; otherwise empty.
     """
 
     topic: str
@@ -61,10 +84,15 @@ class Subscription(_Given):
 
 
 @dataclass(slots=True)
-class Presence(_Given):
-    """Whether a host is attached, for those who subscribe to `Presence.topic(host)`.
+class Presence(_Acknowledgeable):
+    """A host has attached or gone away. Subscribe to `Presence.topic(host)` to receive these events.
 
-    `attempt`: its own count of sessions; `retained`, `stamp`: as of a Message.
+    Attributes:
+        host: The name of the host.
+        online: Whether it is attached to a station.
+        attempt: The host's count of its attempts to attach. It increases with every new session.
+        retained: Whether this is the host's state at the time of subscribing, rather than a change.
+        stamp: As `Message.stamp`.
     """
 
     host: str
@@ -75,47 +103,72 @@ class Presence(_Given):
 
     @staticmethod
     def topic(host: str) -> str:
-        """The topic to subscribe to."""
+        """Return the name of the topic that reports a host's presence.
+
+        Args:
+            host: The name of the host.
+        """
         return PRESENCE_PREFIX + host
 
 
 @dataclass(slots=True)
-class Live(_Given):
-    """A live message, to all, `mail` for this host alone, or on a `topic`. It needs no acknowledgement."""
+class Live(_Acknowledgeable):
+    """A live message, which was sent with a deadline. It is delivered at most once and needs no acknowledgement.
+
+    Attributes:
+        sender: The name of the sending host.
+        body: The payload.
+        mail: Whether it is a direct message to this host.
+        topic: The topic, or None for a broadcast or a direct message.
+        id: The message's identity, the same at every host: the hybrid timestamp (microseconds) and the slot of the
+            station that accepted it.
+    """
 
     sender: str
     body: bytes
     mail: bool
     topic: str | None
     id: tuple[int, int]
-    """(stamp, slot of the station where it entered), the same at every host."""
 
 
-class Discontinuity(_Given):
-    """Messages were missed here, since the host was away for too long."""
+class Discontinuity(_Acknowledgeable):
+    """Messages for this host were discarded at this point in the stream.
+
+    The host was away for longer than the stations keep messages, or the station that stored them was lost.
+    """
 
 
-class StateLost(_Given):
-    """The host goes on under a new incarnation, subscribed to nothing: messages may be missing or come twice here."""
+class StateLost(_Acknowledgeable):
+    """The agent's state was lost or rolled back, and the host continues as a new incarnation.
+
+    It has no subscriptions. Messages around this point in the stream may be missing or duplicated.
+    """
 
 
 Event = Message | Live | Subscription | Presence | Discontinuity | StateLost
+"""Any event that `Agent.receive` returns. Every event has the method `ack`."""
 
 
-def event_of(given: Delivered | LiveDelivered | Notice, acknowledge: Callable[[int], None]) -> Event:
-    """What the core gives, as an application sees it."""
-    token = given.token
-    if isinstance(given, LiveDelivered):
-        mail, body = given.kind is Kind.MAIL, given.body
-        return Live(acknowledge, token, given.sender, body, mail, given.topic or None, given.id)
-    if not isinstance(given, Delivered):
-        if isinstance(given, effects.SubscriptionEnded):
-            return Subscription(acknowledge, token, given.topic, "ended")
-        return (Discontinuity if isinstance(given, effects.Discontinuity) else StateLost)(acknowledge, token)
-    kind, sender, stamp = given.kind, given.sender, (given.hlc, given.id[0])
-    if kind in _STATES:
-        return Subscription(acknowledge, token, given.topic, _STATES[kind], given.body.decode(errors="replace"))
+def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable[[int], None]) -> Event:
+    """Convert a delivery of the core to an event, whose `ack` calls `acknowledge` with the delivery's token."""
+    token = delivery.token
+    if isinstance(delivery, effects.SubscriptionEnded):
+        return Subscription(acknowledge, token, delivery.topic, "ended")
+    if isinstance(delivery, effects.Discontinuity):
+        return Discontinuity(acknowledge, token)
+    if isinstance(delivery, effects.StateLost):
+        return StateLost(acknowledge, token)
+    kind = delivery.kind
+    sender = delivery.sender
+    body = delivery.body
+    mail = kind is Kind.MAIL
+    topic = delivery.topic or None
+    if isinstance(delivery, LiveDelivered):
+        return Live(acknowledge, token, sender, body, mail, topic, delivery.id)
+    if kind in _SUBSCRIPTION_STATES:
+        reason = body.decode(errors="replace")
+        return Subscription(acknowledge, token, delivery.topic, _SUBSCRIPTION_STATES[kind], reason)
+    stamp = (delivery.hlc, delivery.id[0])
     if kind in PRESENCE_KINDS:
-        return Presence(acknowledge, token, sender, kind is Kind.ONLINE, given.number, given.retained, stamp)
-    mail, topic = kind is Kind.MAIL, given.topic or None
-    return Message(acknowledge, token, sender, given.body, given.own, mail, given.id, topic, given.retained, stamp)
+        return Presence(acknowledge, token, sender, kind is Kind.ONLINE, delivery.number, delivery.retained, stamp)
+    return Message(acknowledge, token, sender, body, delivery.own, mail, delivery.id, topic, delivery.retained, stamp)

@@ -1,8 +1,9 @@
-"""The witness journal of an agent: its core, which also notes what the application was given and has sent.
+"""The agent's journal: a record of the messages that the application sent and received, as evidence for the audit.
 
-Off unless asked for, and loaded only then. What a tick notes counts once the tick is over, for then the same facts are
-in the agent's state; it is written a second later at most, or as soon as BATCH_EVENTS wait, by the agent's thread. Of a
-process that is killed so much may be missing; the next header says so. Source: docs/reference/delivery-log.md.
+`JournalingCore` extends the protocol core, and is imported only if a journal is requested. The events of a tick count
+once the tick is over, because the same facts are then in the agent's state. The network thread writes them within a
+second, or as soon as BATCH_EVENTS are waiting. A killed process may lose that much, and the next segment's header
+reports it. docs/reference/delivery-log.md lists the events.
 """
 
 from __future__ import annotations
@@ -10,9 +11,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
-from collections.abc import Callable
 from contextlib import ExitStack
-from functools import partial
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Final
@@ -30,8 +29,8 @@ from roamcast.transport.segment.rows import Event
 BATCH_EVENTS: Final = 256
 BATCH_AGE: Final = SECOND
 LIVE_MAX: Final = 4_096
-"""Live messages that are remembered, and that wait for an acknowledgement before them; of more nothing is noted."""
-_log = logging.getLogger(__name__)
+"""Limit on remembered live messages, and on those waiting for an earlier acknowledgement. Others are not recorded."""
+_log = logging.getLogger("roamcast.transport.witness")  # released name
 
 
 def _wall() -> int:
@@ -46,162 +45,171 @@ def _software() -> str:
 
 
 def _addressee(to: str | None, kind: int) -> str:
-    """What `sent` says: the host, '' for all of them, or the topic behind a sign that no host's name begins with."""
+    """Return the `addressee` column of `sent`: a host's name, '' for a broadcast, or '#' and a topic's name."""
     return to or "" if kind in (Kind.BROADCAST, Kind.MAIL) else f"#{to}"
 
 
-def witnessed(path: Path, group: str, held: ExitStack) -> Callable[..., AgentCore]:
-    """What makes a core that journals into the folder `path` until `held` is closed. Its arguments: as of AgentCore.
+class JournalingCore(AgentCore):
+    """An AgentCore that also writes a journal. A full disk stops nothing: it is logged once and shown in `status`.
 
-    It raises FolderInUse or OSError if the folder cannot be used. A disk that is full later stops nothing: it is said
-    once, and `status` has it.
+    Args:
+        path: the journal's folder.
+        group: the name of the host's group.
+        resources: the journal is closed with this stack.
+        arguments: those of AgentCore.
+
+    Raises:
+        FolderInUse, OSError: the folder cannot be used.
     """
-    return partial(WitnessedCore, path, group, held)
 
-
-class WitnessedCore(AgentCore):
-    """See `witnessed`."""
-
-    def __init__(self, path: Path, group: str, held: ExitStack, **arguments: Any) -> None:
+    def __init__(self, path: Path, group: str, resources: ExitStack, **arguments: Any) -> None:
         self._group = group
         self._host: str = arguments["name"]
         self._software = _software()
-        self._noted: list[Event] = []
-        """Of the open tick, or of the last one."""
-        self._waiting: list[Event] = []
-        """Of ticks before."""
+        self._tick_events: list[Event] = []
+        """Events of the current tick, or of the last one. They are not known to be in the agent's state yet."""
+        self._unwritten: list[Event] = []
+        """Events of earlier ticks."""
         self._due: int | None = 1
-        """When the thread is to write. At once at first: also a life that is soon killed has begun a segment."""
-        self._given: deque[tuple[int, str, tuple[int, ...]]] = deque()
-        """(token, event, values) of what is given and not acknowledged."""
-        self._until: dict[MessageId, int] = {}
-        """Live message that came -> until when it may be given, monotonic: by its frame alone."""
-        self._owner: int = arguments["image"].incarnation
+        """The time of the next write. The first is immediate, so that even a very short run leaves a segment."""
+        self._unacknowledged: deque[tuple[int, str, tuple[int, ...]]] = deque()
+        """(token, event, values) of deliveries, which are recorded when they are acknowledged."""
+        self._live_deadlines: dict[MessageId, int] = {}
+        """Received live message -> its monotonic deadline, computed from its frame alone."""
+        self._incarnation: int = arguments["image"].incarnation
         self._folder = SegmentFolder(path, self._header)
-        held.callback(self._release)
+        resources.callback(self._close_journal)
         super().__init__(**arguments)
 
     def begin(self, now: int) -> None:
-        """See AgentCore. The tick before is over."""
+        """Open a tick, and confirm the events of the previous one."""
         super().begin(now)
-        if self._noted and not self.unsaved:
-            self._waiting += self._noted
-            self._noted = []
+        if self._tick_events and not self.unsaved:
+            self._unwritten += self._tick_events
+            self._tick_events = []
 
     def expire(self) -> None:
-        """See AgentCore. Also writes what has waited long enough."""
+        """Run the timers, and write the journal if that is due."""
         super().expire()
         due = self._due_at()
         if due is not None and self._now >= due:
             self._write()
 
     def next_deadline(self) -> int | None:
-        """See AgentCore."""
+        """Return the earlier of the core's deadline and the journal's."""
         return min((at for at in (super().next_deadline(), self._due_at()) if at is not None), default=None)
 
     def flush(self) -> list[do.AgentEffect]:
-        """See AgentCore."""
+        """Close the tick, and schedule the writing of its events."""
         effects = super().flush()
-        if self.session.incarnation != self._owner:
+        if self.session.incarnation != self._incarnation:
             self._begin_incarnation(effects)
-        if self._noted and self._due is None:
+        if self._tick_events and self._due is None:
             self._due = self._now + BATCH_AGE
         return effects
 
     def submit(self, body: bytes, to: str | None = None, kind: Kind = Kind.BROADCAST) -> int:
-        """See AgentCore."""
+        """Queue a message and record `sent`."""
         inbox = self.session.inbox
         number = super().submit(body, to, kind)
-        self._note(SENT, number, inbox.last_epoch, inbox.given_position, _addressee(to, kind))
+        self._record(SENT, number, inbox.le, inbox.given_position, _addressee(to, kind))
         return number
 
     def withdraw(self, number: int) -> None:
-        """See AgentCore."""
+        """Undo the last `submit` and its event."""
         super().withdraw(number)
-        self._noted.pop()
+        self._tick_events.pop()
 
     def take(self) -> do.Given | None:
-        """See AgentCore."""
+        """Return the next delivery, and remember it until it is acknowledged."""
         inbox = self.session.inbox
-        e, c = inbox.last_epoch, inbox.given_position
-        given = super().take()
-        if isinstance(given, do.Delivered) and not given.retained:  # a last value has no place in the order
-            self._given.append((given.token, GIVEN, (*given.place, *given.id, given.incarnation32, given.number)))
-        elif isinstance(given, do.LiveDelivered):
-            self._heard(given)
-        elif isinstance(given, do.Discontinuity):
-            self._given.append((given.token, GAP, (e, c)))
-        return given
+        place = (inbox.le, inbox.given_position)
+        delivery = super().take()
+        if isinstance(delivery, do.Delivered) and not delivery.retained:  # a retained message is outside the order
+            values = (*delivery.place, *delivery.id, delivery.incarnation32, delivery.number)
+            self._unacknowledged.append((delivery.token, GIVEN, values))
+        elif isinstance(delivery, do.LiveDelivered):
+            self._record_live(delivery)
+        elif isinstance(delivery, do.Discontinuity):
+            self._unacknowledged.append((delivery.token, GAP, place))
+        return delivery
 
     def receive(self, frame: DownFrame) -> None:
-        """See AgentCore."""
+        """Process a frame, and remember the deadline of a live message."""
         if isinstance(frame, LiveMsg):
-            if len(self._until) >= LIVE_MAX:
-                self._until = {name: until for name, until in self._until.items() if until >= self._now}
-            if len(self._until) < LIVE_MAX:
-                self._until[frame.id] = self._now + frame.left
+            if len(self._live_deadlines) >= LIVE_MAX:
+                self._live_deadlines = {key: at for key, at in self._live_deadlines.items() if at >= self._now}
+            if len(self._live_deadlines) < LIVE_MAX:
+                self._live_deadlines[frame.id] = self._now + frame.left
         super().receive(frame)
 
-    def _heard(self, live: do.LiveDelivered) -> None:
-        """It is noted behind what was given before it; it needs no acknowledgement of its own."""
-        stamp, slot = live.id
-        until = self._until.get(live.id)
-        if until is None or len(self._given) >= LIVE_MAX:
-            return
-        inbox, sent = self.session.inbox, self.session.outbox.highest
-        values = (inbox.last_epoch, inbox.given_position, slot, stamp, sent, until - self._now)
-        if self._given:
-            self._given.append((live.token, HEARD, values))
-        else:
-            self._note(HEARD, *values)
-
     def ack(self, token: int) -> None:
-        """See AgentCore."""
+        """Acknowledge deliveries and record them."""
         super().ack(token)
-        while self._given and self._given[0][0] <= token:
-            _, event, values = self._given.popleft()
-            self._note(event, *values)
+        while self._unacknowledged and self._unacknowledged[0][0] <= token:
+            _, event, values = self._unacknowledged.popleft()
+            self._record(event, *values)
 
     def status(self) -> dict[str, Any]:
-        """See AgentCore. `journal`: why its last events could not be written, and how many could not so far."""
+        """Return the core's status, with the journal's last write error and its count of unwritten events."""
         return super().status() | {"journal": {"problem": self._folder.problem, "unwritten": self._folder.unwritten}}
 
-    def _release(self) -> None:
-        """The last tick is over: write everything. Without a tick behind that, the last one may have failed."""
-        if self._waiting:
-            self._write()
-        self._folder.close(_wall(), whole=not self._noted)
+    def _record(self, event: str, *values: Any) -> None:
+        self._tick_events.append((event, _wall(), values))
 
-    def _note(self, event: str, *values: Any) -> None:
-        self._noted.append((event, _wall(), values))
-
-    def _due_at(self) -> int | None:
-        """When the thread must write; it may find that the last tick has to be over first."""
-        is_full = len(self._waiting) + len(self._noted) >= BATCH_EVENTS
-        return self._now if is_full and not self.unsaved else self._due
-
-    def _write(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        self._due = self._now + BATCH_AGE if self._noted else None
-        before = self._folder.problem
-        self._folder.write(waiting, _wall(), self._owner)
-        if self._folder.problem is not None and before is None:
-            _log.error("%s: the journal cannot be written: %s", self._host, self._folder.problem)
+    def _record_live(self, live: do.LiveDelivered) -> None:
+        """Record `heard`. It needs no acknowledgement of its own, but must follow the deliveries before it."""
+        stamp, slot = live.id
+        deadline = self._live_deadlines.get(live.id)
+        if deadline is None or len(self._unacknowledged) >= LIVE_MAX:
+            return
+        inbox = self.session.inbox
+        values = (inbox.le, inbox.given_position, slot, stamp, self.session.outbox.highest, deadline - self._now)
+        if self._unacknowledged:
+            self._unacknowledged.append((live.token, HEARD, values))
+        else:
+            self._record(HEARD, *values)
 
     def _begin_incarnation(self, effects: list[do.AgentEffect]) -> None:
-        """What waits is of the one before. What goes on under a new number counts as sent anew."""
-        if self._waiting:
+        """Write the old incarnation's events, then record `lost`, and `sent` again for each renumbered message."""
+        if self._unwritten:
             self._write()
-        self._owner = self.session.incarnation
-        self._note(LOST)
+        self._incarnation = self.session.incarnation
+        self._record(LOST)
         entries = self.session.outbox.entries
         for effect in effects:
             if isinstance(effect, do.Receipt) and effect.state == "renumbered":
                 entry = entries[effect.became]
-                self._note(SENT, effect.became, 0, 0, _addressee(entry.to, entry.kind))
+                self._record(SENT, effect.became, 0, 0, _addressee(entry.to, entry.kind))
+
+    def _due_at(self) -> int | None:
+        """Return the time of the next write, which is now if a batch is full."""
+        is_full = len(self._unwritten) + len(self._tick_events) >= BATCH_EVENTS
+        return self._now if is_full and not self.unsaved else self._due
+
+    def _write(self) -> None:
+        events, self._unwritten = self._unwritten, []
+        self._due = self._now + BATCH_AGE if self._tick_events else None
+        previous_problem = self._folder.problem
+        self._folder.write(events, _wall(), self._incarnation)
+        if self._folder.problem is not None and previous_problem is None:
+            _log.error("%s: the journal cannot be written: %s", self._host, self._folder.problem)
+
+    def _close_journal(self) -> None:
+        """Write the confirmed events and close. Unconfirmed ones may not be saved, and leave the segment unclosed."""
+        if self._unwritten:
+            self._write()
+        self._folder.close(_wall(), whole=not self._tick_events)
 
     def _header(self, seq: int, prev: bytes, note: str, opened: int) -> SegmentHeader:
         return SegmentHeader(
-            writer=JOURNAL, group=self._group, id=self._host, incarnation=self._owner, seq=seq, prev=prev,
-            opened=opened, software=self._software, note=note,
-        )  # fmt: skip
+            writer=JOURNAL,
+            group=self._group,
+            id=self._host,
+            incarnation=self._incarnation,
+            seq=seq,
+            prev=prev,
+            opened=opened,
+            software=self._software,
+            note=note,
+        )

@@ -19,7 +19,7 @@ SLOWEST_BYTES_PER_SECOND: Final = 1_000
 
 
 class Linger:
-    """Follows the link, to tell a slow one from one that is not worth waiting for. Times are in microseconds."""
+    """An observer of the link that distinguishes a slow one from a dead one. Times are in microseconds."""
 
     def __init__(self, core: AgentCore) -> None:
         self._core = core
@@ -30,12 +30,12 @@ class Linger:
         self._progress_at = 0
 
     def connection_changed(self, event: ConnectionEvent) -> None:
-        """Take note of whether any address has accepted a connection."""
+        """Record whether any address has accepted a connection."""
         if event.state == "established" or event.reason == NO_HANDSHAKE:
             self._contacted = True
 
     def observe(self, state: str, now: int) -> None:
-        """Take note of the agent's state."""
+        """Record the agent's state and the outbox's progress."""
         if state in ("attaching", "paused"):
             if self._attaching_since is None:
                 self._attaching_since = now

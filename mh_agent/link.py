@@ -31,8 +31,8 @@ from roamcast.transport.sockets.common import new_context
 from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.wire.host import decode_down, encode_up
 
-FRAMES_PER_READ = 512
 POLITE_MS = 1_000
+"""The time for which a closed socket may keep sending the last frames of a session."""
 """How long the last frames of a session may take to leave."""
 
 
@@ -143,7 +143,7 @@ class Link:
         self._push()
         return ""
 
-    def rest(self) -> None:
+    def release_sockets(self) -> None:
         """Close all connections and the context: a suspended application may lose its sockets."""
         self._close_except(())
         self._lookups.clear()
@@ -153,7 +153,7 @@ class Link:
 
     def close(self) -> None:
         """Close everything."""
-        self.rest()
+        self.release_sockets()
         self._wakeup_reader.close()
         self._wakeup_writer.close()
 

@@ -13,20 +13,21 @@ class Receipt:
     """The outcome of a sent message. The agent updates the attributes as it learns more.
 
     Attributes:
-        state: one of
+        state: One of
 
-            - ``pending``: queued, and not confirmed by a station yet.
-            - ``stored``: durable at a station. ``lost`` or ``refused`` may follow.
-            - ``refused``: the station does not allow it; see `reason`.
-            - ``lost``: the only station that had it is permanently lost. Send it again if it still matters.
-            - ``unknown``: it was in transit when the station or this host's state was lost. It may have arrived.
-            - ``sent``: a live message was passed to the link. This does not confirm delivery.
-            - ``dropped``: a live message was dropped here or by the station, possibly after reaching some hosts; or
+            - `pending`: queued, and not confirmed by a station yet.
+            - `stored`: durable at a station. `lost` or `refused` may follow.
+            - `refused`: the station does not allow it; see `reason`.
+            - `lost`: the only station that had it is permanently lost. Send it again if it still matters.
+            - `unknown`: it was in transit when the station or this host's state was lost. It may have arrived.
+            - `sent`: a live message was passed to the link. This does not confirm delivery.
+            - `dropped`: a live message was dropped here or by the station, possibly after reaching some hosts; or
               an agent without state was closed before it could send the message.
 
-        reason: why it was refused or dropped: ``not-attached``, ``congested``, ``closed``, or the station's reason.
-        number: the host's sequence number. It changes when the host continues under a new incarnation.
-        id: the message's id, if the agent has learned it.
+        reason: The cause of a refusal or a drop: `not-attached`, `congested`, `closed`, or the station's reason.
+        number: The host's sequence number for the message; negative for a live message. It changes if the host
+            continues as a new incarnation.
+        id: The message's `Message.id`, or None while the agent does not know it.
     """
 
     def __init__(self, wait: WaitFunction, number: int, state: str = "pending", reason: str = "") -> None:
@@ -40,9 +41,13 @@ class Receipt:
         return f"Receipt(number={self.number}, state={self.state!r}, reason={self.reason!r}, id={self.id})"
 
     def wait(self, timeout: float | None = None) -> str:
-        """Wait up to `timeout` seconds for a state other than ``pending``, and return the state.
+        """Wait until the state is no longer `pending`, the agent is closed, or its membership ends.
 
-        The wait also ends when the agent is closed or its membership ends.
+        Args:
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            The state, which is still `pending` after a timeout.
         """
         self._wait(lambda: self.state != "pending", timeout)
         return self.state

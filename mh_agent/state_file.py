@@ -1,7 +1,6 @@
-"""The agent's state on disk: the store of a StateLog in one append-only file, and the encoder of its records.
+"""The default `StateStore`: one append-only file. Also the CBOR encoder of the state's records.
 
-To replace its content a new file is written beside it, synced, and renamed over it. A lock beside it keeps a second
-process out.
+`replace` writes a new file, syncs it and renames it over the old one. A lock file keeps other processes out.
 """
 
 from __future__ import annotations
@@ -21,16 +20,16 @@ _APPEND: Final = os.O_RDWR | os.O_CREAT | os.O_APPEND
 
 
 def encode(plain: Any) -> bytes:
-    """As cbor2.dumps, also for lists: for these cbor2 6 runs Python code, and drops an interrupt that comes in it."""
+    """Encode like `cbor2.dumps`, without passing it lists: cbor2 6 swallows a KeyboardInterrupt while it handles one."""
     if not isinstance(plain, (list, tuple)):
         return cbor2.dumps(plain)
     head = bytearray(cbor2.dumps(len(plain)))
-    head[0] |= 0x80  # the head of an array is that of a number, of another major type
+    head[0] |= 0x80  # an array's head is its length with major type 4
     return bytes(head) + b"".join(map(encode, plain))
 
 
 class StateFile:
-    """A file with its lock, until `close`. Every method may raise StateError and OSError."""
+    """The state file, which is locked until `close`. Every method may raise StateError and OSError."""
 
     def __init__(self, path: Path) -> None:
         self.path = path.absolute()  # the program may change its working directory
@@ -52,7 +51,7 @@ class StateFile:
         """Return all that was appended."""
         content = self.path.read_bytes()
         if content and not content.startswith(MAGIC):
-            raise StateError(f"{self.path} is no agent state of this format")
+            raise StateError(f"{self.path} is not an agent's state file, or has an unsupported format")
         return content[len(MAGIC) :]
 
     def append(self, data: bytes) -> None:
@@ -62,7 +61,7 @@ class StateFile:
         self._last_append = len(data)
 
     def sync(self) -> None:
-        """Make everything durable. On failure remove the last append, whose caller is told that it was not saved."""
+        """Make everything durable. On failure, remove the last append, because its caller will report it as unsaved."""
         file = self._descriptor()
         try:
             sync_file(file)

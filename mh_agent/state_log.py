@@ -1,10 +1,11 @@
-"""The agent's state as an append-only log of small checksummed records, kept in a store that is passed in.
+"""The agent's state as an append-only log of checksummed records in a `StateStore`.
 
-A record is one `Save`, whole or not at all: length (4 bytes), checksum (4 bytes), array of facts [tag, fields ...].
-A lone acknowledgement, by far the most frequent one, has a form of its own: top bit of the length, then le and c, then
-slot and n of what it has seen.
-A record that a crash tore off the end is cut at the next open. A bad record with intact ones behind it is damage: the
-log does not open, and the store is left unchanged. The log is compacted at open and when it has grown to 1 MiB.
+A record holds one `Save` and is applied atomically: length (4 bytes), checksum (4 bytes), then an array of facts
+[tag, fields...]. A single acknowledgement, by far the most frequent record, has a compact form that the top bit of the
+length marks: session epoch and cursor, then (slot, n) for each changed entry of `seen`.
+
+A last record that a crash left incomplete is cut off at the next open. A bad record followed by intact ones is damage:
+the log does not open, and the store is left unchanged. The log is compacted at open and when it has grown to 1 MiB.
 
 After a failed append or sync the store's content is unknown, and a second sync may succeed without writing anything.
 The log therefore keeps the current state in memory, and `repair` replaces the store's content with it.
@@ -29,34 +30,43 @@ _TORN_BYTES_MAX: Final = 16 << 20
 
 
 class StateStore(Protocol):
-    """Storage for an agent's state. Calls come from several threads, one at a time.
+    """Custom storage for an agent's state, passed as `Agent(..., state=store)`.
 
-    A store may also have these methods:
+    Calls come from several threads, one at a time. Besides `load` and `append`, a store may have these methods:
 
-    - ``replace(data)``: replace the whole content, atomically and durably. Without it the state is never compacted,
+    - `replace(data)`: replace the whole content, atomically and durably. Without it the state is never compacted,
       and a failed write stops the agent.
-    - ``sync()``: make all appends durable. Without it `append` must be durable.
-    - ``close()``.
+    - `sync()`: make all appends durable. Without it `append` must be durable.
+    - `close()`: release the storage. The agent calls it when it closes or fails to open.
     """
 
     def load(self) -> bytes:
-        """Return all that was appended, in order; empty at first."""
+        """Read the state. The agent calls this once, when it opens.
+
+        Returns:
+            Everything that was appended, concatenated in order; empty for a new store.
+        """
 
     def append(self, data: bytes, /) -> None:
-        """Add `data`, whole or not at all."""
+        """Add a record atomically. Raise any exception to report a failure.
+
+        Args:
+            data: Opaque bytes.
+        """
 
 
 class StateLog:
-    """The log of one agent. It owns the store: also an error here closes it. Whatever the store raises comes through.
+    """The log of one agent. It owns the store, and closes it even if opening fails. The store's exceptions propagate.
 
     Args:
-        store: None: nothing outlives the process.
-        encode, decode: plain lists to bytes and back; decode may raise anything for bytes that are not from encode.
-        checksum: 32 bits of a byte string.
-        name: what errors call the state.
+        store: None keeps the state in memory only.
+        encode: converts plain lists to bytes.
+        decode: reverses `encode`, and may raise anything for other bytes.
+        checksum: returns a 32-bit checksum.
+        name: the state's name in error messages.
 
     Raises:
-        StateError: what is stored is damaged, or of another release.
+        StateError: the stored state is damaged, or was written by an incompatible release.
     """
 
     def __init__(
@@ -69,7 +79,9 @@ class StateLog:
     ) -> None:
         self._name = name
         self._store = store
-        self._replace, self._sync, self._close = (getattr(store, name, None) for name in ("replace", "sync", "close"))
+        self._replace = getattr(store, "replace", None)
+        self._sync = getattr(store, "sync", None)
+        self._close = getattr(store, "close", None)
         self._encode = encode
         self._decode = decode
         self._checksum = checksum
@@ -81,7 +93,7 @@ class StateLog:
         self._current = AgentImage()
         """The state with every saved fact applied, including those that the store failed to take."""
         self.error: Exception | None = None
-        """Why the store is behind the current state; None if it is not."""
+        """The failure that left the store behind the current state; None if it is up to date."""
         self.cut = 0
         """Bytes of an unfinished record that were cut off."""
         try:
@@ -144,7 +156,7 @@ class StateLog:
         return self.error is None
 
     def close(self) -> None:
-        """Sync, and let go of the store."""
+        """Sync and close the store."""
         try:
             self.sync()
             if self._compact_on_close:
@@ -155,13 +167,12 @@ class StateLog:
 
     def _record(self, facts: tuple[Fact, ...]) -> bytes:
         match facts:
-            case (Acked(last_epoch, c, (), seen),):
-                payload, form = (
-                    _ACKED.pack(last_epoch, c) + b"".join(_SEEN.pack(slot, n) for slot, n in seen),
-                    _IS_ACKED,
-                )
+            case (Acked(epoch, cursor, (), seen),):
+                payload = _ACKED.pack(epoch, cursor) + b"".join(_SEEN.pack(slot, n) for slot, n in seen)
+                form = _IS_ACKED
             case _:
-                payload, form = self._encode([to_plain(fact) for fact in facts]), 0
+                payload = self._encode([to_plain(fact) for fact in facts])
+                form = 0
         return _HEAD.pack(len(payload) | form, self._checksum(payload)) + payload
 
     def _intact_payload(self, data: bytes, offset: int) -> bytes:
@@ -187,8 +198,8 @@ class StateLog:
             length, _ = _HEAD.unpack_from(data, end)
             try:
                 if length & _IS_ACKED:
-                    last_epoch, c = _ACKED.unpack_from(payload)
-                    image.apply(Acked(last_epoch, c, (), tuple(_SEEN.iter_unpack(payload[_ACKED.size :]))))
+                    epoch, cursor = _ACKED.unpack_from(payload)
+                    image.apply(Acked(epoch, cursor, (), tuple(_SEEN.iter_unpack(payload[_ACKED.size :]))))
                 else:
                     for plain in self._decode(payload):
                         image.apply(from_plain(plain))

@@ -17,7 +17,7 @@ _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
 class StatusCallback:
-    """Calls `callback` with each changed status, one at a time and in order."""
+    """A thread that calls `callback` with each changed status, one at a time and in order."""
 
     def __init__(self, name: str, callback: Callable[[dict[str, Any]], object]) -> None:
         self._name = name
