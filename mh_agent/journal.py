@@ -112,7 +112,7 @@ class JournalingCore(AgentCore):
         """Queue a message and record `sent`."""
         inbox = self.session.inbox
         number = super().submit(body, to, kind)
-        self._record(SENT, number, inbox.le, inbox.given_position, _addressee(to, kind))
+        self._record(SENT, number, inbox.last_epoch, inbox.given_position, _addressee(to, kind))
         return number
 
     def withdraw(self, number: int) -> None:
@@ -123,7 +123,7 @@ class JournalingCore(AgentCore):
     def take(self) -> do.Given | None:
         """Return the next delivery, and remember it until it is acknowledged."""
         inbox = self.session.inbox
-        place = (inbox.le, inbox.given_position)
+        place = (inbox.last_epoch, inbox.given_position)
         delivery = super().take()
         if isinstance(delivery, do.Delivered) and not delivery.retained:  # a retained message is outside the order
             values = (*delivery.place, *delivery.id, delivery.incarnation32, delivery.number)
@@ -164,7 +164,14 @@ class JournalingCore(AgentCore):
         if deadline is None or len(self._unacknowledged) >= LIVE_MAX:
             return
         inbox = self.session.inbox
-        values = (inbox.le, inbox.given_position, slot, stamp, self.session.outbox.highest, deadline - self._now)
+        values = (
+            inbox.last_epoch,
+            inbox.given_position,
+            slot,
+            stamp,
+            self.session.outbox.highest,
+            deadline - self._now,
+        )
         if self._unacknowledged:
             self._unacknowledged.append((live.token, HEARD, values))
         else:
