@@ -161,7 +161,7 @@ class Agent(Driver):
         Raises:
             OutboxFull: Too many messages are waiting for a station.
             MessageTooLarge: The body exceeds the limit.
-            BadAddressee: The topic's name is invalid, or `retain` was delivery without a topic.
+            BadAddressee: The topic's name is invalid, or `retain` was set without a topic.
             StateWriteError: The state could not be written.
             AgentEnded: The host's membership has ended.
             AgentClosed: The agent is closed.
@@ -338,7 +338,7 @@ class Agent(Driver):
             return event_of(delivery, lambda _: self._acknowledge(self._acks.finish_before, request))
         return event_of(delivery, functools.partial(self._acknowledge, self._acks.finish_through))
 
-    def _take(self, request: Request) -> do.Given | None:
+    def _take(self, request: Request) -> do.Delivery | None:
         self._finish_previous(request)
         if self._closing:
             return None

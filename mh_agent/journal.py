@@ -112,7 +112,7 @@ class JournalingCore(AgentCore):
         """Queue a message and record `sent`."""
         inbox = self.session.inbox
         number = super().submit(body, to, kind)
-        self._record(SENT, number, inbox.last_epoch, inbox.given_position, _addressee(to, kind))
+        self._record(SENT, number, inbox.last_epoch, inbox.delivered_position, _addressee(to, kind))
         return number
 
     def withdraw(self, number: int) -> None:
@@ -120,10 +120,10 @@ class JournalingCore(AgentCore):
         super().withdraw(number)
         self._tick_events.pop()
 
-    def take(self) -> do.Given | None:
+    def take(self) -> do.Delivery | None:
         """Return the next delivery, and remember it until it is acknowledged."""
         inbox = self.session.inbox
-        place = (inbox.last_epoch, inbox.given_position)
+        place = (inbox.last_epoch, inbox.delivered_position)
         delivery = super().take()
         if isinstance(delivery, do.Delivered) and not delivery.retained:  # a retained message is outside the order
             values = (*delivery.place, *delivery.id, delivery.incarnation32, delivery.number)
@@ -166,7 +166,7 @@ class JournalingCore(AgentCore):
         inbox = self.session.inbox
         values = (
             inbox.last_epoch,
-            inbox.given_position,
+            inbox.delivered_position,
             slot,
             stamp,
             self.session.outbox.highest,

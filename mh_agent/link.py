@@ -31,9 +31,9 @@ from roamcast.transport.sockets.common import new_context
 from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.wire.host import decode_down, encode_up
 
+FRAMES_PER_READ = 512
 POLITE_MS = 1_000
 """The time for which a closed socket may keep sending the last frames of a session."""
-"""How long the last frames of a session may take to leave."""
 
 
 class Link:

@@ -20,7 +20,7 @@ _APPEND: Final = os.O_RDWR | os.O_CREAT | os.O_APPEND
 
 
 def encode(plain: Any) -> bytes:
-    """Encode like `cbor2.dumps`, without passing it lists: cbor2 6 swallows a KeyboardInterrupt while it handles one."""
+    """Encode like `cbor2.dumps`, without passing it lists: cbor2 6 can swallow a KeyboardInterrupt inside one."""
     if not isinstance(plain, (list, tuple)):
         return cbor2.dumps(plain)
     head = bytearray(cbor2.dumps(len(plain)))

@@ -1,6 +1,15 @@
-"""Getting to a station: connection, HELLO, the attempt's timeout, the pause after a failed round.
+"""Attach to a station: open a connection, send HELLO, time the attempt out, and pause after a failed round.
 
-The session itself is not known here; `session` is asked for its claim (le, c) when a HELLO is made.
+    OFF --start--> ATTACHING --WELCOME--> OPEN
+                    |  ^  ^                 |
+       round failed |  |  +--session lost---+
+                    v  | pause over
+                   PAUSED
+
+`suspend` and `detach` lead from any phase to OFF. A final refusal, or leaving, leads to ENDED.
+
+Each HELLO has a new epoch. An attempt that fails or times out moves on to the next station of the round (`roaming`),
+while its handshake may continue (`handshakes`).
 """
 
 from __future__ import annotations
@@ -12,7 +21,7 @@ from enum import Enum
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect
 from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS, Handshake, Handshakes
-from roamcast.middleware.mobile_host.liveness import FAR
+from roamcast.middleware.mobile_host.liveness import NEVER
 from roamcast.middleware.mobile_host.roaming import Roaming
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -21,11 +30,11 @@ from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello
 from roamcast.middleware.model.settings import SECOND
 
 EPOCH_LEAP_MAX = 1 << 32
-"""An epoch further above the own one than this is nobody's."""
+"""A STALE answer that exceeds the host's epoch by more than this is invalid."""
 
 
 class Phase(Enum):
-    """Where the agent stands."""
+    """The state of the attachment. The values appear in `status["state"]`."""
 
     OFF = "off"
     PAUSED = "paused"
@@ -43,7 +52,7 @@ class Attachment:
         stations: Sequence[Station],
         image: AgentImage,
         settings: AgentSettings,
-        journal: EffectBuffer,
+        effects: EffectBuffer,
         session: Session,
         rng: random.Random,
         ephemeral: bool,
@@ -51,33 +60,33 @@ class Attachment:
         self.phase = Phase.OFF
         self.epoch = image.epoch
         self.last = image.last
-        """Station of the last session."""
+        """The slot of the last session's station."""
         self.station = 0
-        """Station of the present connection."""
+        """The slot of the present connection's station."""
         self.problem: str | None = None
-        """Why the last attempt failed, or what else keeps the host from attaching; None once it is attached."""
-        self.deaf = False
-        """The connection was given up in this tick: what still comes in it is of the old one."""
+        """The reason why the host is not attached; None once it is."""
+        self.input_is_stale = False
+        """Set when the connection changes, because the tick's remaining input belongs to the old one."""
         self.roaming = Roaming(stations, image.stations, settings, rng)
         self.preferred: int | None = None
         """The station that the application asked for. Its handshake continues during a session elsewhere."""
         self._handshakes = Handshakes(settings)
         self._present: Handshake | None = None
         self._late_failures: dict[Station, str] = {}
-        """Why a connection failed after its attempt had timed out; more informative than the next timeout."""
+        """Failures that came after their attempt had timed out. They are more informative than the next timeout."""
         self._name = name
         self._settings = settings
-        self._journal = journal
+        self._effects = effects
         self._session = session
         self._ephemeral = ephemeral
         self._stales = 0
-        self._attempt_by = FAR
-        self._resume_at = FAR
+        self._attempt_by = NEVER
+        self._resume_at = NEVER
         self._held_until = 0
 
     @property
     def now(self) -> int:
-        """Monotonic microseconds, of the present tick."""
+        """The time of the present tick, in monotonic microseconds."""
         return self._session.now
 
     @property
@@ -111,21 +120,21 @@ class Attachment:
         self.phase = Phase.ATTACHING
         self._stales = 0
         self._session.options = None
-        self._session.live.new_connection()
+        self._session.liveness.new_connection()
         if handshake.established:
             self._begin_using(handshake)
         self._emit_connect(handshake)
-        self.deaf = True
+        self.input_is_stale = True
         self._hello()
 
-    def heard(self) -> None:
+    def frame_received(self) -> None:
         """Record a frame on the present connection, which no later attempt may reuse."""
         if self._present is not None:
             self._handshakes.unused.pop(self._present.connection, None)
 
     def restart_timeout(self) -> None:
         """Give the station the full time to answer HELLO, from now."""
-        self._attempt_by = self.now + self._settings.attach_timeout + self._session.live.delay.allowance
+        self._attempt_by = self.now + self._settings.attach_timeout + self._session.liveness.delay.allowance
 
     def welcomed(self) -> None:
         """Enter the open phase, and close the connections that lost the race."""
@@ -135,9 +144,9 @@ class Attachment:
         self.problem = None
         self._late_failures.clear()
         self._close_unused()
-        idle_ping = self._session.live.idle_ping
+        idle_ping = self._session.liveness.idle_ping
         if idle_ping.attached(self.station, self._present.started):
-            self._journal.report("idle-ping-shortened", seconds=idle_ping.interval / SECOND)
+            self._effects.report("idle-ping-shortened", seconds=idle_ping.interval / SECOND)
 
     def abandon_handshakes(self) -> None:
         """Give up all unused connections; the next Connect or Disconnect closes them."""
@@ -146,20 +155,20 @@ class Attachment:
         self.preferred = None
 
     def start_round(self, *first: int) -> None:
-        """Try the stations, those of `first` before the others; not before a hold has passed."""
+        """Start a round of attempts with the slots in `first`. After a takeover, wait for the hold to end."""
         if self.now < self._held_until:
-            self.problem = "another holder of this identity has attached"
+            self.problem = "another process has attached with this host's identity"
             self._pause_for(self._held_until - self.now, self.problem)
             return
         self.roaming.begin_round(*first)
         self._next_attempt()
 
     def pause(self, reason: str) -> None:
-        """A round has failed, or a station has refused: back off."""
+        """Back off after a failed round or a refusal."""
         self._pause_for(self.roaming.pause_after_round(), reason)
 
     def after_session(self, age: int) -> None:
-        """The session was lost at this age, microseconds: attach again."""
+        """Attach again after losing a session of this age, in microseconds."""
         pause = self.roaming.pause_after_session(age)
         if pause:
             self._pause_for(pause, "the last session was short")
@@ -167,7 +176,7 @@ class Attachment:
             self.start_round(self.last)
 
     def hold(self) -> None:
-        """Another holder of this identity has attached: leave it alone for a while."""
+        """Stay away for a while, because another process has attached with this identity."""
         self._held_until = self.now + self.roaming.hold()
         self.abandon_handshakes()
         self.start_round(self.last)
@@ -180,7 +189,7 @@ class Attachment:
         self._move_on(reason)
 
     def stale(self, highest: int) -> None:
-        """An attempt of a former life, or of another holder, had this epoch: go above it, on the same connection."""
+        """Handle STALE: an earlier run or another process used epoch `highest`. Repeat HELLO above it."""
         self._stales += 1
         if highest > self.epoch + EPOCH_LEAP_MAX:
             self.failed("bad frame: an epoch out of range")
@@ -191,17 +200,17 @@ class Attachment:
         else:
             self._hello()
 
-    def learn(self, stations: tuple[Station, ...]) -> None:
-        """A station tells which stations serve hosts; () = no news."""
+    def update_stations(self, stations: tuple[Station, ...]) -> None:
+        """Adopt and save a station's list of stations. An empty list changes nothing."""
         if stations and stations != self.roaming.stations:
             self.roaming.stations = stations
-            self._journal.save(Stations(stations))
-            self._journal.report("stations", stations=[name for name, *_ in stations])
+            self._effects.save(Stations(stations))
+            self._effects.report("stations", stations=[name for name, *_ in stations])
 
-    def sent_away(self, was_open: bool, age: int) -> None:
-        """The station has said MOVE, to a session of this age (microseconds) or, with age 0, to an attempt."""
-        self.problem = "the station sends its hosts to the other ones"
-        if self.roaming.sent_away(self.station, age):
+    def redirected(self, was_open: bool, age: int) -> None:
+        """Handle MOVE. `age` is that of the session in microseconds, or 0 for an attempt."""
+        self.problem = "the station redirects its hosts to other stations"
+        if self.roaming.redirected(self.station, age):
             self.start_round(self.last)
         elif was_open:
             self.after_session(age)
@@ -210,13 +219,13 @@ class Attachment:
 
     def disconnect(self, polite: bool = False) -> None:
         """Close the connection in use, if any. Handshakes continue."""
-        self._session.live.stop_waiting()
+        self._session.liveness.stop_waiting()
         self._present = None
-        self._journal.emit(Disconnect(polite, tuple(self._handshakes.unused)))
-        self.deaf = True
+        self._effects.emit(Disconnect(polite, tuple(self._handshakes.unused)))
+        self.input_is_stale = True
 
     def expire(self) -> None:
-        """Do what is due."""
+        """End the attempt or the pause if its time is up."""
         deadline = self.next_deadline()
         if deadline is None or self.now < deadline:
             return
@@ -226,12 +235,13 @@ class Attachment:
             self.start_round(self.last)
 
     def next_deadline(self) -> int | None:
-        """When the attempt or the pause is over; None in other phases."""
+        """Return when the attempt or the pause ends; None in other phases."""
         if self.phase is Phase.ATTACHING:
-            return max(self._attempt_by, self._session.live.wait_until)
+            return max(self._attempt_by, self._session.liveness.wait_until)
         return self._resume_at if self.phase is Phase.PAUSED else None
 
     def _established(self, handshake: Handshake) -> Handshake | None:
+        """Handle a completed handshake. Return it if it should replace the present connection."""
         self._handshakes.complete(handshake, self.now)
         present = self._present
         if handshake is present:
@@ -247,7 +257,7 @@ class Attachment:
     def _begin_using(self, handshake: Handshake) -> None:
         self._handshakes.drop_station(handshake.station)
         self._late_failures.pop(handshake.station, None)
-        self._session.live.delay.add_round_trip((handshake.duration or 0) // ROUND_TRIPS)
+        self._session.liveness.delay.add_round_trip((handshake.duration or 0) // ROUND_TRIPS)
 
     def _close_unused(self) -> None:
         before = len(self._handshakes.unused)
@@ -259,11 +269,11 @@ class Attachment:
 
     def _emit_connect(self, handshake: Handshake) -> None:
         _, slot, endpoint, key = handshake.station
-        self._journal.emit(Connect(slot, endpoint, key, handshake.connection, tuple(self._handshakes.unused)))
+        self._effects.emit(Connect(slot, endpoint, key, handshake.connection, tuple(self._handshakes.unused)))
 
     def _move_on(self, reason: str) -> None:
         self.problem = reason
-        self._journal.report("attempt-failed", station=self.station, reason=reason)
+        self._effects.report("attempt-failed", station=self.station, reason=reason)
         self._next_attempt()
 
     def _next_attempt(self) -> None:
@@ -279,8 +289,8 @@ class Attachment:
         self.epoch += 1
         self.restart_timeout()
         session = self._session
-        last_epoch, c = session.claim()
-        self._journal.send(
+        last_epoch, cursor = session.freeze_cursor()
+        self._effects.send(
             Hello(
                 version=PROTOCOL_VERSION,
                 name=self._name,
@@ -289,7 +299,7 @@ class Attachment:
                 epoch=self.epoch,
                 last=self.last,
                 last_epoch=last_epoch,
-                cursor=c,
+                cursor=cursor,
                 first_unacked=session.outbox.first_unacked,
                 ping_s=self._settings.ping_idle // SECOND,
             )
@@ -299,4 +309,4 @@ class Attachment:
         self.phase = Phase.PAUSED
         self._resume_at = self.now + duration
         self.disconnect()
-        self._journal.report("paused", reason=reason, microseconds=duration)
+        self._effects.report("paused", reason=reason, microseconds=duration)

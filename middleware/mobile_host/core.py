@@ -1,21 +1,28 @@
-"""The agent: one host's session with one station after another, sans-IO.
+"""The protocol of one mobile host, without input or output.
 
-Theory of operation. The host counts its attachment attempts (epoch e). An attempt is a fresh connection and a HELLO; a
-session begins with the WELCOME of the present attempt and ends with the connection, with silence, or with anything that
-shows that a frame was lost. The next attempt says what the application has, (le, c), and the stations replay the rest;
-what the stations lack of ours is sent again after WELCOME, which says `lastseq`.
+The host numbers its attempts to attach; that number is the *epoch*. An attempt is a new connection and a HELLO. A
+*session* begins with the WELCOME for the present epoch, and ends when the connection breaks, falls silent, or
+loses a frame. Nothing is repaired within a session. The next HELLO names the last session and the *cursor*, the
+position up to which the application has acknowledged, and the station replays the rest. In the other direction, WELCOME
+names the host's highest stored sequence number, and the host resends everything above it.
 
-Every fact that a frame claims is durable before the frame leaves: `flush` puts one `Save` in front of all else.
-Phases: OFF (not started, suspended, detached), PAUSED (back-off), ATTACHING, OPEN, ENDED (for good).
+Every fact that a frame reports is durable before the frame leaves: `flush` returns one `Save` ahead of all other
+effects. `attachment.py` shows the phases.
 
-A station that is lost for good takes along what it knew of its hosts. The host's next station asks (ASK) and is told
-(SEEN) what the host itself knows, all of it durable; what became of its own messages it learns from WELCOME and FATES.
+When a station is permanently lost, its knowledge of its hosts is lost too. The next station sends ASK, and the host
+answers with SEEN from its own durable state. WELCOME and FATES then report which of its messages were lost.
 
-Reports: attached, session-ended, bad-frame (an alarm: one ended the session; not said again for the same reason),
-attempt-failed, paused, state-lost, replaced (an alarm: someone else holds this identity), ended, stations (a new list),
-live-refused (a live message was not taken, or dropped: code, text), idle-ping-shortened (seconds).
+The core reports these events:
 
-Source: overview section 7, causal-broadcast.md 'MH rules', P10, P11, one-order.md O-3, composition.md L1-L8.
+    attached, session-ended, attempt-failed, paused, state-lost, ended
+    bad-frame            an invalid frame ended the session (not repeated for the same reason)
+    replaced             another process has attached with this identity
+    stations             the list of stations has changed
+    live-refused         a station refused or dropped a live message
+    idle-ping-shortened  a NAT seems to drop idle connections
+
+docs/reference/host-link.md specifies the protocol. It extends the mobile host of Ohori et al. (causal broadcast and
+handoff), which keeps no state.
 """
 
 from __future__ import annotations
@@ -26,7 +33,7 @@ from typing import Any
 
 from roamcast.middleware.mobile_host.attachment import Attachment, Phase
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
-from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Ended, Given, Receipt
+from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.parking import Parking
@@ -61,15 +68,16 @@ FINAL_CODES = ("version", "name", "gone", "revoked")
 
 
 class AgentCore:
-    """The protocol of one host. A tick: `begin`, any inputs and calls, `expire`, `flush`.
+    """The protocol of one host. The driver runs ticks: `begin`, any inputs and calls, `expire`, `flush`.
 
     Args:
         name: the host's name.
-        stations: those of its credential; a list that a station told later is in the image and goes before.
-        enrolled_at: slot of the station that enrolled it.
-        image: its durable state; read here, never changed.
-        rng: draws the incarnation, the order of stations, pauses.
-        ephemeral: its record may go 60 s after its channel is lost.
+        stations: the stations of its credential. A list in `image` takes precedence.
+        enrolled_at: the slot of the station that enrolled the host.
+        image: the durable state at the start. The core does not change it.
+        settings: limits and timers.
+        rng: the source of incarnations, the order of stations, and pauses.
+        ephemeral: whether stations may remove the host 60 s after its connection ends.
     """
 
     def __init__(
@@ -88,61 +96,66 @@ class AgentCore:
         self._end: Ended | None = None
         self._leaving = False
         self.unsaved = False
-        """Set by the driver while a Save has failed and has not been made up for."""
+        """Set by the driver from a failed Save until it has rewritten the state."""
         self._bad_frame = ""
-        """The last reason of this kind that ended a session."""
+        """The reason of the last invalid frame that ended a session."""
         self._at_bad_frame = False
-        """No frame was taken since then: it may be met again and again."""
-        self._journal = EffectBuffer(image)
-        self.parking = Parking(image, self._journal)
-        self._session = Session(name, image, settings, self._journal)
-        self._link = Attachment(name, stations, image, settings, self._journal, self._session, rng, ephemeral)
-        self._identity = Identity(enrolled_at, self._journal, self._session, self._link, rng)
+        """Whether no valid frame has arrived since then. Each new session may fail at the same frame."""
+        self._effects = EffectBuffer(image)
+        self.parking = Parking(image, self._effects)
+        self._session = Session(name, image, settings, self._effects)
+        self._attachment = Attachment(name, stations, image, settings, self._effects, self._session, rng, ephemeral)
+        self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
-            self._identity.draw(lost=False)
+            self._identity.new_incarnation(lost=False)
 
     # ---- the tick ----
 
     def begin(self, now: int) -> None:
-        """Open a tick at `now`, monotonic microseconds. A long freeze makes the link suspect (cases BL-39, BL-42)."""
-        session, before = self._session, self._now
+        """Open a tick at `now`, in monotonic microseconds. After a long freeze, test the link with a PING."""
+        session = self._session
+        before = self._now
         self._now = session.now = now
-        if session.is_open and now - max(before, session.live.next_deadline()) > self._settings.freeze:
-            session.live.restart(now)
+        if session.is_open and now - max(before, session.liveness.next_deadline()) > self._settings.freeze:
+            session.liveness.restart(now)
             session.ping(self._settings.suspect_timeout)
 
     def expire(self) -> None:
-        """Do all that is due."""
-        if self._link.phase is Phase.OPEN:
+        """Run the timers that are due."""
+        if self._attachment.phase is Phase.OPEN:
             reason = self._session.expire()
             if reason is not None:
                 self._connection_over(reason)
         else:
-            self._link.expire()
+            self._attachment.expire()
 
     def next_deadline(self) -> int | None:
-        """When `expire` is to be called next, monotonic microseconds; None: only on input."""
-        return self._session.live.next_deadline() if self._link.phase is Phase.OPEN else self._link.next_deadline()
+        """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
+        return (
+            self._session.liveness.next_deadline()
+            if self._attachment.phase is Phase.OPEN
+            else self._attachment.next_deadline()
+        )
 
     def next_wakeup(self) -> int | None:
         """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
         deadline = self.next_deadline()
-        if deadline is None or self._link.phase is not Phase.OPEN:
+        if deadline is None or self._attachment.phase is not Phase.OPEN:
             return deadline
-        return min(deadline, self._session.live.next_status_change(self._now))
+        return min(deadline, self._session.liveness.next_status_change(self._now))
 
     def flush(self) -> list[AgentEffect]:
-        """Close the tick. Returns the ordered effects: one Save of all new facts first, then the rest."""
+        """Close the tick and return its effects in order. At most one is a Save, and it comes first."""
         self._session.flush()
-        self._link.deaf = False
-        return self._journal.flush(self._link.epoch)
+        self._attachment.input_is_stale = False
+        return self._effects.flush(self._attachment.epoch)
 
     # ---- commands ----
 
     def start(self) -> None:
         """Attach, unless that is under way."""
-        if self._link.phase is Phase.OFF:
-            self._link.start_round(self._link.last)
+        if self._attachment.phase is Phase.OFF:
+            self._attachment.start_round(self._attachment.last)
 
     def resume(self) -> None:
         """Attach again after `suspend` or `detach`."""
@@ -150,57 +163,60 @@ class AgentCore:
 
     def suspend(self) -> None:
         """Close the connection and stop all timers, until `resume`."""
-        if self._link.phase not in (Phase.OFF, Phase.ENDED):
+        if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
             self._stop(Phase.OFF, "suspended")
 
     def network_changed(self) -> None:
-        """The present connection is worth nothing: reconnect at once."""
-        self._session.live.idle_ping.reset()
-        if self._link.phase not in (Phase.OFF, Phase.ENDED):
+        """Reconnect now, because the device has changed network."""
+        self._session.liveness.idle_ping.reset()
+        if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
             self._close("network changed")
-            self._link.abandon_handshakes()
-            self._link.roaming.forget_failures()
-            self._link.start_round(self._link.last)
+            self._attachment.abandon_handshakes()
+            self._attachment.roaming.forget_failures()
+            self._attachment.start_round(self._attachment.last)
 
     def move(self, station: int | str) -> None:
-        """Attach at the station with this slot, or id, first. Raises LocalProtocolError for an unknown one."""
-        link = self._link
-        slot = link.preferred = link.roaming.wanted(station)
-        there = link.station == slot and link.phase in (Phase.OPEN, Phase.ATTACHING)
-        if link.phase is not Phase.ENDED and not there:
+        """Attach at the station with this slot or id, trying it first. Raises LocalProtocolError if it is unknown."""
+        attachment = self._attachment
+        slot = attachment.preferred = attachment.roaming.select(station)
+        already_there = attachment.station == slot and attachment.phase in (Phase.OPEN, Phase.ATTACHING)
+        if attachment.phase is not Phase.ENDED and not already_there:
             self._close("moved")
-            link.start_round(slot, link.last)
+            attachment.start_round(slot, attachment.last)
 
     def detach(self) -> None:
-        """Say all acknowledgements, tell the station that the host is away now, and stop until `resume`."""
-        if self._link.phase is not Phase.OPEN:
+        """Send pending acknowledgements and DETACH, then stop until `resume`."""
+        if self._attachment.phase is not Phase.OPEN:
             self.suspend()
             return
-        if self._session.inbox.unsaid:
-            self._session.say_ack()
-        self._journal.send(Detach(self._link.epoch))
+        if self._session.inbox.unreported:
+            self._session.send_ack()
+        self._effects.send(Detach(self._attachment.epoch))
         self._stop(Phase.OFF, "detached", polite=True)
 
     def leave(self) -> None:
-        """End the membership; nothing can be sent any more. Repeated in every session until it is answered."""
+        """Ask to end the membership, and stop accepting messages. LEAVE is repeated in every session until answered."""
         self._leaving = True
-        if self._link.phase is Phase.OPEN:
-            self._session.say_leave()
+        if self._attachment.phase is Phase.OPEN:
+            self._session.send_leave()
 
     def probe(self) -> None:
-        """Ping now, unless an answer is due, to learn whether all has been fetched (`drained`)."""
-        if self._link.phase is Phase.OPEN and not self._session.live.awaits_pong:
+        """Send a PING, unless one is outstanding, to find out whether the stream is `drained`."""
+        if self._attachment.phase is Phase.OPEN and not self._session.liveness.awaits_pong:
             self._session.ping()
 
     # ---- the application ----
 
     def submit(self, body: bytes, to: str | None = None, kind: Kind = Kind.BROADCAST) -> int:
-        """Queue a message to all, or to the host `to`. Returns its own number.
+        """Queue a durable message and return its sequence number. All kinds share one order.
 
-        kind: MAIL: `to` names a host. TOPIC, RETAINED, SUB or UNSUB: a message on the topic `to`, its last value (an
-            empty body clears that), or a change of the own subscription. In one order with all else that is submitted.
+        Args:
+            body: the payload. An empty body with RETAINED clears the topic's retained message.
+            to: the recipient for MAIL, the topic for TOPIC, RETAINED, SUB and UNSUB, and None for BROADCAST.
+            kind: one of those kinds.
 
-        Raises: OutboxFull, MessageTooLarge, BadAddressee, TypeError, AgentEnded; nothing has changed then.
+        Raises:
+            OutboxFull, MessageTooLarge, BadAddressee, TypeError, AgentEnded: nothing has changed.
         """
         self._check_member()
         return self._session.submit(body, to, int(kind))
@@ -208,17 +224,28 @@ class AgentCore:
     def send_live(
         self, body: bytes, deadline: float, to: str | None = None, kind: Kind = Kind.BROADCAST, room: bool = True
     ) -> Receipt:
-        """Send a live message to all, or to the host or topic `to`: given within `deadline` microseconds, or never.
+        """Send a live message now, or drop it. It follows everything sent and delivered before, and is never repeated.
 
-        It follows all that was sent and given before. Nothing is kept and nothing repeated. Returns the receipt, under
-        a number below 0, of this process alone: sent; or dropped, being not-attached, or congested: the driver has no
-        `room`. Another one may follow: dropped. Raises as `submit`, and ValueError: it makes no sense.
+        Args:
+            body: the payload.
+            deadline: microseconds within which it must be delivered.
+            to: as in `submit`.
+            kind: BROADCAST, MAIL or TOPIC.
+            room: False if the driver cannot take another live frame.
+
+        Returns:
+            A receipt with a negative number that is unique in this process: `sent`, or `dropped` with the reason
+            `not-attached` or `congested`. A `dropped` receipt may follow `sent`.
+
+        Raises:
+            ValueError: the kind or the deadline is invalid.
+            MessageTooLarge, BadAddressee, TypeError, AgentEnded: as in `submit`.
         """
         self._check_member()
         return self._session.send_live(body, to, kind, deadline, room)
 
     def drop_live(self, number: int, reason: str) -> Receipt:
-        """The driver could not send it after all. Returns the receipt; no tick is needed."""
+        """Count a live message that the driver could not send, and return its receipt. This needs no tick."""
         return self._session.drop_live(number, reason)
 
     def withdraw(self, number: int) -> None:
@@ -229,54 +256,55 @@ class AgentCore:
         if self._end is not None or self._leaving:
             raise AgentEnded(self._end.text if self._end is not None else "the host is leaving")
 
-    def take(self) -> Given | None:
-        """The next for the application, which is given it thereby; None: nothing now. At the end: Ended, each time."""
+    def take(self) -> Delivery | None:
+        """Deliver the next event, or return None if there is none. After the end, every call returns Ended."""
         return self._session.inbox.take(self._now) or self._end
 
     def ack(self, token: int) -> None:
-        """The application has everything up to `token`; durable with the next flush. Raises LocalProtocolError."""
+        """Acknowledge all deliveries up to `token`; the next `flush` saves that. Raises LocalProtocolError."""
         self._session.ack(token)
 
     @property
     def session(self) -> Session:
-        """What is known of the present or last session, for who looks on; not to be changed."""
+        """The present or last session, for inspection only."""
         return self._session
 
     @property
     def connecting(self) -> bool:
         """Whether a handshake or an attempt to attach is under way."""
-        return self._link.connecting
+        return self._attachment.connecting
 
     @property
     def drained(self) -> bool:
-        """All own messages are stored, and two answers in a row said that the station owes nothing more.
+        """Whether all outgoing messages are stored, and two PONGs in a row showed that nothing more is pending.
 
-        Two, since the first may have been on its way before the acknowledgement opened the window.
+        One PONG is not enough: it may have been sent before an acknowledgement opened the station's window.
         """
         session = self._session
         pending = session.outbox or session.inbox.unacknowledged or self.parking.undelivered
-        return session.is_open and session.quiet >= 2 and not pending
+        return session.is_open and session.idle_pongs >= 2 and not pending
 
     def status(self) -> dict[str, Any]:
-        """What an application may show; plain values. Stations by their ids."""
-        session, link = self._session, self._link
-        wait = session.live.waiting if self._now < session.live.wait_until else None
-        name = link.roaming.name_of
-        round_trip = session.live.delay.round_trip if session.is_open else None
+        """Return the status as plain values, with stations named by id. `Agent.status` documents the keys."""
+        session = self._session
+        attachment = self._attachment
+        wait = session.liveness.waiting if self._now < session.liveness.wait_until else None
+        name = attachment.roaming.name_of
+        round_trip = session.liveness.delay.round_trip if session.is_open else None
         return {
-            "state": link.phase.value,
-            "station": name(link.station) if link.phase in (Phase.OPEN, Phase.ATTACHING) else None,
-            "stations": [known for known, *_ in link.roaming.stations],
+            "state": attachment.phase.value,
+            "station": name(attachment.station) if attachment.phase in (Phase.OPEN, Phase.ATTACHING) else None,
+            "stations": [known for known, *_ in attachment.roaming.stations],
             "waiting": {"reason": wait.reason, "station": name(wait.station), "since": wait.since} if wait else None,
-            "problem": link.problem or (self._bad_frame if self._at_bad_frame else session.problem),
+            "problem": attachment.problem or (self._bad_frame if self._at_bad_frame else session.problem),
             "outbox": len(session.outbox),
-            "in_hand": session.inbox.in_hand + self.parking.undelivered,
+            "in_hand": session.inbox.buffered + self.parking.undelivered,
             "parked": len(self.parking),
             "unacknowledged": session.inbox.unacknowledged,
             "live": session.live_counts,
             "round_trip": None if round_trip is None else round_trip / SECOND,
-            "ping_idle": session.live.idle_ping.interval / SECOND,
-            "epoch": link.epoch,
+            "ping_idle": session.liveness.idle_ping.interval / SECOND,
+            "epoch": attachment.epoch,
             "incarnation": f"{session.incarnation & 0xFFFFFFFF:08x}",
         }
 
@@ -284,126 +312,129 @@ class AgentCore:
 
     def connection_changed(self, event: ConnectionEvent) -> None:
         """Process the driver's report on a handshake. A connection is reported as established before its frames."""
-        if (better := self._link.connection_changed(event)) is not None:
+        if (better := self._attachment.connection_changed(event)) is not None:
             self._close("moved")
-            self._link.attempt(better)
+            self._attachment.attempt(better)
 
     def link_lost(self, reason: str) -> None:
-        """The present connection broke, or could not be made."""
-        if self._link.deaf:
+        """Handle the loss of the present connection, or the failure to establish it."""
+        if self._attachment.input_is_stale:
             return
-        if self._link.phase is Phase.OPEN:
+        if self._attachment.phase is Phase.OPEN:
             self._connection_over(reason)
-        elif self._link.phase is Phase.ATTACHING:
-            self._link.failed(reason)
+        elif self._attachment.phase is Phase.ATTACHING:
+            self._attachment.failed(reason)
 
     def receive(self, frame: DownFrame) -> None:
-        """A frame from the present connection. Before the WELCOME of the attempt only answers to HELLO count."""
-        link = self._link
-        if link.deaf or link.phase not in (Phase.ATTACHING, Phase.OPEN):
+        """Process a frame from the present connection. Before WELCOME, only answers to HELLO have an effect."""
+        attachment = self._attachment
+        if attachment.input_is_stale or attachment.phase not in (Phase.ATTACHING, Phase.OPEN):
             return
-        if link.phase is Phase.ATTACHING:
-            link.heard()
+        if attachment.phase is Phase.ATTACHING:
+            attachment.frame_received()
         match frame:
             case Welcome():
-                if link.phase is Phase.ATTACHING and frame.epoch == link.epoch:
+                if attachment.phase is Phase.ATTACHING and frame.epoch == attachment.epoch:
                     self._welcomed(frame)
             case Stale(highest):
-                if link.phase is Phase.ATTACHING and highest >= link.epoch:
-                    link.stale(highest)
-            case Reset(e):
-                if e == link.epoch:
+                if attachment.phase is Phase.ATTACHING and highest >= attachment.epoch:
+                    attachment.stale(highest)
+            case Reset(epoch):
+                if epoch == attachment.epoch:
                     self._lose_state("unknown to the stations")
-            case Replaced(e):
-                self._replaced(e)
+            case Replaced(epoch):
+                self._replaced(epoch)
             case Refused(code, text):
                 self._refused(code, text)
             case LinkOptions():
                 self._session.options = frame
-            case Fragment() if link.phase is Phase.ATTACHING:
-                link.restart_timeout()
+            case Fragment() if attachment.phase is Phase.ATTACHING:
+                attachment.restart_timeout()
             case NoSession():
-                self._session.live.heard_at = self._now
+                self._session.liveness.received_at = self._now
                 self.link_lost("no session")
             case Left():
                 if self._leaving:
                     self._finish("left", "the host has left")
             case Wait():
-                link.problem = None  # an earlier attempt's failure is not what the host waits for
-                self._session.live.wait(frame, self._now)
-            case Ask(e):
-                if e == link.epoch:
-                    self._asked(e)
+                attachment.problem = None  # an earlier attempt's failure is not what the host waits for
+                self._session.liveness.wait(frame, self._now)
+            case Ask(epoch):
+                if epoch == attachment.epoch:
+                    self._answer_ask(epoch)
             case Move(stations):
-                self._sent_away(stations)
-            case _ if link.phase is Phase.OPEN:
+                self._redirected(stations)
+            case _ if attachment.phase is Phase.OPEN:
                 reason = self._session.receive(frame)
                 if reason is not None:
                     self._session_over(reason)
-                elif isinstance(frame, (Msg, Pong)):  # in turn: there is nothing before it that cannot be taken
+                elif isinstance(frame, (Msg, Pong)):  # the stream has advanced past any invalid frame
                     self._at_bad_frame = False
 
     def _welcomed(self, frame: Welcome) -> None:
-        link = self._link
+        attachment = self._attachment
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
-        elif self._session.outbox.went_back(frame.last_number):
-            self._lose_state("the own state went back in time")
+        elif self._session.outbox.is_rolled_back(frame.last_number):
+            self._lose_state("the agent's state was rolled back")
         else:
-            link.welcomed()
+            attachment.welcomed()
             joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
-            self._session.open(frame, link.station, self._leaving, lost=joined and not self._identity.renewed)
+            self._session.open(frame, attachment.station, self._leaving, lost=joined and not self._identity.renewed)
             self._identity.renewed = False
-            self._journal.report("attached", station=link.station, epoch=link.epoch, gap=frame.gap)
-            link.learn(frame.stations)
+            self._effects.report("attached", station=attachment.station, epoch=attachment.epoch, gap=frame.gap)
+            attachment.update_stations(frame.stations)
 
-    def _asked(self, e: int) -> None:
-        """ASK: the station works on it, so an attempt waits as for WAIT."""
-        if self._link.phase is Phase.ATTACHING:
-            self._session.live.wait(Wait("a station is lost; another one finds out what is owed", 0, 0), self._now)
-        self._session.say_seen(e)
+    def _answer_ask(self, epoch: int) -> None:
+        """Answer ASK. An attempt then waits as after a WAIT, because the station is working on it."""
+        if self._attachment.phase is Phase.ATTACHING:
+            wait = Wait("a station is lost; another one is recovering this host's messages", 0, 0)
+            self._session.liveness.wait(wait, self._now)
+        self._session.send_seen(epoch)
 
-    def _sent_away(self, stations: tuple[Station, ...]) -> None:
-        """MOVE: over without fault, all that is queued goes with the host."""
+    def _redirected(self, stations: tuple[Station, ...]) -> None:
+        """Handle MOVE: end the session or attempt normally, and attach elsewhere. Nothing queued is lost."""
         session = self._session
-        was_open, age = session.is_open, self._now - session.opened_at if session.is_open else 0
+        was_open = session.is_open
+        age = self._now - session.opened_at if was_open else 0
         self._close("sent to another station")
-        self._link.learn(stations)
-        self._link.sent_away(was_open, age)
+        self._attachment.update_stations(stations)
+        self._attachment.redirected(was_open, age)
 
     # ---- endings ----
 
     def _close(self, reason: str) -> None:
         if self._session.is_open:
             self._session.close()
-            self._journal.report("session-ended", station=self._link.station, reason=reason)
+            self._effects.report("session-ended", station=self._attachment.station, reason=reason)
 
     def _stop(self, phase: Phase, reason: str, polite: bool = False) -> None:
         self._close(reason)
-        self._link.phase = phase
-        self._link.abandon_handshakes()
-        self._link.disconnect(polite)
+        self._attachment.phase = phase
+        self._attachment.abandon_handshakes()
+        self._attachment.disconnect(polite)
 
     def _connection_over(self, reason: str) -> None:
-        live = self._session.live
-        live.idle_ping.connection_lost(self._link.station, self._now, live.idle_time(self._now))
+        liveness = self._session.liveness
+        liveness.idle_ping.connection_lost(self._attachment.station, self._now, liveness.idle_time(self._now))
         self._session_over(reason)
 
     def _session_over(self, reason: str) -> None:
         self._close(reason)
         if reason.startswith("bad frame"):
             if reason != self._bad_frame:
-                self._journal.report("bad-frame", station=self._link.station, reason=reason)
-            self._bad_frame, self._at_bad_frame = reason, True
-        self._link.after_session(self._now - self._session.opened_at)
+                self._effects.report("bad-frame", station=self._attachment.station, reason=reason)
+            self._bad_frame = reason
+            self._at_bad_frame = True
+        self._attachment.after_session(self._now - self._session.opened_at)
 
-    def _replaced(self, e: int) -> None:
-        if e == 0:
+    def _replaced(self, epoch: int) -> None:
+        if epoch == 0:
             self._finish("replaced", "a newer incarnation of this host has joined")
-        elif e == self._link.epoch:
+        elif epoch == self._attachment.epoch:
             self._close("replaced")
-            self._journal.report("replaced", station=self._link.station)
-            self._link.hold()
+            self._effects.report("replaced", station=self._attachment.station)
+            self._attachment.hold()
 
     def _refused(self, code: str, text: str) -> None:
         if code == "gone" and self._leaving:
@@ -412,15 +443,15 @@ class AgentCore:
             self._finish(code, text)
         else:
             self._close(f"refused: {code}")
-            self._link.problem = f"refused: {code}: {text}"
-            self._link.pause(self._link.problem)
+            self._attachment.problem = f"refused: {code}: {text}"
+            self._attachment.pause(self._attachment.problem)
 
     def _lose_state(self, reason: str) -> None:
         self._close(reason)
-        self._identity.lose(reason)
+        self._identity.restart(reason)
 
     def _finish(self, code: str, text: str) -> None:
         self._stop(Phase.ENDED, code)
         self._end = Ended(code, text)
-        self._link.problem = f"{code}: {text}"
-        self._journal.report("ended", code=code, text=text)
+        self._attachment.problem = f"{code}: {text}"
+        self._effects.report("ended", code=code, text=text)

@@ -1,4 +1,4 @@
-"""Collects what a tick saves and sends, so that one `Save` stands in front of everything that it covers."""
+"""Collect the facts and effects of a tick, so that one `Save` precedes every effect that depends on it."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ class EffectBuffer:
         self._effects: list[AgentEffect] = []
 
     def save(self, *facts: Fact) -> None:
-        """Durable before anything of this tick leaves."""
+        """Make the facts durable before any effect of this tick."""
         self._facts += facts
 
     def save_lazily(self, fact: Fact) -> None:
-        """Durable with the next facts that must be, before them."""
+        """Save a fact with the next `Save`, ahead of that tick's facts, without causing a `Save` itself."""
         if isinstance(fact, OutboxTrimmed) and self._lazy and isinstance(self._lazy[-1], OutboxTrimmed):
             self._lazy.pop()
         self._lazy.append(fact)
@@ -33,19 +33,19 @@ class EffectBuffer:
         self._effects.append(effect)
 
     def send(self, frame: UpFrame) -> None:
-        """Send a frame up."""
+        """Send a frame to the station."""
         self._effects.append(SendUp(frame))
 
     def send_live(self, frame: LiveData) -> None:
-        """Send it up now or not at all."""
+        """Send a live frame now or not at all."""
         self._effects.append(SendLive(frame))
 
     def report(self, event: str, **fields: Any) -> None:
-        """Tell the driver."""
+        """Report an event for the driver to log."""
         self._effects.append(Report(event, fields))
 
     def flush(self, epoch: int) -> list[AgentEffect]:
-        """Take all that was collected; an `epoch` that has risen is durable before the HELLO that says it."""
+        """Return and clear the tick's effects. A changed `epoch` is saved, so that it is durable before its HELLO."""
         effects, self._effects = self._effects, []
         if epoch != self._epoch:
             self._epoch = epoch
@@ -53,5 +53,6 @@ class EffectBuffer:
         if not self._facts:
             return effects
         facts = (*self._lazy, *self._facts)
-        self._lazy, self._facts = [], []
+        self._lazy = []
+        self._facts = []
         return [Save(facts), *effects]

@@ -1,7 +1,7 @@
-"""What an agent's core asks of its driver, and what it gives to the application.
+"""The outputs of the agent's core: effects for its driver, and deliveries for the application.
 
-Effects are an ordered list and order is meaning: a `Save` is durable before anything behind it leaves the process or is
-told to the application. `flush` puts at most one `Save`, in front.
+The driver performs effects in order. A `Save` must be durable before any later effect leaves the process or reaches the
+application. `AgentCore.flush` returns at most one `Save`, and it comes first.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Connect:
 
 @dataclass(slots=True)
 class Disconnect:
-    """Close all connections except those in `keep`. `polite`: let what was sent before leave first (a DETACH)."""
+    """Close all connections except those in `keep`. If `polite`, first let queued frames (a DETACH) leave."""
 
     polite: bool = False
     keep: tuple[int, ...] = field(default=(), compare=False)
@@ -50,42 +50,45 @@ class Disconnect:
 
 @dataclass(slots=True)
 class SendUp:
-    """Send on the present connection; a driver queues it until the connection stands, or reports `link_lost`."""
+    """Send a frame on the present connection. Queue it until the connection is up, or call `AgentCore.link_lost`."""
 
     frame: UpFrame
 
 
 @dataclass(slots=True)
 class SendLive(SendUp):
-    """Send it now, or tell `AgentCore.drop_live`: it waits for nothing."""
+    """Send a live frame immediately, or drop it and call `AgentCore.drop_live`. Never queue it."""
 
     frame: LiveData
 
 
 @dataclass(slots=True)
 class Receipt:
-    """The fate of the application's message `number`; below 0: of a live one."""
+    """Report the outcome of an outgoing message to the application."""
 
     number: int
+    """The message's sequence number; negative for a live message."""
     state: str
     """One of
-    stored: durable at a station;
-    refused: there is no such addressee or topic, or no right (may follow `stored`);
-    lost: it was stored at a station that is lost for good, and no other one has it (follows `stored`);
-    unknown: cannot be known;
-    renumbered: goes on as number `became` of a new incarnation (these come in ascending order, after the unknown ones);
-    dropped: live, and not sent, or the station has said that it dropped it.
+
+    - stored: durable at a station.
+    - refused: unknown recipient or topic, or no permission. May follow `stored`.
+    - lost: the only station that had it is permanently lost. Follows `stored`.
+    - unknown: it was in transit when a station or the agent's state was lost.
+    - renumbered: it continues as number `became` of a new incarnation. These come in ascending order, after `unknown`.
+    - sent: a live message was passed to the link.
+    - dropped: a live message was not sent, or the station dropped it.
     """
     id: MessageId | None = None
-    """The message's id, where it was learned."""
+    """The message's id, if it is known."""
     became: int = 0
     reason: str = ""
-    """Why it was refused; the code of why it was dropped."""
+    """The text of a refusal, or the code of a drop."""
 
 
 @dataclass(slots=True)
 class Report:
-    """Something to log or to show: see `AgentCore` for the events."""
+    """Log an event. The docstring of `core.py` lists them."""
 
     event: str
     fields: dict[str, Any]
@@ -101,53 +104,54 @@ class ConnectionEvent:
     connection: int
     state: Literal["pending", "established", "failed"]
     reason: str = ""
-    """Why the connection is still pending, or has failed."""
+    """The reason why the connection is still pending, or has failed."""
 
 
-# ---- what the application is given ----
+# ---- deliveries ----
+# Parked events are stored in the field order of these classes: only append fields.
 
 
 @dataclass(slots=True)
 class Delivered:
-    """A message, a change of an own subscription (SUB, UNSUB, NOSUB), or the presence of a host (ONLINE, OFFLINE).
+    """A message, a change of a subscription (SUB, UNSUB, NOSUB), or a host's presence (ONLINE, OFFLINE).
 
-    From its SUB on, up to the UNSUB or NOSUB, the host is subscribed to the topic.
+    The host is subscribed to a topic from its SUB to the next UNSUB or NOSUB.
     """
 
     token: int
-    """For `AgentCore.ack`; cumulative."""
+    """The argument for `AgentCore.ack`, which also acknowledges all lower tokens."""
     id: MessageId
     sender: str
     incarnation32: int
     number: int
-    """The sender's own number; of presence the attempt."""
+    """The sender's sequence number; for presence, the host's epoch."""
     kind: Kind
     own: bool
-    """Sent by this host in its present incarnation."""
+    """Whether this host sent it, in its present incarnation."""
     body: bytes
     topic: str = ""
-    """Name of the topic; '': on none."""
+    """The topic's name; empty if there is none."""
     hlc: int = 0
-    """On a topic: the largest (hlc, slot) is the newest."""
+    """The hybrid clock of a message on a topic. The largest (hlc, slot) is the topic's newest."""
     retained: bool = False
-    """The last value of the topic, given with the SUB: it may be older than what came before."""
+    """Whether it is the retained message that came with a SUB. It may be older than earlier deliveries."""
     place: tuple[int, int] = (0, 0)
-    """(session, position) at which it is given."""
+    """The session's epoch and the position at which it was delivered."""
 
 
 @dataclass(slots=True)
 class Discontinuity:
-    """Messages were missed here: this host was away for too long. Acknowledged like a message, told again till then."""
+    """Notice that messages for this host were discarded. Like every notice, it is repeated until acknowledged."""
 
     token: int
 
 
 @dataclass(slots=True)
 class StateLost:
-    """The stations know nothing of this host's last session, or its state went back in time.
+    """Notice that the stations do not know this host's last session, or that its state was rolled back.
 
-    It goes on under a new incarnation: messages may be missing or come twice here, it is subscribed to nothing, and
-    messages of its own that had been on a link have the receipt 'unknown'. Acknowledged like a message, told till then.
+    The host continues as a new incarnation without subscriptions. Messages may be missing or duplicated here, and
+    outgoing messages that were in transit get the receipt `unknown`.
     """
 
     token: int
@@ -155,23 +159,23 @@ class StateLost:
 
 @dataclass(slots=True)
 class SubscriptionEnded:
-    """A right was taken back, or a station was lost with what it knew. Acknowledged like a message, told till then."""
+    """Notice that a station ended a subscription, for example because its permission was revoked."""
 
     token: int
     sub: MessageId
-    """Id of the SUB that has ended; (0, 0): all of them."""
+    """The id of the SUB; (0, 0) means all subscriptions."""
     topic: str
-    """'': all topics."""
+    """Empty for all subscriptions."""
 
 
 @dataclass(slots=True)
 class LiveDelivered:
-    """A live message. It never comes again, and needs no acknowledgement."""
+    """A live message. It is never repeated, and needs no acknowledgement."""
 
     token: int
-    """Of what was given before it."""
+    """The token of the preceding delivery."""
     id: MessageId
-    """(stamp, slot of the station that took it)."""
+    """The timestamp and slot of the station that accepted it."""
     sender: str
     incarnation32: int
     kind: Kind
@@ -182,11 +186,12 @@ class LiveDelivered:
 
 @dataclass(slots=True)
 class Ended:
-    """The end of the stream, given again at every call: 'left', 'replaced', or the code of a final refusal."""
+    """The end of the stream, which every later `take` returns again."""
 
     code: str
+    """'left', 'replaced', or the code of a final refusal."""
     text: str
 
 
 Notice = Discontinuity | StateLost | SubscriptionEnded
-Given = Delivered | LiveDelivered | Notice | Ended
+Delivery = Delivered | LiveDelivered | Notice | Ended

@@ -1,4 +1,4 @@
-"""What an agent's core raises at its caller. Nothing has changed in the core when one of these is raised."""
+"""Errors that the agent's core raises to its caller. A call that raises one has changed nothing."""
 
 from __future__ import annotations
 
@@ -6,21 +6,34 @@ from roamcast.middleware.errors import Error, LocalProtocolError
 
 
 class OutboxFull(LocalProtocolError):
-    """Too many messages, or bytes, wait for a station's acknowledgement: wait and call again."""
+    """Too many messages or bytes are waiting for a station. Call `Agent.flush` and try again.
+
+    `AgentSettings.outbox_entries` and `AgentSettings.outbox_bytes` are the limits.
+    """
 
 
 class MessageTooLarge(LocalProtocolError):
-    """The body is larger than the stations take."""
+    """The message's body exceeds the size limit.
+
+    Attributes:
+        size: The size of the body in bytes.
+        limit: The largest allowed body in bytes.
+    """
+
+    def __init__(self, *args: object, size: int = 0, limit: int = 0) -> None:
+        super().__init__(*args)
+        self.size = size
+        self.limit = limit
 
 
 class AgentEnded(LocalProtocolError):
-    """The membership has ended (left, revoked, replaced for good, refused): nothing can be sent any more."""
+    """The host's membership has ended: it has left, was revoked or refused, or a newer incarnation replaced it."""
 
 
 class BadAddressee(LocalProtocolError):
-    """A host's name has 1 to 64 bytes of UTF-8; a topic's 1 to 96, and nothing in it that cannot be printed.
+    """A host or topic name is missing or invalid.
 
-    Mail is for a host that is named.
+    A host's name has 1 to 64 bytes of UTF-8. A topic's name has 1 to 96 bytes, and only printable characters.
     """
 
 

@@ -1,6 +1,6 @@
 """Connections that the agent has opened and not yet used.
 
-For its first seconds a slow link cannot be told from a dead station. The agent therefore moves on to the next station
+For its first seconds a slow link looks like a dead station. The agent therefore moves on to the next station
 after `attach_timeout`, leaves the earlier handshake running, and uses the connection that is established first.
 """
 
@@ -26,7 +26,7 @@ class Handshake:
     duration: int | None = None
     """None until the connection is established."""
     problem: str = "no answer"
-    """What to report if the attempt times out now."""
+    """The reason to report if the attempt times out now."""
 
     @property
     def slot(self) -> int:

@@ -1,4 +1,4 @@
-"""Who the host is: its incarnation, and what becomes of everything when a new one is drawn (overview section 7)."""
+"""The host's incarnation: a random 64-bit identity of its state, which is replaced when the state is lost."""
 
 from __future__ import annotations
 
@@ -12,44 +12,42 @@ from roamcast.middleware.mobile_host.state import NewIncarnation, Queued
 
 
 class Identity:
-    """The incarnation of one host. `enrolled_at`: slot of the station that a new one names first."""
+    """The incarnation of one host. A new incarnation names the station `enrolled_at` (a slot) as its last one."""
 
     def __init__(
-        self, enrolled_at: int, journal: EffectBuffer, session: Session, link: Attachment, rng: random.Random
+        self, enrolled_at: int, effects: EffectBuffer, session: Session, attachment: Attachment, rng: random.Random
     ) -> None:
         self.renewed = False
-        """The incarnation was renewed and has not been welcomed yet."""
+        """Whether the incarnation was replaced and has not had a session yet."""
         self._enrolled_at = enrolled_at
-        self._journal = journal
+        self._effects = effects
         self._session = session
-        self._link = link
+        self._attachment = attachment
         self._rng = rng
 
-    def lose(self, reason: str) -> None:
-        """The session is over, and the state is worth nothing: go on under a new incarnation, over a fresh connection;
-        a second time in a row only after a pause.
-        """
-        self._journal.report("state-lost", reason=reason)
-        self.draw(lost=True)
+    def restart(self, reason: str) -> None:
+        """Continue as a new incarnation on a new connection. If that happens twice in a row, pause first."""
+        self._effects.report("state-lost", reason=reason)
+        self.new_incarnation(lost=True)
         self._session.inbox.notify(StateLost(0))
         if self.renewed:
-            self._link.pause(reason)
+            self._attachment.pause(reason)
         else:
             self.renewed = True
-            self._link.start_round(self._link.station)
+            self._attachment.start_round(self._attachment.station)
 
-    def draw(self, lost: bool) -> None:
-        """Take a new incarnation. `lost`: there was one before."""
+    def new_incarnation(self, lost: bool) -> None:
+        """Draw a new incarnation and renumber the unsent messages. `lost` means that there was an earlier one."""
         incarnation = 0
         while incarnation == 0:
             incarnation = self._rng.getrandbits(64)
         outbox = self._session.outbox
         unknown, moved = outbox.renumber()
-        self._link.last = self._enrolled_at
+        self._attachment.last = self._enrolled_at
         self._session.renew(incarnation)
         queued = (Queued(n, entry.to, entry.body, False, entry.kind) for n, entry in outbox.entries.items())
-        self._journal.save(NewIncarnation(incarnation, self._enrolled_at, lost), *queued)
+        self._effects.save(NewIncarnation(incarnation, self._enrolled_at, lost), *queued)
         for number in unknown:
-            self._journal.emit(Receipt(number, "unknown"))
+            self._effects.emit(Receipt(number, "unknown"))
         for old, new in moved:
-            self._journal.emit(Receipt(old, "renumbered", became=new))
+            self._effects.emit(Receipt(old, "renumbered", became=new))

@@ -1,33 +1,34 @@
-"""What is in hand, given and acknowledged: the agent's end of a host's stream.
+"""The host's incoming stream: deliver each message once, across sessions and crashes.
 
-Positions belong to one session. A frame is taken iff its `prev` is the position in hand. An entry goes through three
-states: *in hand* (received), *given* (the application took it), *acknowledged*. c is the position before the first
-entry that is not acknowledged, or the position in hand if there is none.
+An entry is first *buffered* (received), then *delivered* (the application took it), then *acknowledged*. Positions
+belong to one session. The *cursor* is the position before the first unacknowledged entry, or the last position received
+if there is none.
 
-From the HELLO that names (le, c) until the next WELCOME c is frozen, since the station may use any claim it has heard.
-What was given but not acknowledged is then remembered by (slot, n); what is acknowledged while its position in the next
-session is unknown is a *late acknowledgement*, durable by (slot, n). When the replay brings a remembered message it is
-not given again; it takes its new position, already acknowledged if its acknowledgement was late. A late
-acknowledgement is forgotten in the same Save as the c that covers it.
+**Replay.** From a HELLO until the next WELCOME the cursor is frozen, because the station may resume from any cursor
+that it has received. Delivered but unacknowledged entries are remembered by their id (slot, n). An entry that is
+acknowledged while its position in the next session is unknown is a *late acknowledgement*, and is saved by its id. When
+the replay brings a remembered message, it takes its new position without being delivered again. A late acknowledgement
+is removed in the same Save as the cursor that covers it.
 
-Remembered ids cannot leak: within one session the messages of one origin come in the order of their numbers, so once
-(k, n') has come, a remembered (k, n) with n < n' never will (it fell into a gap): it is dropped. For an origin that
-stays silent after a gap the number of late acknowledgements is bounded by `late_max`. They outlive a new incarnation as
-well, whose stream may bring old messages again. (To drop all ids at a gap would be wrong: a record that expired at a
-station behind the former one may replay what the former one had sent.)
+Remembered ids do not accumulate. Within a session the messages of one origin arrive in order, so the arrival of (k, n)
+drops all remembered ids of k below n: those messages were discarded in a gap. For an origin that stays silent after a
+gap, `late_max` bounds the late acknowledgements. They outlive an incarnation, because the next one's stream may repeat
+old messages. Dropping all ids at a gap would be wrong: a record that expired at an earlier station may replay messages
+that the previous station had sent.
 
-*Topics.* A last value comes with its SUB, at the same position, and may be older than what came before: it is no part
-of the order, is not remembered by (slot, n), and says nothing of what was `seen`. Its SUB remembers it: replayed with
-the value that the application was given with it, that is not given again; with another one, that is. c passes the SUB
-when both are acknowledged. An acknowledged value is not durable without the c that covers it: after the process died it
-is given again, also where the acknowledgement of the SUB was late. Of the presence of a host nothing is given that is
-older than what was given before; it counts as acknowledged.
+**Retained messages.** A retained message arrives at the position of its SUB and may be older than earlier ones. It is
+outside the order: it is not remembered by id, and does not affect `seen`. Its SUB's entry refers to it, so a replay
+delivers it again only if it is a different message. The cursor passes the SUB when both are acknowledged. Only the
+cursor makes that acknowledgement durable, so after a crash the retained message is repeated even if the SUB is not.
+
+**Presence** that is older than presence already delivered for the same host is skipped, and counts as acknowledged.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.effects import (
@@ -46,79 +47,106 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, I
 
 
 class Entry:
-    """One message of the stream, or the last value of a topic, without its content."""
+    """The state of one message of the stream, or of a retained message, without its content."""
 
-    __slots__ = ("acked", "gone", "last_epoch", "late", "n", "pos", "retained", "size", "slot", "token", "value")
+    __slots__ = (
+        "acked",
+        "last_epoch",
+        "late",
+        "n",
+        "pos",
+        "retained",
+        "retained_entry",
+        "size",
+        "slot",
+        "token",
+        "unrepeatable",
+    )
 
     def __init__(self, slot: int, n: int, size: int, retained: bool = False) -> None:
         self.slot = slot
         self.n = n
         self.size = size
         self.last_epoch = 0
-        """Session in which it was last received ..."""
+        """The session in which it was last received."""
         self.pos = 0
-        """... and its position there."""
+        """Its position in that session."""
         self.token = 0
         self.acked = False
         self.late = False
-        self.retained = self.gone = retained
-        """Gone: it will not come again under its (slot, n), so its acknowledgement is not to be kept by that."""
-        self.value: Entry | None = None
-        """Of a SUB: the last value that came with it, in the session in which it was last received or before."""
+        self.retained = retained
+        self.unrepeatable = retained
+        """Whether it can never be replayed under its id, so that a late acknowledgement is not needed."""
+        self.retained_entry: Entry | None = None
+        """For a SUB, the retained message that came with it, in its last session or an earlier one."""
 
     @property
     def settled(self) -> bool:
-        """The application has it, and the last value that came with it."""
-        value = self.value
-        return self.acked and (value is None or value.acked or value.last_epoch != self.last_epoch)
+        """Whether it is acknowledged, together with any retained message that came with it in this session."""
+        retained_entry = self.retained_entry
+        return self.acked and (
+            retained_entry is None or retained_entry.acked or retained_entry.last_epoch != self.last_epoch
+        )
+
+
+class _BufferedLive(NamedTuple):
+    """A live message that waits for its turn."""
+
+    after_entries: int
+    """It is next once this many entries have left the buffer ..."""
+    after_notices: int
+    """... and this many notices have been delivered."""
+    deadline: int
+    """By the host's clock."""
+    station_deadline: int
+    """By the station's clock."""
+    message: LiveDelivered
 
 
 class Inbox:
-    """One host's stream as the agent sees it. `facts` collects what is to be saved; the owner empties it."""
+    """One host's incoming stream. The session saves and clears `facts`, `covered_late` and `seen_changes`."""
 
     def __init__(self, image: AgentImage, settings: AgentSettings) -> None:
         self.last_epoch = image.last_epoch
         self.position = image.cursor
-        """Position in hand."""
+        """The last position received."""
         self.frozen = False
         self.facts: list[Fact] = []
-        self.forget: list[MessageId] = []
-        """Late acknowledgements that may go with the next Acked."""
-        self.unsaid = 0
-        self.unsaid_bytes = 0
-        """Acknowledged since the last ACK, PING or HELLO."""
+        self.covered_late: list[MessageId] = []
+        """Late acknowledgements that the next Acked fact removes."""
+        self.unreported = 0
+        """Entries that the cursor has passed since the last ACK, PING or HELLO."""
+        self.unreported_bytes = 0
         self.seen = dict(image.seen)
-        """Slot -> n: of its messages to this host all up to n are covered by c, or were not owed. Empty: unknown, until
-        a station has said where the host stands."""
-        self.fresh: dict[int, int] = {}
-        """What changed in `seen` and is to be saved; the owner empties it."""
+        """Slot -> n: each message of that slot up to n is covered by the cursor, or was not for this host. Empty until
+        a station has reported the starting point."""
+        self.seen_changes: dict[int, int] = {}
+        """Entries of `seen` that have not been saved."""
         self._settings = settings
-        self._hand: deque[tuple[Entry, Item, bool]] = deque()
-        """In hand: (entry, content, own)."""
+        self._buffer: deque[tuple[Entry, Item, bool]] = deque()
+        """Buffered entries, each with its content and whether this host sent it."""
         self._queue: deque[Entry] = deque()
-        """Entries of the session from the first that c does not cover, in order of position."""
-        self._handed = 0
-        """How many were ever in hand and are not any more."""
-        self._given: deque[Entry | Notice] = deque()
-        """Given and not acknowledged, in order of tokens."""
+        """The session's entries after the cursor, in order of position."""
+        self._dequeued = 0
+        """The total number of entries that have left the buffer. It orders notices and live messages among them."""
+        self._delivered: deque[Entry | Notice] = deque()
+        """Deliveries that are not acknowledged, in order of tokens."""
         self._notices: deque[tuple[int, Notice]] = deque()
-        """To be given once so many were in hand and are not any more."""
-        self._told_notices = 0
-        """Notices that were given so far."""
-        self._live: deque[tuple[int, int, int, int, LiveDelivered]] = deque()
-        """To be given once so many were in hand and are not any more, and so many notices given; until when, by the own
-        clock and by the station's."""
+        """Undelivered notices, each with the value of `_dequeued` at which it is next."""
+        self._notices_delivered = 0
+        self._live: deque[_BufferedLive] = deque()
         self._live_bytes = 0
         self._age = LiveAge()
-        self.live_given = self.live_expired = 0
-        """Expired: they came, and were too old once the application took what was before them."""
+        self.live_delivered = 0
+        self.live_expired = 0
+        """Live messages that were dropped, because they were too old or the buffer was full."""
         self._presence: dict[tuple[str, int], tuple[int, bool]] = {}
-        """Host and its incarnation -> (attempt, away) as last given."""
+        """(host, incarnation) -> (epoch, is offline) of its last delivered presence."""
         self._subscribed: dict[str, MessageId] = {}
-        """Topic -> the last own SUB that the application was given."""
+        """Topic -> the id of this host's last delivered SUB."""
         self._late: dict[MessageId, Entry] = {}
         self._remembered: dict[int, deque[Entry]] = {}
-        """Per origin, ascending: given or acknowledged in an earlier session and not replayed yet in this one."""
+        """Origin -> entries from earlier sessions that have not been replayed yet, ascending."""
         self._token = 0
         for slot, n in image.late:
             entry = Entry(slot, n, 0)
@@ -129,163 +157,179 @@ class Inbox:
             self.notify(StateLost(0))
         if image.gap:
             self.notify(Discontinuity(0))
-        for notice in self._ended.untold():
+        for notice in self._ended.unacknowledged():
             self.notify(notice)
 
     # ---- positions ----
 
     @property
     def cursor(self) -> int:
-        """Last position acknowledged by the application, cumulative."""
+        """The position up to which the application has acknowledged everything."""
         return self._queue[0].pos - 1 if self._queue else self.position
 
     @property
-    def given_position(self) -> int:
-        """Last position given to the application; a SUB counts without its last value."""
-        if not self._hand:
+    def delivered_position(self) -> int:
+        """The last position delivered. A SUB counts even if its retained message is still buffered."""
+        if not self._buffer:
             return self.position
-        first = self._hand[0][0]
+        first = self._buffer[0][0]
         return first.pos if first.retained else first.pos - 1
 
     @property
-    def in_hand(self) -> int:
-        """Messages received and not given yet."""
-        return len(self._hand)
+    def buffered(self) -> int:
+        """The number of entries that were received and not delivered yet."""
+        return len(self._buffer)
 
     @property
     def unacknowledged(self) -> int:
-        """Messages of the session that c does not cover, the station's window in use."""
+        """The number of the session's entries after the cursor, which occupy the station's window."""
         return len(self._queue)
 
     # ---- session ----
 
     def freeze(self) -> None:
-        """A HELLO that names (le, c) is made."""
+        """Freeze the cursor, because a HELLO reports it."""
         self.frozen = True
-        self.unsaid = self.unsaid_bytes = 0
+        self.unreported = self.unreported_bytes = 0
 
-    def drop_hand(self) -> None:
-        """The session has ended: what was not given will be replayed."""
+    def drop_buffer(self) -> None:
+        """Drop everything undelivered at the end of a session. The next session replays the durable messages."""
         self._live.clear()
         self._live_bytes = 0
-        self._handed += len(self._hand)
-        self._hand.clear()
+        self._dequeued += len(self._buffer)
+        self._buffer.clear()
 
     def open(self, last_epoch: int, at: int, gap: bool, now: int, reading: int) -> None:
-        """The WELCOME of session `le`: positions start at `at`. reading: of the station's clock; 0 = not told."""
-        self.last_epoch, self.position, self.frozen = last_epoch, at, False
+        """Start a session whose positions begin after `at`. `reading` is the station's clock, or 0 if unknown."""
+        self.last_epoch = last_epoch
+        self.position = at
+        self.frozen = False
         self._age.reset()
         if reading:
             self._age.came(now, reading)
         self._queue.clear()
-        self.unsaid = self.unsaid_bytes = 0
+        self.unreported = self.unreported_bytes = 0
         if gap:
             self.notify(Discontinuity(0))
         keep = list(self._late.values())
-        keep += [entry for entry in self._given if isinstance(entry, Entry) and not entry.gone]
+        keep += [entry for entry in self._delivered if isinstance(entry, Entry) and not entry.unrepeatable]
         by_origin: dict[int, list[Entry]] = {}
         for entry in keep:
             by_origin.setdefault(entry.slot, []).append(entry)
-        self._remembered = {slot: deque(sorted(of, key=lambda entry: entry.n)) for slot, of in by_origin.items()}
+        self._remembered = {
+            slot: deque(sorted(entries, key=lambda entry: entry.n)) for slot, entries in by_origin.items()
+        }
 
     def renew(self) -> None:
-        """A new incarnation begins: no session, nothing acknowledged."""
-        self.last_epoch, self.position = 0, 0
-        self.seen, self.fresh = {}, {}
+        """Start a new incarnation, which has no session and has acknowledged nothing."""
+        self.last_epoch = 0
+        self.position = 0
+        self.seen = {}
+        self.seen_changes = {}
         self._queue.clear()
-        self._handed += len(self._hand)
-        self._hand.clear()
+        self._dequeued += len(self._buffer)
+        self._buffer.clear()
         self._ended = EndedSubscriptions({})
         self._notices = deque((at, notice) for at, notice in self._notices if not isinstance(notice, SubscriptionEnded))
 
     def notify(self, notice: Notice) -> None:
-        """Give `notice` before everything that is received from now on; equal ones not given yet are one."""
+        """Queue a notice behind the buffered entries, unless an equal one is already waiting."""
         if all(waiting != notice for _, waiting in self._notices):
-            self._notices.append((self._handed + len(self._hand), notice))
+            self._notices.append((self._dequeued + len(self._buffer), notice))
 
-    def end(self, ended: tuple[tuple[int, int, str], ...], welcome: bool) -> None:
-        """A station says which subscriptions have ended without the host's doing: in its WELCOME, or later."""
-        notices, fact = self._ended.heard(ended, self.last_epoch, welcome)
-        late = {notice.sub for notice in notices if self._is_former(notice)}
+    def end_subscriptions(self, ended: tuple[tuple[int, int, str], ...], welcome: bool) -> None:
+        """Process a station's list of ended subscriptions, from its WELCOME or from UNSUBSCRIBED."""
+        notices, fact = self._ended.receive(ended, self.last_epoch, welcome)
+        superseded = {notice.sub for notice in notices if self._is_former(notice)}
         for notice in notices:
-            if notice.sub not in late:
+            if notice.sub not in superseded:
                 self.notify(notice)
         if fact is not None:
             self.facts.append(fact)
-        if late:  # the application has subscribed anew since, and was given that
-            self.facts.append(self._ended.told(late))
+        if superseded:  # a notice would seem to end the newer subscription
+            self.facts.append(self._ended.acknowledge(superseded))
 
     def _is_former(self, notice: SubscriptionEnded) -> bool:
-        """Whether the application was given a later SUB on that topic, as far as numbers of one origin tell."""
+        """Return whether a later SUB to the topic was delivered. Only SUBs of the same origin can be compared."""
         slot, n = self._subscribed.get(notice.topic, notice.sub)
         return slot == notice.sub[0] and n > notice.sub[1]
 
     # ---- stream ----
 
     def put(self, pos: int, item: Item, own: bool) -> None:
-        """Take in the entry at `pos`. The owner sets `position` and calls `advance` after the frame."""
+        """Add the entry at `pos`. After the whole frame, the session sets `position` and calls `advance`."""
         remembered = self._remembered.get(item.slot)
         entry = self._recall(remembered, item.n) if remembered else None
         if entry is None:
             entry = Entry(item.slot, item.n, len(item.body))
             if item.kind is Kind.REFUSED or (item.kind in SUBSCRIPTION_KINDS and not own):
-                entry.acked = True  # told by a receipt; of another incarnation of this host
+                entry.acked = True  # a receipt reports a refusal; the subscription is another incarnation's
             else:
-                self._hand.append((entry, item, own))
-        entry.pos, entry.last_epoch = pos, self.last_epoch
+                self._buffer.append((entry, item, own))
+        entry.pos = pos
+        entry.last_epoch = self.last_epoch
         self._queue.append(entry)
 
-    def put_value(self, item: Item, own: bool) -> None:
-        """Take in the last value of the topic whose SUB was put just before."""
+    def put_retained(self, item: Item, own: bool) -> None:
+        """Add the retained message of the SUB that was added last."""
         sub = self._queue[-1]
-        value = sub.value
-        if value is None or not value.token or (value.slot, value.n) != (item.slot, item.n):
-            value = sub.value = Entry(item.slot, item.n, 0, retained=True)
-            self._hand.append((value, item, own))
+        retained_entry = sub.retained_entry
+        if (
+            retained_entry is None
+            or not retained_entry.token
+            or (retained_entry.slot, retained_entry.n) != (item.slot, item.n)
+        ):
+            retained_entry = sub.retained_entry = Entry(item.slot, item.n, 0, retained=True)
+            self._buffer.append((retained_entry, item, own))
         sub.size = len(item.body)
-        value.pos, value.last_epoch = sub.pos, self.last_epoch
+        retained_entry.pos = sub.pos
+        retained_entry.last_epoch = self.last_epoch
 
     def put_live(self, live: LiveDelivered, now: int, at: int, left: int) -> int:
-        """Queue a live message behind all that is in hand, until `left` after the station's time `at`.
+        """Queue a live message behind everything buffered. It expires `left` after the station's time `at`.
 
-        Returns how long it was held up on its way, in microseconds.
+        Returns:
+            The time for which it was held up on its way, in microseconds.
         """
         age = self._age.came(now, at)
         self._live_bytes += len(live.body)
         while self._live and (
-            self._live[0][2] < now
+            self._live[0].deadline < now
             or len(self._live) >= self._settings.live_in_hand
             or self._live_bytes > self._settings.live_in_hand_bytes
         ):
-            self._live_bytes -= len(self._live.popleft()[-1].body)
+            self._live_bytes -= len(self._live.popleft().message.body)
             self.live_expired += 1
-        behind = self._handed + len(self._hand), self._told_notices + len(self._notices)
-        self._live.append((*behind, now - age + left, at + left, live))
+        after_entries = self._dequeued + len(self._buffer)
+        after_notices = self._notices_delivered + len(self._notices)
+        self._live.append(_BufferedLive(after_entries, after_notices, now - age + left, at + left, live))
         return age
 
     def _take_live(self, now: int) -> LiveDelivered | None:
-        while self._live and self._live[0][0] <= self._handed and self._live[0][1] <= self._told_notices:
-            _, _, by, until, live = self._live.popleft()
+        queue = self._live
+        while queue and queue[0].after_entries <= self._dequeued and queue[0].after_notices <= self._notices_delivered:
+            _, _, deadline, station_deadline, live = queue.popleft()
             self._live_bytes -= len(live.body)
-            if now <= min(by, until + self._age.least):  # what has come since may show that it was old
+            # Later frames may have lowered the base delay, and so shown that the message was already old.
+            if now <= min(deadline, station_deadline + self._age.base_delay):
                 live.token = self._token
-                self.live_given += 1
+                self.live_delivered += 1
                 return live
             self.live_expired += 1
         return None
 
     def take(self, now: int) -> Delivered | LiveDelivered | Notice | None:
-        """The next for the application at `now`, monotonic; it is given thereby."""
+        """Deliver the next event, or return None. `now` is in monotonic microseconds."""
         while True:
             live = self._take_live(now)
             if live is not None:
                 return live
-            if self._notices and self._notices[0][0] <= self._handed:
+            if self._notices and self._notices[0][0] <= self._dequeued:
                 return self._take_notice()
-            if not self._hand:
+            if not self._buffer:
                 return None
-            entry, item, own = self._hand.popleft()
-            self._handed += 1
+            entry, item, own = self._buffer.popleft()
+            self._dequeued += 1
             if item.kind in PRESENCE_KINDS and self._is_old_presence(item):
                 entry.acked = True
                 self.advance()
@@ -293,7 +337,7 @@ class Inbox:
             if item.kind is Kind.SUB:
                 self._subscribed[item.topic] = (item.slot, item.n)
             self._token = entry.token = self._token + 1
-            self._given.append(entry)
+            self._delivered.append(entry)
             return Delivered(
                 entry.token,
                 (entry.slot, entry.n),
@@ -311,74 +355,77 @@ class Inbox:
 
     def _take_notice(self) -> Notice:
         notice = self._notices.popleft()[1]
-        self._told_notices += 1
+        self._notices_delivered += 1
         self._token = notice.token = self._token + 1
-        self._given.append(notice)
+        self._delivered.append(notice)
         return notice
 
     def _is_old_presence(self, item: Item) -> bool:
-        """Whether newer was given of this incarnation of the host; else this is the newest now."""
-        host, order = (item.sender, item.incarnation32), (item.number, item.kind is Kind.OFFLINE)
+        """Return whether newer presence of this incarnation was delivered. If not, record this as the newest."""
+        host = (item.sender, item.incarnation32)
+        order = (item.number, item.kind is Kind.OFFLINE)
         if order < self._presence.get(host, order):
             return True
         self._presence[host] = order
         return False
 
     def ack(self, token: int) -> None:
-        """The application has everything given up to `token`. Raises LocalProtocolError for one never given."""
+        """Acknowledge all deliveries up to `token`. Raises LocalProtocolError for a token that was never delivered."""
         if token > self._token:
-            raise LocalProtocolError(f"token {token} was never given")
-        told: list[Notice] = []
-        given = self._given
-        counted: list[Entry] = []
-        while given and given[0].token <= token:
-            entry = given.popleft()
+            raise LocalProtocolError(f"token {token} was never delivered")
+        notices: list[Notice] = []
+        delivered = self._delivered
+        in_session: list[Entry] = []
+        while delivered and delivered[0].token <= token:
+            entry = delivered.popleft()
             if not isinstance(entry, Entry):
-                told.append(entry)
+                notices.append(entry)
                 continue
             entry.acked = True
-            if (self.frozen or entry.last_epoch != self.last_epoch) and not entry.gone:
+            if (self.frozen or entry.last_epoch != self.last_epoch) and not entry.unrepeatable:
                 self._ack_late(entry)
             else:
-                counted.append(entry)
-        if told:
-            self._told(told)
+                in_session.append(entry)
+        if notices:
+            self._ack_notices(notices)
         self.advance()
-        for entry in counted:  # a replay in another order, or its value, keeps it behind what c covers
-            if self._queue and entry.pos >= self._queue[0].pos and not entry.gone:
+        # A replay in another order, or an unacknowledged retained message, can keep the cursor from covering an entry.
+        for entry in in_session:
+            if self._queue and entry.pos >= self._queue[0].pos and not entry.unrepeatable:
                 self._ack_late(entry)
 
-    def _told(self, told: list[Notice]) -> None:
-        """The application knows, unless something of the same kind is still to be acknowledged."""
-        left = [notice for _, notice in self._notices] + [one for one in self._given if not isinstance(one, Entry)]
-        general = [notice for notice in told if not isinstance(notice, SubscriptionEnded)]
-        if general and all(isinstance(notice, SubscriptionEnded) for notice in left):
+    def _ack_notices(self, notices: list[Notice]) -> None:
+        """Save the acknowledgement of notices, unless the same fact also covers one that is still outstanding."""
+        outstanding = [notice for _, notice in self._notices]
+        outstanding += [delivery for delivery in self._delivered if not isinstance(delivery, Entry)]
+        general = [notice for notice in notices if not isinstance(notice, SubscriptionEnded)]
+        if general and all(isinstance(notice, SubscriptionEnded) for notice in outstanding):
             self.facts.append(Told())
-        ended = {notice.sub for notice in told if isinstance(notice, SubscriptionEnded)}
-        ended -= {notice.sub for notice in left if isinstance(notice, SubscriptionEnded)}
+        ended = {notice.sub for notice in notices if isinstance(notice, SubscriptionEnded)}
+        ended -= {notice.sub for notice in outstanding if isinstance(notice, SubscriptionEnded)}
         if ended:
-            self.facts.append(self._ended.told(ended))
+            self.facts.append(self._ended.acknowledge(ended))
 
     def advance(self) -> None:
-        """Move c over what is acknowledged at the head of the session, unless it is frozen."""
+        """Move the cursor past the acknowledged entries at the head of the queue, unless it is frozen."""
         queue = self._queue
         while queue and queue[0].settled and not self.frozen:
             entry = queue.popleft()
-            self.unsaid += 1
-            self.unsaid_bytes += entry.size
-            if self.seen:  # without a first statement nobody knows what came before
-                self._see(entry.slot, entry.n)
+            self.unreported += 1
+            self.unreported_bytes += entry.size
+            if self.seen:  # without a station's starting point, earlier messages are unknown
+                self._raise_seen_entry(entry.slot, entry.n)
             if entry.late:
                 self._forget(entry)
 
-    def pass_over(self, passed: Iterable[tuple[int, int]]) -> None:
-        """A station says: of these slots nothing up to these numbers is owed any more."""
+    def raise_seen(self, passed: Iterable[tuple[int, int]]) -> None:
+        """Raise `seen`: a station reports that nothing up to each (slot, n) is pending for this host."""
         for slot, n in passed:
-            self._see(slot, n)
+            self._raise_seen_entry(slot, n)
 
-    def _see(self, slot: int, n: int) -> None:
+    def _raise_seen_entry(self, slot: int, n: int) -> None:
         if n > self.seen.get(slot, -1):
-            self.seen[slot] = self.fresh[slot] = n
+            self.seen[slot] = self.seen_changes[slot] = n
 
     def _ack_late(self, entry: Entry) -> None:
         entry.late = True
@@ -389,13 +436,13 @@ class Inbox:
 
     def _forget(self, entry: Entry) -> None:
         if self._late.pop((entry.slot, entry.n), None) is not None:
-            self.forget.append((entry.slot, entry.n))
+            self.covered_late.append((entry.slot, entry.n))
 
     def _recall(self, remembered: deque[Entry], n: int) -> Entry | None:
-        """The remembered entry with number n of this origin; those below never come again."""
+        """Return the remembered entry with number `n`, if any. Drop those below it, which will never be replayed."""
         while remembered and remembered[0].n < n:
             entry = remembered.popleft()
-            entry.gone = True
+            entry.unrepeatable = True
             if entry.late:
                 self._forget(entry)
         return remembered.popleft() if remembered and remembered[0].n == n else None

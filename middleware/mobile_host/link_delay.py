@@ -28,7 +28,7 @@ class LinkDelay:
         self._update()
 
     def add_gap(self, sample: int) -> None:
-        """Record the time between two signs of progress. The estimate rises at once and falls slowly."""
+        """Record the time between two fragments. The estimate rises at once and falls slowly."""
         self._gap = max(sample, self._gap * 7 // 8)
         self._update()
 

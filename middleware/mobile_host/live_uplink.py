@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
 from roamcast.middleware.model.settings import SECOND
 
 PROBE_INTERVAL: Final = SECOND
@@ -24,7 +25,8 @@ class LiveUplink:
         self._pinged_at = now
         self._waiting_since: int | None = None
         self._bytes = 0
-        self._draining = False
+        self.drain = PingBarrier()
+        """Pending from a late PONG until the queue that delayed it has emptied."""
 
     def sent(self, size: int) -> None:
         """Count the wire bytes of a live message."""
@@ -44,13 +46,14 @@ class LiveUplink:
         if self._waiting_since is not None:
             self._waiting_since = now
 
-    def ponged(self, now: int, shortest_round_trip: int) -> bool:
-        """End the measurement. Return whether to send the PING that will mark the end of the queue."""
-        self._draining = not self._draining and self.congested(now, shortest_round_trip)
+    def ponged(self, now: int, shortest_round_trip: int) -> None:
+        """End the measurement. If it shows a queue, start `drain`."""
+        just_drained = self.drain.ponged()
+        if not just_drained and self.congested(now, shortest_round_trip):
+            self.drain.start(ping_outstanding=False)
         self._waiting_since = None
-        return self._draining
 
     def congested(self, now: int, shortest_round_trip: int) -> bool:
         """Return whether to drop live messages."""
         late = self._waiting_since is not None and now - self._waiting_since > shortest_round_trip + QUEUE_DELAY_MAX
-        return self._draining or (late and self._bytes >= HARMLESS_BYTES)
+        return self.drain.pending or (late and self._bytes >= HARMLESS_BYTES)

@@ -17,8 +17,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND
 
-FAR = 1 << 62
-"""Never."""
+NEVER = 1 << 62
 
 
 class Liveness:
@@ -30,24 +29,24 @@ class Liveness:
         self.idle_ping = IdlePing(settings)
         self.waiting: Wait | None = None
         self.wait_until = 0
-        self.ack_at = FAR
-        """When pending acknowledgements must be sent."""
-        self.ping_at = FAR
-        self.heard_at = 0
-        """When the last frame arrived."""
-        self._stirred = False
+        self.ack_at = NEVER
+        """The time at which pending acknowledgements must be sent."""
+        self.ping_at = NEVER
+        self.received_at = 0
+        """The arrival time of the last frame."""
+        self._active = False
         self._ping_timeout = settings.answer_timeout
         self._ping_sent = 0
         self._transferring = False
         """A fragment has passed, or the session has begun, since the last PONG."""
         self._backoff = 0
         """Added to the timeouts after one has interrupted a transfer, which would otherwise restart for ever."""
-        self._uplink_since = FAR
-        """Since when the station has confirmed nothing of the outstanding DATA."""
-        # Where each timeout starts; FAR if no answer is outstanding. Progress moves these forward.
-        self._ping_since = FAR
-        self._data_since = FAR
-        self._leave_since = FAR
+        self._uplink_since = NEVER
+        """The time since which the station has confirmed none of the outstanding DATA."""
+        # The start of each timeout; NEVER if no answer is outstanding. Progress moves these forward.
+        self._ping_since = NEVER
+        self._data_since = NEVER
+        self._leave_since = NEVER
 
     def new_connection(self) -> None:
         """Discard what was measured on the previous connection."""
@@ -57,16 +56,16 @@ class Liveness:
     def open(self, now: int) -> None:
         """Start the timers of a session."""
         self.stop_waiting()
-        self.ack_at = self._ping_since = self._data_since = self._leave_since = self._uplink_since = FAR
-        self._stirred = False
+        self.ack_at = self._ping_since = self._data_since = self._leave_since = self._uplink_since = NEVER
+        self._active = False
         self._transferring = True
-        self.heard_at = now
+        self.received_at = now
         self.ping_at = now + self.idle_ping.interval
 
     def wait(self, frame: Wait, now: int) -> None:
         """Suspend the timeouts: the station sent WAIT."""
         self.waiting = frame
-        self.heard_at = now
+        self.received_at = now
         self.wait_until = now + self._settings.wait_grace + self.delay.allowance
 
     def stop_waiting(self) -> None:
@@ -74,25 +73,25 @@ class Liveness:
         self.waiting = None
         self.wait_until = 0
 
-    def stir(self, now: int) -> None:
+    def record_traffic(self, now: int) -> None:
         """Record traffic, which a PING follows soon."""
-        if not self._stirred:
-            self._stirred = True
+        if not self._active:
+            self._active = True
             self.ping_at = min(self.ping_at, now + self._settings.ping_active)
 
     def progress(self, now: int, outstanding: bool) -> None:
         """Restart the DATA timeout, or stop it if nothing is `outstanding`."""
-        self._data_since = self._uplink_since = now if outstanding else FAR
+        self._data_since = self._uplink_since = now if outstanding else NEVER
 
     def fragment_passed(self, now: int, uplink: bool) -> None:
         """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station."""
-        if self._silent_since != FAR:
-            self.delay.add_gap(now - max(self._silent_since, self.heard_at))
+        if self._silent_since != NEVER:
+            self.delay.add_gap(now - max(self._silent_since, self.received_at))
         self._transferring = True
-        if uplink and self._uplink_since != FAR:
+        if uplink and self._uplink_since != NEVER:
             self._uplink_since = now
-        self._extend(now, FAR)
-        self.stir(now)
+        self._extend(now, NEVER)
+        self.record_traffic(now)
 
     def received(self, now: int, size: int) -> None:
         """Extend all timeouts by the time for which `size` bytes may have occupied the downlink."""
@@ -100,8 +99,8 @@ class Liveness:
 
     def data_answered(self, now: int) -> None:
         """Restart the timeouts of PING and LEAVE, which may be queued behind more DATA."""
-        self._ping_since = _later(self._ping_since, FAR, now)
-        self._leave_since = _later(self._leave_since, FAR, now)
+        self._ping_since = _later(self._ping_since, NEVER, now)
+        self._leave_since = _later(self._leave_since, NEVER, now)
 
     def leaving(self, now: int) -> None:
         """Start the LEAVE timeout."""
@@ -111,13 +110,13 @@ class Liveness:
         """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
         self._ping_since = self._ping_sent = now
         self._ping_timeout = self._settings.answer_timeout if timeout is None else timeout
-        self._stirred = active
+        self._active = active
         self.schedule_ping(now)
 
     def schedule_ping(self, now: int) -> None:
         """Set the next PING one interval from now."""
         idle = self.idle_ping.interval
-        self.ping_at = now + (min(self._settings.ping_active, idle) if self._stirred else idle)
+        self.ping_at = now + (min(self._settings.ping_active, idle) if self._active else idle)
 
     def ponged(self, now: int) -> None:
         """Stop the PING timeout. The round trip is measured unless the PING or its answer was queued behind data."""
@@ -125,7 +124,7 @@ class Liveness:
             self.delay.add_round_trip(now - self._ping_sent)
             self._backoff = 0
         self._transferring = False
-        self._ping_since = FAR
+        self._ping_since = NEVER
         self.idle_ping.answered(now)
 
     def timed_out(self) -> None:
@@ -135,17 +134,17 @@ class Liveness:
             self._backoff = min(longer, self._settings.timeout_backoff_max)
 
     def restart(self, now: int) -> None:
-        """Restart all timeouts: the process was frozen, so the time that passed says nothing about the link."""
-        self.progress(now, self._data_since != FAR)
-        self._extend(now, FAR)
-        self.heard_at = now
+        """Restart all timeouts: the process was frozen, so the elapsed time is no evidence about the link."""
+        self.progress(now, self._data_since != NEVER)
+        self._extend(now, NEVER)
+        self.received_at = now
         self._transferring = False
         self._backoff = 0
 
     @property
     def awaits_pong(self) -> bool:
         """Whether a PING is unanswered."""
-        return self._ping_since != FAR
+        return self._ping_since != NEVER
 
     def ping_due(self, now: int) -> bool:
         """Return whether to send a PING."""
@@ -153,10 +152,10 @@ class Liveness:
 
     def idle_time(self, now: int) -> int:
         """Return how long the connection had been idle before the first unanswered frame, or before now."""
-        return max(0, min(self._silent_since, now) - self.heard_at)
+        return max(0, min(self._silent_since, now) - self.received_at)
 
     def stalled(self, now: int) -> bool:
-        """Return whether an answer is late enough to tell the application."""
+        """Return whether an answer is late enough to report in the status."""
         return now >= self._stalled_at
 
     def overdue(self, now: int) -> str | None:
@@ -168,12 +167,12 @@ class Liveness:
 
     def next_deadline(self) -> int:
         """Return when the next timer is due."""
-        return min(self._over_at, FAR if self.awaits_pong else self.ping_at, self.ack_at)
+        return min(self._over_at, NEVER if self.awaits_pong else self.ping_at, self.ack_at)
 
     def next_status_change(self, now: int) -> int:
-        """Return when the connection will count as stalled; FAR if it does already."""
+        """Return when the connection will count as stalled; NEVER if it does already."""
         at = self._stalled_at
-        return at if at > now else FAR
+        return at if at > now else NEVER
 
     @property
     def _silent_since(self) -> int:
@@ -199,4 +198,4 @@ class Liveness:
 
 def _later(since: int, by: int, now: int) -> int:
     """Move the start of a running timeout forward, at most to `now`."""
-    return FAR if since == FAR else min(since + by, now)
+    return NEVER if since == NEVER else min(since + by, now)

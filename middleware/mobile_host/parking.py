@@ -27,8 +27,8 @@ _TYPES: Final = (Delivered, Discontinuity, StateLost, SubscriptionEnded)
 class Parking:
     """The parked events of one agent. Those of an earlier run have negative tokens, in their order of delivery."""
 
-    def __init__(self, image: AgentImage, journal: EffectBuffer) -> None:
-        self._journal = journal
+    def __init__(self, image: AgentImage, effects: EffectBuffer) -> None:
+        self._effects = effects
         self._next_key = max(image.parked, default=0) + 1
         self._bytes = 0
         self._parked: dict[int, tuple[int, int]] = {}
@@ -55,7 +55,7 @@ class Parking:
         """Save `event` with this tick's facts. Return False, and save nothing, if that would exceed a limit."""
         if len(self._parked) >= EVENTS_MAX or self._bytes + _size(event) > BYTES_MAX:
             return False
-        self._journal.save(Parked(self._next_key, _to_stored(event)))
+        self._effects.save(Parked(self._next_key, _to_stored(event)))
         self._count(self._next_key, event)
         self._next_key += 1
         return True
@@ -65,7 +65,7 @@ class Parking:
         if token in self._parked:
             key, size = self._parked.pop(token)
             self._bytes -= size
-            self._journal.save(Unparked(key))
+            self._effects.save(Unparked(key))
 
     def _count(self, key: int, event: Delivered | Notice) -> None:
         self._parked[event.token] = (key, _size(event))

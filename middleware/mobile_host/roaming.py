@@ -1,11 +1,12 @@
-"""Which station next, and when: the station of the last session first, then the others in random order.
+"""Choose the next station to try, and the pause between rounds of attempts.
 
-The list is the newest that a station told, else that of the enrolment. If a whole round of it has failed, those of the
-enrolment that are not, or otherwise, in the list are tried behind it: a list that leads nowhere must not be the end.
-Stations that have sent the host away (MOVE) come last, until a session has settled.
+A round tries the station of the last session first, then the others in random order. The list is the newest one that a
+station sent, or else the credential's. After a failed round, the credential's stations that differ from the list are
+appended, so that a list of unreachable addresses cannot strand the host. Stations that redirected the host with MOVE
+come last, until a session has lasted for `settled`.
 
-After a full round without a WELCOME the agent pauses: 0.5 s doubling to 8 s, with full jitter, so that agents that
-lost the same station grow apart. A session that ends young counts as a failed round, the first one without a pause.
+After a round without a WELCOME the agent pauses for up to 0.5 s, doubling to 8 s. The pause is fully random, so that
+agents that lost the same station spread out. A short session counts as a failed round, the first without a pause.
 """
 
 from __future__ import annotations
@@ -24,66 +25,68 @@ class Roaming:
 
     Args:
         enrolled: the stations of the credential.
-        told: the newest list that a station told; () = none.
+        reported: the newest list from a station; empty if there is none.
     """
 
     def __init__(
-        self, enrolled: Sequence[Station], told: Sequence[Station], settings: AgentSettings, rng: random.Random
+        self, enrolled: Sequence[Station], reported: Sequence[Station], settings: AgentSettings, rng: random.Random
     ) -> None:
-        self.stations = tuple(told or enrolled)
+        self.stations = tuple(reported or enrolled)
         self._enrolled = tuple(enrolled)
         self._settings = settings
         self._rng = rng
         self._round: deque[Station] = deque()
         self._failures = 0
-        self._sent_away: set[int] = set()
+        self._redirected_by: set[int] = set()
 
     def begin_round(self, *first: int) -> None:
-        """Start a round: the known ones of `first` (slots) in order, then the others shuffled."""
+        """Start a round with the slots in `first`, as far as they are known, followed by the others in random order."""
         head = [station for slot in dict.fromkeys(first) for station in self.stations if station[1] == slot]
         rest = [station for station in self.stations if station not in head]
         self._rng.shuffle(rest)
         if self._failures:
             rest += [station for station in self._enrolled if station not in self.stations]
-        self._round = deque(sorted(head + rest, key=lambda station: station[1] in self._sent_away))
+        self._round = deque(sorted(head + rest, key=lambda station: station[1] in self._redirected_by))
 
     def next_station(self) -> Station | None:
-        """The next of the round; None when the round is over."""
+        """Return the round's next station, or None when the round is over."""
         return self._round.popleft() if self._round else None
 
     def name_of(self, slot: int) -> str | None:
-        """Id of the station with this slot, if it is known here."""
+        """Return the id of the station with this slot, or None if it is unknown."""
         return next((name for name, known, _, _ in (*self.stations, *self._enrolled) if known == slot), None)
 
-    def wanted(self, station: int | str) -> int:
-        """The application wants the station with this slot, or id, whatever it has said before. Returns its slot.
+    def select(self, station: int | str) -> int:
+        """Return the slot of the station that the application asks for, and forget any MOVE from it.
 
         Raises:
-            LocalProtocolError: there is none in the list.
+            LocalProtocolError: no station in the list has this slot or id.
         """
         for name, slot, _, _ in self.stations:
             if station in (name, slot):
-                self._sent_away.discard(slot)
+                self._redirected_by.discard(slot)
                 return slot
-        raise LocalProtocolError(f"no station is called {station!r}")
+        known = ", ".join(name for name, *_ in self.stations)
+        raise LocalProtocolError(f"unknown station {station!r}; the known stations are {known}")
 
-    def sent_away(self, slot: int, age: int) -> bool:
-        """This station has ended a session of this age (microseconds; 0: an attempt) by MOVE.
+    def redirected(self, slot: int, age: int) -> bool:
+        """Record a MOVE that ended a session of this age (microseconds; 0 for an attempt).
 
-        Returns whether another is to be called at once. No such answer without end, where all send each other hosts.
+        Returns:
+            Whether to try another station at once. Each station allows that once, so a redirect loop ends.
         """
         self._settle(age)
-        news = slot not in self._sent_away
-        self._sent_away.add(slot)
-        return news and any(other not in self._sent_away for _, other, _, _ in self.stations)
+        is_first = slot not in self._redirected_by
+        self._redirected_by.add(slot)
+        return is_first and any(other not in self._redirected_by for _, other, _, _ in self.stations)
 
     def pause_after_round(self) -> int:
-        """Microseconds to wait after a round, or a refusal, has failed."""
+        """Count a failed round or a refusal, and return the pause in microseconds."""
         self._failures += 1
         return self._jitter()
 
     def pause_after_session(self, age: int) -> int:
-        """Microseconds to wait after a session of this age (microseconds) was lost; 0 = attach at once."""
+        """Return the pause in microseconds after losing a session of this age; 0 means to attach at once."""
         if self._settle(age):
             return 0
         pause = self._jitter() if self._failures else 0
@@ -91,19 +94,19 @@ class Roaming:
         return pause
 
     def forget_failures(self) -> None:
-        """The surroundings have changed: the next pause is a short one."""
+        """Reset the back-off, because the host is on another network."""
         self._failures = 0
 
     def hold(self) -> int:
-        """Microseconds to stay away after another holder of this identity has attached."""
+        """Return the pause in microseconds after another process has attached with this identity."""
         return self._rng.randint(self._settings.hold_min, self._settings.hold_max)
 
     def _settle(self, age: int) -> bool:
-        """Whether a session of this age proves that all is well; what failed before counts no more then."""
+        """Forget earlier failures if a session of this age counts as stable. Return whether it does."""
         if age < self._settings.settled:
             return False
         self._failures = 0
-        self._sent_away.clear()
+        self._redirected_by.clear()
         return True
 
     def _jitter(self) -> int:

@@ -1,4 +1,4 @@
-"""Settings of the agent's core: every limit and timer, in microseconds and bytes (overview sections 7 and 10)."""
+"""The agent's limits and timers."""
 
 from __future__ import annotations
 
@@ -10,79 +10,94 @@ DEADLINE_S_MAX = 86_400
 
 
 def deadline_of(seconds: float) -> float:
-    """A live message's deadline as an application gives it, in microseconds.
+    """Convert a live message's deadline from seconds to microseconds.
 
-    Raises TypeError: it is no number; ValueError: it is not more than 0, or more than a day.
+    Raises:
+        TypeError: it is not a number.
+        ValueError: it is not positive, or longer than a day.
     """
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        raise TypeError(f"deadline is a number of seconds, an int or a float, not {type(seconds).__name__}")
+        raise TypeError(f"deadline must be a number of seconds (int or float), not {type(seconds).__name__}")
     if not 0 < seconds <= DEADLINE_S_MAX:
-        raise ValueError(f"deadline is more than 0 and at most {DEADLINE_S_MAX} seconds")
+        raise ValueError(f"deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
     return seconds * 1e6
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentSettings:
-    """Immutable for the life of a core."""
+    """The limits and timers of an agent. Sizes are in bytes, and **durations are in microseconds**.
+
+    Pass only the fields to change: `Agent(file, settings=AgentSettings(outbox_entries=10_000))`.
+    """
 
     outbox_entries: int = 1_000
+    """Messages that may wait for a station. Beyond this, sending raises `OutboxFull`."""
     outbox_bytes: int = 8 * MIB
+    """Bytes of bodies that may wait for a station. Beyond this, sending raises `OutboxFull`."""
     message_bytes_max: int = 256 << 10
-    """Until a WELCOME says otherwise."""
+    """The largest body in bytes, until a station reports the group's limit."""
     name_bytes_max: int = 64
+    """The longest recipient name in bytes. The wire format allows no more than the default."""
     topic_bytes_max: int = 96
+    """The longest topic name in bytes. The wire format allows no more than the default."""
     window_entries: int = 512
-    """Until a WELCOME says otherwise."""
+    """Unacknowledged messages that a station may send, until a station reports the group's window."""
     window_excess: int = 64
-    """A station with more than this times its window unacknowledged is hung up (a tick's shared frames may go beyond
-    the window: all that the station delivered in it)."""
+    """The agent disconnects from a station that exceeds its window by this factor. Some excess is normal, because a
+    frame that several hosts share holds all messages of one tick."""
     ack_entries: int = 256
-    """ACK after this many acknowledged messages, or a quarter of the window if that is less ..."""
+    """An ACK is sent after this many acknowledged messages, or after a quarter of the window if that is less."""
     ack_bytes: int = 256 << 10
-    """... or after this many bytes of them (a quarter of the station's window in bytes) ..."""
+    """An ACK is sent after this many acknowledged bytes, or after a quarter of the window's bytes if that is less."""
     ack_delay: int = SECOND
-    """... or this long after the first acknowledgement not yet said."""
+    """Microseconds for which an acknowledgement may wait before an ACK is sent."""
     ping_active: int = 5 * SECOND
+    """Microseconds between pings after traffic, and while anything is unacknowledged."""
     ping_idle: int = 240 * SECOND
-    """The longest interval between pings on an idle connection. The agent shortens it behind a NAT."""
+    """Microseconds between pings on an idle connection. The agent shortens the interval behind a NAT."""
     answer_timeout: int = 10 * SECOND
-    """A PING or LEAVE unanswered, or DATA without progress, for this long ends the session."""
+    """Microseconds after which an unanswered ping, message or request to leave ends the session."""
     allowance_max: int = 20 * SECOND
-    """The measured delay of the link is added to every timeout, up to this much."""
+    """The link's measured delay is added to every timeout, up to this many microseconds."""
     timeout_backoff_max: int = 120 * SECOND
-    """After a transfer has timed out, later sessions wait longer for an answer, by up to this much."""
+    """After a transfer has timed out, later sessions wait longer for an answer, by up to this many microseconds."""
     slowest_bytes_per_s: int = 300
     """Received messages extend the timeouts by their line time at this rate. A quarter of 10 kbit/s leaves room for
     stalls and for other traffic."""
     stall_notice: int = 3 * SECOND
-    """The status reports a problem when an answer is this late."""
+    """Microseconds after which `status["problem"]` reports an unanswered message or ping."""
     freeze: int = 10 * SECOND
-    """The process was not run for this long beyond a deadline: the link is suspect."""
+    """If a timer fires this many microseconds late, the agent assumes that the device slept, and tests the link."""
     suspect_timeout: int = 2 * SECOND
-    """Time for the answer to the PING on a suspect link."""
+    """Microseconds to wait for the answer to the ping that tests the link after sleep."""
     wait_grace: int = 15 * SECOND
-    """After a WAIT no timeout runs for this long."""
+    """Microseconds for which timeouts are suspended when a station asks the host to wait."""
     attach_timeout: int = 2 * SECOND
-    """Time for a handshake before the next station is tried too, and again for the answer to HELLO."""
+    """Microseconds to wait for a handshake before also trying the next station, and again for the answer to HELLO."""
     redial: int = 5 * SECOND
-    """A second connection to a station is opened only when its handshake has been running for this long."""
+    """Microseconds for which a handshake must have run before a second connection to that station is opened."""
     handshake_timeout: int = 40 * SECOND
-    """A connection that is not in use after this long, name lookup included, is closed."""
+    """Microseconds after which a connection that is not in use is closed, including its name lookup."""
     backoff: int = 500 * MS
+    """The longest pause in microseconds after all stations have failed once. It doubles with each failed round, and
+    the actual pause is random."""
     backoff_max: int = 8 * SECOND
+    """The upper limit of that pause in microseconds."""
     settled: int = 5 * SECOND
-    """A session that ends younger than this counts as a failed round."""
+    """A session that ends within this many microseconds counts as a failed round."""
     hold_min: int = 15 * SECOND
-    """Pause after another holder of this identity has attached: between this ..."""
+    """The shortest pause in microseconds after another process has attached with the same identity. The default allows
+    two such processes at most four takeovers a minute."""
     hold_max: int = 30 * SECOND
-    """... and this (with two such holders at most four takeovers a minute)."""
+    """The longest such pause in microseconds."""
     stale_max: int = 3
-    """STALE answers taken on one connection before the attempt counts as failed."""
+    """STALE answers (outdated epoch) that are accepted on one connection before the attempt counts as failed."""
     live_in_hand: int = 1_000
-    """Live messages that came and were not taken; of more the oldest go."""
+    """Live messages that may wait to be read. Beyond this, the oldest are dropped."""
     live_in_hand_bytes: int = 2 * MIB
-    """The same limit for their bodies."""
+    """Bytes of live messages that may wait to be read. Beyond this, the oldest are dropped."""
     live_backlog: int = 2 * SECOND
-    """When a live message arrives this late, live delivery pauses until the link's queue is empty."""
+    """When a live message arrives this many microseconds late, live delivery pauses until the link's queue is empty."""
     late_max: int = 4_096
-    """Acknowledgements kept by message id at most (see inbox.py); the oldest go."""
+    """Acknowledgements that are remembered by message id across a reconnect. Beyond this, the oldest are forgotten, and
+    their messages may be delivered again."""

@@ -1,23 +1,23 @@
-"""The durable state of an agent: the facts of a `Save`, and the image that they make up.
+"""The agent's durable state: the facts in a `Save`, and the image that results from applying them.
 
-`AgentImage.apply` is the reference meaning of every fact. The simulator's disk is this class; the state file holds the
-same facts as records. What must be durable before what: overview section 7.
+`AgentImage.apply` defines the meaning of every fact. The simulator uses the image as its disk, and the state file holds
+the facts as records. A fact is stored as its index in `_FACTS` and its field values in order, so neither may be
+reordered.
 
-    fact                            durable before
-    NewIncarnation                  its first HELLO
-    Queued                          its DATA, and before `submit`'s caller is told
-    Sent                            the DATA of every number up to it
-    Welcomed                        ACK(e, at)
-    Acked                           the ACK, PING, HELLO or SEEN that says it, and before `ack` returns
-    LateAck                         before `ack` returns
-    OutboxTrimmed                   the Acked that covers an own message of its range (the same Save at the latest)
-    Told                            nothing: without it a notice is told again
-    SubsEnded: what has ended       ACK(e, at) of the session whose WELCOME says it: it is not said again
-    SubsEnded: what it knows        nothing: without it an end is told again
-    Epoch                           the HELLO that says it (a late HELLO of an earlier life would pass for a newer one)
-    Stations                        nothing: without it the list of before is used
-    Parked                          the Acked, LateAck or Told that covers its event (the same Save)
-    Unparked                        before `ack` returns
+    fact                durable before
+    NewIncarnation      its first HELLO
+    Epoch               its HELLO; otherwise a delayed HELLO from before a crash could pass for a newer one
+    Queued              its DATA, and before the application's call returns
+    Sent                the DATA of every number that it covers
+    Welcomed            the first ACK of the session
+    Acked               the ACK, PING, HELLO or SEEN that reports it, and before `ack` returns
+    LateAck, Unparked   `ack` returns
+    OutboxTrimmed       the Acked that covers one of its messages (the same Save at the latest)
+    Parked              the Acked, LateAck or Told that covers its event (the same Save)
+    SubsEnded.ended     the first ACK of the session whose WELCOME reported it, after which it is not repeated
+    SubsEnded.told      nothing; if it is lost, the notice is delivered again
+    Told                nothing; if it is lost, the notice is delivered again
+    Stations            nothing; if it is lost, the previous list is used
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ Station = tuple[str, int, str, bytes]
 
 
 SENT_KINDS: Final = (0, Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
-"""See Queued."""
+"""The valid values of `Queued.kind`."""
 
 
 @dataclass(slots=True, frozen=True)
 class Checkpoint:
-    """Everything but the outbox and the late acknowledgements: what a compacted state begins with."""
+    """The first fact of a compacted state. It sets the scalar fields of `AgentImage` and clears the rest."""
 
     incarnation: int
     epoch: int
@@ -48,82 +48,85 @@ class Checkpoint:
     gap: bool
     lost: bool
     highest_sent: int = -1
-    """-1: not known, all may have been on a link (written by a former release)."""
+    """-1 in records of releases that lacked the field: every message may have been sent."""
 
 
 @dataclass(slots=True, frozen=True)
 class NewIncarnation:
-    """A new identity: own numbers start at 1, the outbox is empty. `lost`: StateLost is still to be told."""
+    """The host has a new incarnation: sequence numbers restart at 1, and the outbox is empty."""
 
     incarnation: int
     last: int
-    """Slot of the station that enrolled the host."""
+    """The slot of the station that enrolled the host."""
     lost: bool
+    """Whether StateLost must be delivered."""
 
 
 @dataclass(slots=True, frozen=True)
 class Epoch:
-    """Attempts up to `e` have been made."""
+    """Epochs up to this one have been used."""
 
     epoch: int
 
 
 @dataclass(slots=True, frozen=True)
 class Queued:
-    """An own message took its number and waits in the outbox."""
+    """A message has received its sequence number and is in the outbox."""
 
     number: int
     to: str | None
-    """Addressee, or topic; None: every host."""
+    """The recipient or topic; None for every host."""
     body: bytes
     sent: bool = True
-    """It goes, or may have gone, on a link at once; else `Sent` comes before it does."""
+    """Whether it may be sent at once. Otherwise a `Sent` fact precedes its DATA."""
     kind: int = 0
-    """As in TopicData; 0: a broadcast or mail."""
+    """As in TopicData; 0 for a broadcast or a direct message."""
 
 
 @dataclass(slots=True, frozen=True)
 class Sent:
-    """Own messages with number <= upto may have been on a link."""
+    """Messages up to this sequence number may have been sent."""
 
     upto: int
 
 
 @dataclass(slots=True, frozen=True)
 class OutboxTrimmed:
-    """Own messages with number <= upto are stored at a station."""
+    """Messages up to this sequence number are stored at a station."""
 
     upto: int
 
 
 @dataclass(slots=True, frozen=True)
 class Welcomed:
-    """Session `le` is open at station `last`; positions start at `c`; own messages up to `lastseq` are stored."""
+    """Session `last_epoch` has opened at station `last`. Its positions begin after `cursor`."""
 
     last: int
     last_epoch: int
     cursor: int
     gap: bool
-    """A Discontinuity is to be told."""
+    """Whether a Discontinuity must be delivered."""
     last_number: int
+    """Messages up to this sequence number are stored at a station."""
     lost: bool = False
-    """StateLost is to be told: the stations know an older incarnation of the name."""
+    """Whether StateLost must be delivered, because the stations know an older incarnation of this host."""
 
 
 @dataclass(slots=True, frozen=True)
 class Acked:
-    """The application has everything of session `le` up to position `c`; late acknowledgements `forget` are covered."""
+    """The application has acknowledged session `last_epoch` up to `cursor`."""
 
     last_epoch: int
     cursor: int
     forget: tuple[MessageId, ...] = ()
+    """Late acknowledgements that are no longer needed."""
     seen: tuple[tuple[int, int], ...] = ()
-    """(slot, n) that changed: of that slot's messages to this host all up to n are acknowledged, or were not owed."""
+    """The changed entries (slot, n) of `AgentImage.seen`."""
 
 
 @dataclass(slots=True, frozen=True)
 class LateAck:
-    """The application has the message (slot, n), whose position in the next session is not known yet."""
+    """The application has acknowledged message (slot, n), whose position in the next session is not known yet."""
 
     slot: int
     n: int
@@ -131,24 +134,24 @@ class LateAck:
 
 @dataclass(slots=True, frozen=True)
 class Told:
-    """The application has every Discontinuity and StateLost so far."""
+    """The application has acknowledged every Discontinuity and StateLost so far."""
 
 
 @dataclass(slots=True, frozen=True)
 class SubsEnded:
-    """Subscriptions that have ended without the host's doing, by their SUBs; news beside what is known."""
+    """A change to the record of subscriptions that stations have ended. Each is identified by its SUB."""
 
     ended: tuple[tuple[int, int, str], ...] = ()
-    """(slot, n, topic), as in Welcome: the application is to be told."""
+    """New ends (slot, n, topic), which must be delivered."""
     told: tuple[MessageId, ...] = ()
-    """It knows; remembered, for stations may say it again."""
+    """Ends that the application has acknowledged. They are remembered, because stations may repeat them."""
     settled: tuple[MessageId, ...] = ()
-    """No station says it any more."""
+    """Ends that no station repeats any more, and that are forgotten."""
 
 
 @dataclass(slots=True, frozen=True)
 class Stations:
-    """The stations that serve hosts now, in place of all that was known."""
+    """The complete list of stations that serve hosts."""
 
     stations: tuple[Station, ...]
 
@@ -209,7 +212,7 @@ _FIELDS: Final = {kind: (tag, [field.name for field in fields(kind)]) for tag, k
 
 
 def to_plain(fact: Fact) -> list[Any]:
-    """Tag and fields, for an encoder. Without topics it is what a release that knew none can read."""
+    """Return a fact's tag and field values. A default `Queued.kind` is omitted, for releases without topics."""
     tag, names = _FIELDS[type(fact)]
     plain = [tag, *[getattr(fact, name) for name in names]]
     return plain[:-1] if isinstance(fact, Queued) and not fact.kind else plain
@@ -220,11 +223,11 @@ def _ids(plain: Any) -> tuple[MessageId, ...]:
 
 
 def from_plain(plain: Any) -> Fact:
-    """The fact of `to_plain`, its tuples perhaps lists. Raises TypeError, ValueError or IndexError for other things."""
+    """Reverse `to_plain`; lists may stand for tuples. Other input raises TypeError, ValueError or IndexError."""
     tag, *values = plain
     if _FACTS[tag] is Acked:
-        last_epoch, c, forget, seen = values
-        return Acked(last_epoch, c, _ids(forget), _ids(seen))
+        last_epoch, cursor, forget, seen = values
+        return Acked(last_epoch, cursor, _ids(forget), _ids(seen))
     if _FACTS[tag] is SubsEnded:
         ended, told, settled = values
         return SubsEnded(tuple((slot, n, topic) for slot, n, topic in ended), _ids(told), _ids(settled))
@@ -235,44 +238,50 @@ def from_plain(plain: Any) -> Fact:
         return Parked(key, tuple(tuple(value) if isinstance(value, list) else value for value in event))
     fact: Fact = _FACTS[tag](*values)
     if isinstance(fact, Queued) and fact.kind not in SENT_KINDS:
-        raise ValueError(f"a message of kind {fact.kind}, of a later release")
+        raise ValueError(f"a queued message of kind {fact.kind} needs a later release")
     return fact
 
 
 @dataclass(slots=True)
 class AgentImage:
-    """The whole durable content of an agent's state, as plain objects. Incarnation 0: there is no state yet."""
+    """The agent's whole durable state. Incarnation 0 means that there is none yet."""
 
     incarnation: int = 0
     epoch: int = 0
+    """The highest epoch used."""
     last: int = 0
+    """The slot of the last session's station."""
     last_epoch: int = 0
+    """The epoch of the last session."""
     cursor: int = 0
+    """The position up to which the application has acknowledged that session."""
     highest: int = 0
-    """Highest own number given."""
+    """The highest sequence number assigned."""
     highest_sent: int = 0
-    """Own numbers up to this may have been on a link."""
+    """Messages up to this number may have been sent."""
     gap: bool = False
+    """Whether a Discontinuity is unacknowledged."""
     lost: bool = False
+    """Whether a StateLost is unacknowledged."""
     outbox: dict[int, tuple[str | None, bytes, int]] = field(default_factory=dict)
-    """Own number -> (addressee or topic or None, body, kind), ascending; see Queued."""
+    """Sequence number -> (to, body, kind) as in Queued, ascending."""
     late: dict[MessageId, None] = field(default_factory=dict)
     """Late acknowledgements, oldest first."""
     seen: dict[int, int] = field(default_factory=dict)
-    """Slot -> n, see Acked."""
+    """Slot -> n: each message of that slot up to n is acknowledged, or was not for this host."""
     ended: dict[MessageId, str | None] = field(default_factory=dict)
-    """SUB -> topic of a subscription that has ended; None: the application knows."""
+    """SUB -> topic of an ended subscription, or None once the application has acknowledged the end."""
     stations: tuple[Station, ...] = ()
-    """The newest list that a station told; () = none yet."""
+    """The newest list from a station; empty if there is none."""
     parked: dict[int, tuple[Any, ...]] = field(default_factory=dict)
     """Key -> event, ascending; see Parked. They outlive an incarnation."""
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
         match fact:
-            case Acked(last_epoch, c, forget, seen):
+            case Acked(last_epoch, cursor, forget, seen):
                 if last_epoch == self.last_epoch:
-                    self.cursor = c
+                    self.cursor = cursor
                 self.seen.update(seen)
                 for message_id in forget:
                     self.late.pop(message_id, None)
@@ -286,14 +295,16 @@ class AgentImage:
                 self._trim(upto)
             case LateAck(slot, n):
                 self.late[slot, n] = None
-            case Welcomed(last, last_epoch, c, gap, last_number, lost):
+            case Welcomed(last, last_epoch, cursor, gap, last_number, lost):
                 self.lost = self.lost or lost
-                self.last, self.last_epoch, self.cursor = last, last_epoch, c
+                self.last = last
+                self.last_epoch = last_epoch
+                self.cursor = cursor
                 self.epoch = max(self.epoch, last_epoch)
                 self.gap = self.gap or gap
                 self._trim(last_number)
-            case Epoch(e):
-                self.epoch = max(self.epoch, e)
+            case Epoch(epoch):
+                self.epoch = max(self.epoch, epoch)
             case Told():
                 self.gap = self.lost = False
             case SubsEnded():
@@ -305,25 +316,18 @@ class AgentImage:
             case Unparked(key):
                 self.parked.pop(key, None)
             case NewIncarnation(incarnation, last, lost):
-                self.incarnation, self.last = incarnation, last
+                self.incarnation = incarnation
+                self.last = last
                 self.last_epoch = self.cursor = self.highest = self.highest_sent = 0
                 self.lost = self.lost or lost
-                self.outbox, self.seen, self.ended = {}, {}, {}
+                self.outbox = {}
+                self.seen = {}
+                self.ended = {}
             case Checkpoint():
-                self.incarnation, self.epoch, self.last = fact.incarnation, fact.epoch, fact.last
-                self.last_epoch, self.cursor, self.highest, self.gap, self.lost = (
-                    fact.last_epoch,
-                    fact.cursor,
-                    fact.highest,
-                    fact.gap,
-                    fact.lost,
-                )
-                self.highest_sent = fact.highest if fact.highest_sent < 0 else fact.highest_sent
-                self.outbox, self.late, self.seen, self.ended, self.stations = {}, {}, {}, {}, ()
-                self.parked = {}
+                self._restore(fact)
 
     def snapshot(self) -> tuple[Fact, ...]:
-        """Facts that make a new image equal to this one."""
+        """Return facts that rebuild this image from an empty one."""
         head = Checkpoint(
             self.incarnation,
             self.epoch,
@@ -345,6 +349,23 @@ class AgentImage:
         acked = Acked(self.last_epoch, self.cursor, (), tuple(self.seen.items()))
         parked = [Parked(key, event) for key, event in self.parked.items()]
         return (head, *queued, *late, *parked, acked, Stations(self.stations), *([ends] if self.ended else []))
+
+    def _restore(self, checkpoint: Checkpoint) -> None:
+        self.incarnation = checkpoint.incarnation
+        self.epoch = checkpoint.epoch
+        self.last = checkpoint.last
+        self.last_epoch = checkpoint.last_epoch
+        self.cursor = checkpoint.cursor
+        self.highest = checkpoint.highest
+        self.highest_sent = checkpoint.highest if checkpoint.highest_sent < 0 else checkpoint.highest_sent
+        self.gap = checkpoint.gap
+        self.lost = checkpoint.lost
+        self.outbox = {}
+        self.late = {}
+        self.seen = {}
+        self.ended = {}
+        self.stations = ()
+        self.parked = {}
 
     def _end(self, fact: SubsEnded) -> None:
         self.ended.update({(slot, n): topic for slot, n, topic in fact.ended})

@@ -11,11 +11,11 @@ MUTANTS = (
         Edit(
             "middleware/mobile_host/core.py",
             "AgentCore.receive",
-            "if link.phase is Phase.ATTACHING:\n    link.heard()",
+            "if attachment.phase is Phase.ATTACHING:\n    attachment.frame_received()",
             "...\n"
-            "if isinstance(frame, Msg) and self._link.phase is not Phase.OPEN:\n"
+            "if isinstance(frame, Msg) and self._attachment.phase is not Phase.OPEN:\n"
             "    self._session.inbox.position = frame.prev\n"
-            "    self._session.take_frame(frame)\n"
+            "    self._session.receive_messages(frame)\n"
             "    return",
         ),
     ),
@@ -70,20 +70,20 @@ MUTANTS = (
         "Messages that the application has not yet received survive a re-attach and are delivered twice.",
         Edit(
             "middleware/mobile_host/inbox.py",
-            "Inbox.drop_hand",
-            "self._handed += len(self._hand)\nself._hand.clear()",
+            "Inbox.drop_buffer",
+            "self._dequeued += len(self._buffer)\nself._buffer.clear()",
             "pass",
         ),
     ),
     Mutant(
         "given_forgotten",
         "Delivered but unacknowledged messages are forgotten at a re-attach.",
-        Edit("middleware/mobile_host/inbox.py", "Inbox.open", "self._given", "()"),
+        Edit("middleware/mobile_host/inbox.py", "Inbox.open", "self._delivered", "()"),
     ),
     Mutant(
         "end_not_saved",
         "The end of a subscription is not saved before the WELCOME that reports it is acknowledged.",
-        Edit("middleware/mobile_host/inbox.py", "Inbox.end", "fact is not None", "False"),
+        Edit("middleware/mobile_host/inbox.py", "Inbox.end_subscriptions", "fact is not None", "False"),
     ),
     Mutant(
         "live_age",
@@ -105,20 +105,22 @@ MUTANTS = (
     Mutant(
         "prev_ignored",
         "A gap before a MSG frame goes unnoticed.",
-        Edit("middleware/mobile_host/session.py", "Session.take_frame", "frame.prev != inbox.position", "False"),
+        Edit("middleware/mobile_host/session.py", "Session.receive_messages", "frame.prev != inbox.position", "False"),
     ),
     Mutant(
         "live_last",
         "A gap before a live message goes unnoticed.",
-        Edit("middleware/mobile_host/session.py", "Session._take_live", "frame.last != self.inbox.position", "False"),
+        Edit(
+            "middleware/mobile_host/session.py", "Session._receive_live", "frame.last != self.inbox.position", "False"
+        ),
     ),
     Mutant(
         "own_not_dropped",
         "A message stays in the outbox after it has appeared in the host's own stream.",
         Edit(
             "middleware/mobile_host/session.py",
-            "Session._came_back",
-            "self._taken(item.number, (item.slot, item.n))",
+            "Session._own_message_received",
+            "self._accepted(item.number, (item.slot, item.n))",
             "pass",
         ),
     ),
@@ -128,8 +130,8 @@ MUTANTS = (
         Edit(
             "middleware/mobile_host/session.py",
             "Session.flush",
-            "Acked(inbox.last_epoch, c, tuple(inbox.forget), seen)",
-            "Acked(inbox.last_epoch, c, tuple(inbox.forget), ())",
+            "Acked(inbox.last_epoch, cursor, tuple(inbox.covered_late), seen)",
+            "Acked(inbox.last_epoch, cursor, tuple(inbox.covered_late), ())",
         ),
     ),
 )

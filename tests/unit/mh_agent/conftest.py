@@ -1,4 +1,4 @@
-"""A credential, and the other end of its link: a CURVE ROUTER on loopback that says what the test tells it to say."""
+"""A credential, and a scripted station: a CURVE ROUTER on loopback that sends whatever the test asks for."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PATIENCE_S = 10.0
 
 
 class StationEnd:
-    """A station, by itself `north` in slot 1. Keeps every frame that was not asked for yet, in order."""
+    """A scripted station; the credential calls it `north`, slot 1. It records every frame that it reads."""
 
     def __init__(self, context: zmq.Context[Any], queue: int = 1_000) -> None:
         keys = generate()
@@ -44,7 +44,7 @@ class StationEnd:
         self.heard: list[Any] = []
 
     def expect(self, kind: type, patience_s: float = PATIENCE_S) -> Any:
-        """The next frame of this kind; others before it are dropped."""
+        """Return the next frame of this kind, skipping others."""
         end = time.monotonic() + patience_s
         while time.monotonic() < end:
             if self.socket.poll(int(1_000 * max(0.0, end - time.monotonic()))):
@@ -61,7 +61,7 @@ class StationEnd:
             self.socket.send_multipart([self.channel, encode_down(frame)])
 
     def listed(self, name: str, slot: int) -> tuple[str, int, str, bytes]:
-        """This station in a list of stations."""
+        """Return this station's entry for a list of stations."""
         return name, slot, f"tcp://127.0.0.1:{self.port}", self.key.encode()
 
     def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, **more: Any) -> Hello:
@@ -70,7 +70,7 @@ class StationEnd:
         return hello
 
     def deliver(self, prev: int, *bodies: bytes) -> None:
-        """Messages of host bob at the positions behind `prev`, with the numbers of these positions."""
+        """Send messages from bob at the positions after `prev`. Each has its position as its number."""
         items = [(i, Item(2, i, "bob", 7, i, Kind.BROADCAST, body)) for i, body in enumerate(bodies, prev + 1)]
         self.say(Msg(prev, prev + len(bodies), tuple(items)))
 

@@ -50,7 +50,7 @@ def test_receive_without_a_message_returns_none(make_agent):
     assert make_agent().receive(0.01) is None
 
 
-def test_acknowledged_is_done_with_and_the_rest_comes_again(make_agent, station):
+def test_only_unacknowledged_messages_come_again(make_agent, station):
     agent = make_agent(acknowledge="manual")
     station.welcome()
     station.deliver(0, b"1", b"2")
@@ -78,7 +78,7 @@ def test_leaving_the_block_acknowledges_the_last_one_unless_by_an_error(credenti
         assert station.expect(Hello).cursor == 1
 
 
-def test_accepted_message_is_in_the_file_and_goes_up_when_there_is_a_link(make_agent, station, credential):
+def test_accepted_message_is_in_the_file_and_is_sent_when_there_is_a_link(make_agent, station, credential):
     agent = make_agent()
     receipt = agent.broadcast(bytearray(b"before any link"))
     assert receipt.state == "pending"
@@ -113,7 +113,7 @@ def test_discontinuity_is_an_event(make_agent, station):
     assert isinstance(agent.receive(10), Discontinuity)
 
 
-def test_close_says_the_acknowledgements_and_goodbye(make_agent, station):
+def test_close_sends_the_acknowledgements_and_detaches(make_agent, station):
     agent = make_agent(acknowledge="manual")
     station.welcome()
     station.deliver(0, b"1")
@@ -176,7 +176,7 @@ def test_suspend_closes_sockets_and_context_and_resume_attaches(make_agent, stat
     assert station.expect(Data).body == b"meanwhile"
 
 
-def test_drain_gives_all_that_waits_and_says_goodbye(make_agent, station):
+def test_drain_delivers_everything_and_detaches(make_agent, station):
     agent = make_agent()
     station.expect(Hello)  # of the connection that suspend() closes
     agent.suspend()
@@ -201,24 +201,24 @@ def test_drain_gives_all_that_waits_and_says_goodbye(make_agent, station):
     assert agent.status["state"] == "off"
 
 
-def test_status_names_stations_and_is_told_when_it_changes(make_agent, station):
-    told = []
+def test_status_names_stations_and_changes_are_reported(make_agent, station):
+    statuses = []
     opened = threading.Event()
 
     def on_status(status: dict) -> None:
-        told.append((status["state"], status["station"]))
+        statuses.append((status["state"], status["station"]))
         if status["state"] == "open":
             opened.set()
 
     agent = make_agent(on_status=on_status)
     station.welcome()
     assert opened.wait(10)
-    assert told[-1] == ("open", "north")
+    assert statuses[-1] == ("open", "north")
     assert agent.status["name"] == "ada"
 
 
 def test_stations_that_join_are_learnt_and_known_after_a_restart(make_agent, station, make_station):
-    """And a station that has another key or address now is called there."""
+    """A changed key or address of a station is used too."""
     south, north = make_station(), make_station()
     agent = make_agent()
     station.welcome(stations=(north.listed("north", 1), south.listed("south", 2)))
@@ -246,7 +246,7 @@ def test_move_of_the_station_attaches_at_another_one_at_once(make_agent, station
     assert receipt.wait(10) == "stored"
 
 
-def test_message_that_went_with_a_lost_station_is_told_by_its_receipt(make_agent, station):
+def test_message_that_went_with_a_lost_station_is_reported_by_its_receipt(make_agent, station):
     agent = make_agent()
     station.welcome()
     receipt = agent.broadcast(b"x")
@@ -260,7 +260,7 @@ def test_message_that_went_with_a_lost_station_is_told_by_its_receipt(make_agent
 
 
 @pytest.mark.parametrize(("endpoint", "key"), [("tcp://127.0.0.1:7001", b"\xff" * 40), ("nowhere", b"y" * 40)])
-def test_station_list_with_an_impossible_entry_stops_nobody(make_agent, station, endpoint, key):
+def test_an_invalid_entry_in_the_station_list_does_not_stop_the_agent(make_agent, station, endpoint, key):
     agent = make_agent()
     station.welcome(stations=(("north", 1, endpoint, key),))
     assert agent.wait_for(lambda: agent.status["state"] == "open", 10)
@@ -274,19 +274,19 @@ def test_move_knows_only_the_stations_of_the_list(make_agent):
         make_agent().move("south")
 
 
-def test_wrong_station_key_is_told_apart(make_credential, make_agent):
+def test_a_wrong_station_key_is_named_in_the_status(make_credential, make_agent):
     make_credential(key=generate().public)
     agent = make_agent()
     assert agent.wait_for(lambda: "authentication failed" in (agent.status["problem"] or ""), 10)
 
 
-def test_nobody_there_is_told_apart(make_agent, station):
+def test_an_unreachable_station_is_named_in_the_status(make_agent, station):
     station.socket.close()
     agent = make_agent()
     assert agent.wait_for(lambda: agent.status["problem"] == "unreachable", 10)
 
 
-def test_bad_frame_is_told_once_and_stays_in_sight(make_agent, station, caplog):
+def test_a_bad_frame_is_logged_once_and_stays_in_the_status(make_agent, station, caplog):
     agent = make_agent()
     for _ in range(2):
         station.welcome()
@@ -391,11 +391,12 @@ def test_command_send(credential, station, capsys):
     assert codes == [0]
 
 
-def test_command_send_in_vain_is_undecided_and_stays_queued(credential, station, capsys):
+def test_command_send_without_a_station_exits_4_and_stays_queued(credential, station, capsys):
     assert main(["send", str(credential), "hello", "--timeout", "0.01"]) == 4
     assert "pending" in capsys.readouterr().err
     with Agent(credential) as agent:
         assert agent.status["outbox"] == 1
+        agent.close(0)
 
 
 def test_command_without_a_credential_could_not_run(tmp_path, capsys):

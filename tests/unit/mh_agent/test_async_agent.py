@@ -232,7 +232,7 @@ async def test_overlapping_receives_get_events_in_the_order_of_the_calls(loaded,
 
 
 @in_loop
-async def test_a_receive_behind_a_waiting_one_keeps_its_timeout(loaded, station):
+async def test_a_receive_after_a_waiting_one_keeps_its_timeout(loaded, station):
     async with loaded(0) as agent:
         first = asyncio.ensure_future(agent.receive())
         assert await asyncio.ensure_future(agent.receive(0.05)) is None

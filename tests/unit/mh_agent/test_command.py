@@ -1,4 +1,4 @@
-"""`mh-agent send` where nothing can be sent: for good, or as far as anybody can tell."""
+"""`mh-agent` with an ended membership or a misplaced credential."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from roamcast.middleware.model.host_frames import Data, Refused, Replaced
         (Refused("revoked", "this host was revoked"), "revoked: this host was revoked"),
     ],
 )
-def test_a_membership_that_has_ended_is_told_at_once(
+def test_a_membership_that_has_ended_is_reported_at_once(
     credential: Path, station: Any, capsys: pytest.CaptureFixture[str], answer: Any, why: str
 ) -> None:
     codes: list[int] = []
@@ -32,7 +32,7 @@ def test_a_membership_that_has_ended_is_told_at_once(
     station.expect(Data)
     station.say(answer)
     sender.join(20)
-    assert codes == [3], "it waited for nothing"
+    assert codes == [3], "it must not wait for its timeout"
     assert f"mh-agent: never to be sent: {why}" in capsys.readouterr().err
 
 

@@ -1,4 +1,4 @@
-"""An agent that cannot begin, is interrupted, or cannot keep its state at the end gives back what it holds."""
+"""An agent releases its resources when it fails to open, is interrupted, or cannot save its state on closing."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_damaged_state_is_not_locked_by_the_agent_that_refused_it(make_agent, cr
     assert make_agent().broadcast(b"x").number == 1
 
 
-def test_agent_that_cannot_begin_gives_everything_back(make_agent, monkeypatch):
+def test_a_failed_open_releases_everything(make_agent, monkeypatch):
     def no_thread(thread: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
@@ -37,11 +37,11 @@ def test_agent_that_cannot_begin_gives_everything_back(make_agent, monkeypatch):
     with monkeypatch.context() as patch, pytest.raises(RuntimeError, match="new thread"):
         patch.setattr(threading.Thread, "start", no_thread)
         make_agent()
-    assert len(os.listdir("/proc/self/fd")) <= before  # one of an agent of before may close meanwhile
+    assert len(os.listdir("/proc/self/fd")) <= before  # an earlier test's descriptor may close meanwhile
     make_agent()
 
 
-def test_state_that_cannot_be_kept_at_the_end_is_given_back_all_the_same(make_agent, station, credential, monkeypatch):
+def test_a_failed_final_write_still_releases_the_state(make_agent, station, credential, monkeypatch):
     def no_room(number: int) -> None:
         raise OSError(28, "No space left on device")
 
@@ -87,7 +87,7 @@ with Agent(sys.argv[1]) as agent:
 
 @pytest.mark.parametrize("times", ["once", "again"])
 def test_interrupt_ends_the_program_by_one_traceback(credential, station, times):
-    """Also one that interrupts the wait for the agent's thread."""
+    """Also if a second interrupt hits the wait for the agent's thread."""
     program = subprocess.Popen(
         [sys.executable, "-c", LISTENER, credential, times], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )
@@ -101,7 +101,7 @@ def test_interrupt_ends_the_program_by_one_traceback(credential, station, times)
 
 
 def test_interrupt_at_any_moment_of_a_call_is_not_dropped_and_leaves_nothing_locked(credential):
-    """Python sees to a signal where a function begins and where it has returned: at each of these places in turn."""
+    """Python handles signals on function entry and return. Interrupt at each such point in turn."""
     receipt = None
     for moment in itertools.count():
         agent = Agent(credential, state=None if moment % 2 else Appended())
@@ -134,7 +134,7 @@ def test_interrupt_at_any_moment_of_a_call_is_not_dropped_and_leaves_nothing_loc
     assert moment > 100 and receipt is not None
 
 
-def test_interrupted_close_gives_the_state_back(make_agent, monkeypatch):
+def test_an_interrupted_close_releases_the_state(make_agent, monkeypatch):
     def interrupt(thread: threading.Thread, timeout: float | None = None) -> None:
         raise KeyboardInterrupt
 
@@ -149,7 +149,7 @@ def test_interrupted_close_gives_the_state_back(make_agent, monkeypatch):
     make_agent()
 
 
-def test_agent_whose_call_was_interrupted_goes_no_further(make_agent, station):
+def test_an_interrupted_call_stops_the_agent(make_agent, station):
     class Interrupting(Appended):
         interrupted = False
 

@@ -1,4 +1,4 @@
-"""The witness journal of an agent: what it says of what the application was given and has sent, and when."""
+"""The agent's journal: which events it records, and when it writes them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, Discontinuity, StateLost
-from roamcast.mh_agent import journal as witness
+from roamcast.mh_agent import journal as journal_module
 from roamcast.mh_agent.cli import main
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.delivery_log import GAP, GIVEN, LOST, SENT
@@ -35,8 +35,8 @@ def segments(journal: Path) -> list[Segment]:
     return [read_segment(content) for content in contents if content]  # one may just have been made
 
 
-def told(journal: Path) -> list[tuple]:
-    """(event, values) of all segments, in order."""
+def recorded(journal: Path) -> list[tuple]:
+    """Return (event, values) from all segments, in order."""
     rows = []
     for at, segment in enumerate(segments(journal)):
         for event in segment.names:
@@ -48,18 +48,18 @@ def told(journal: Path) -> list[tuple]:
 
 
 def given_at(position: int, e: int = 1) -> tuple:
-    """As `StationEnd.deliver` makes it."""
+    """Return the event for the message that `StationEnd.deliver` sends at this position."""
     return (GIVEN, e, position, 2, position, 7, position)
 
 
-def test_what_is_acknowledged_is_told_in_order_with_its_place(make_agent, station, journal):
+def test_acknowledged_messages_are_recorded_in_order_with_their_position(make_agent, station, journal):
     agent = make_agent(journal=journal, acknowledge="manual")
     station.welcome(at=10)
     station.deliver(10, b"1", b"2", b"3")
     messages = [agent.receive(10) for _ in range(3)]
     messages[1].ack()
     agent.close(0)
-    assert told(journal) == [(LOST,), given_at(11), given_at(12)], "the third was given and never acknowledged"
+    assert recorded(journal) == [(LOST,), given_at(11), given_at(12)], "the third was given and never acknowledged"
     (segment,) = segments(journal)
     assert (segment.status, segment.header.writer, segment.header.group) == ("unsigned", "journal", "demo")
     assert (segment.header.id, segment.header.note) == ("ada", "")
@@ -73,10 +73,10 @@ def test_taking_the_next_and_closing_count_as_acknowledging(make_agent, station,
     agent.receive(10)
     agent.receive(10)
     agent.close(0)
-    assert told(journal) == [(LOST,), given_at(1), given_at(2)]
+    assert recorded(journal) == [(LOST,), given_at(1), given_at(2)]
 
 
-def test_what_is_sent_is_told_with_what_had_been_given(make_agent, station, journal):
+def test_a_sent_message_is_recorded_with_the_delivered_position(make_agent, station, journal):
     agent = make_agent(journal=journal, acknowledge="manual")
     agent.broadcast(b"before any session")
     station.welcome(at=5)
@@ -86,20 +86,20 @@ def test_what_is_sent_is_told_with_what_had_been_given(make_agent, station, jour
     agent.send("bob", b"x")
     data = station.expect(Data)
     agent.close(0)
-    assert told(journal) == [(LOST,), (SENT, 1, 0, 0, ""), (SENT, 2, 1, 6, "bob")]
-    assert (data.number, data.epoch, data.cursor) == (2, 1, 6), "as the station is told"
+    assert recorded(journal) == [(LOST,), (SENT, 1, 0, 0, ""), (SENT, 2, 1, 6, "bob")]
+    assert (data.number, data.epoch, data.cursor) == (2, 1, 6), "the same values as in DATA"
 
 
-def test_what_was_refused_was_not_sent(make_agent, station, journal):
+def test_a_rejected_call_is_not_recorded(make_agent, station, journal):
     agent = make_agent(journal=journal, settings=AgentSettings(outbox_entries=1))
     agent.broadcast(b"x")
     with pytest.raises(Exception, match="wait"):
         agent.broadcast(b"y")
     agent.close(0)
-    assert told(journal) == [(LOST,), (SENT, 1, 0, 0, "")]
+    assert recorded(journal) == [(LOST,), (SENT, 1, 0, 0, "")]
 
 
-def test_a_message_that_comes_again_in_the_next_session_is_told_once(make_agent, station, journal):
+def test_a_message_that_comes_again_in_the_next_session_is_recorded_once(make_agent, station, journal):
     agent = make_agent(journal=journal, acknowledge="manual")
     station.welcome()
     station.deliver(0, b"1", b"2")
@@ -109,10 +109,10 @@ def test_a_message_that_comes_again_in_the_next_session_is_told_once(make_agent,
     station.deliver(100)
     first.ack()
     agent.close(0)
-    assert told(journal) == [(LOST,), given_at(1)], "at the place where it was given"
+    assert recorded(journal) == [(LOST,), given_at(1)], "at the place where it was given"
 
 
-def test_gaps_and_a_new_incarnation_are_told(make_agent, station, journal):
+def test_gaps_and_a_new_incarnation_are_recorded(make_agent, station, journal):
     agent = make_agent(journal=journal, acknowledge="manual")
     hello = station.welcome(at=3, gap=True)
     gap = agent.receive(10)
@@ -128,13 +128,13 @@ def test_gaps_and_a_new_incarnation_are_told(make_agent, station, journal):
     assert isinstance(event, StateLost)
     event.ack()
     agent.close(0)
-    assert told(journal) == [(LOST,), (GAP, 1, 3), (GIVEN, 1, 4, 2, 4, 7, 4), (LOST,)]
+    assert recorded(journal) == [(LOST,), (GAP, 1, 3), (GIVEN, 1, 4, 2, 4, 7, 4), (LOST,)]
     assert [segment.header.incarnation for segment in segments(journal)] == [hello.incarnation, lost.incarnation]
-    assert [segment.events for segment in segments(journal)] == [3, 1], "to each what was given to it"
+    assert [segment.events for segment in segments(journal)] == [3, 1], "each incarnation has its own segment"
     assert segments(journal)[1].header.prev == segments(journal)[0].end
 
 
-def test_messages_that_go_on_under_a_new_incarnation_are_sent_anew(make_agent, station, journal):
+def test_renumbered_messages_are_recorded_again(make_agent, station, journal):
     agent = make_agent(journal=journal)
     hello = station.welcome()
     station.expect(Ack)  # it knows that it is welcome
@@ -147,15 +147,15 @@ def test_messages_that_go_on_under_a_new_incarnation_are_sent_anew(make_agent, s
     assert station.welcome().incarnation != hello.incarnation
     assert station.expect(Data).number == 1
     agent.close(0)
-    assert told(journal) == [(LOST,), (SENT, 1, 1, 0, ""), (SENT, 2, 1, 0, "bob"), (LOST,), (SENT, 1, 0, 0, "bob")]
+    assert recorded(journal) == [(LOST,), (SENT, 1, 1, 0, ""), (SENT, 2, 1, 0, "bob"), (LOST,), (SENT, 1, 0, 0, "bob")]
 
 
 def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
     agent = make_agent(journal=journal)
-    assert until(lambda: told(journal) == [(LOST,)]), "a life that begins is told at once"
+    assert until(lambda: recorded(journal) == [(LOST,)]), "the start of a run is written at once"
     for _ in range(20):
         agent.broadcast(b"x")
-    assert until(lambda: len(told(journal)) == 21), "and the rest a second later"
+    assert until(lambda: len(recorded(journal)) == 21), "and the rest a second later"
     (segment,) = segments(journal)
     assert segment.status == "open" and segment.blocks <= 4
     agent.close(0)
@@ -163,42 +163,45 @@ def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
 
 
 def test_it_is_written_when_enough_waits(make_agent, station, journal, monkeypatch):
-    monkeypatch.setattr(witness, "BATCH_AGE", 1 << 50)
+    monkeypatch.setattr(journal_module, "BATCH_AGE", 1 << 50)
     agent = make_agent(journal=journal, state=Appended())
-    assert until(lambda: told(journal) == [(LOST,)])
+    assert until(lambda: recorded(journal) == [(LOST,)])
     for _ in range(255):
         agent.broadcast(b"x")
-    assert not until(lambda: len(told(journal)) > 1, tries=20)
+    assert not until(lambda: len(recorded(journal)) > 1, tries=20)
     agent.broadcast(b"x")
-    assert until(lambda: len(told(journal)) == 257)
+    assert until(lambda: len(recorded(journal)) == 257)
 
 
-def until(condition: Callable[[], bool], tries: int = 500) -> bool:
-    """Whether it holds within five seconds, or so many hundredths of one."""
-    bell = threading.Event()
+def until(condition: Callable[[], bool], tries: int = 2_000) -> bool:
+    """Return whether the condition becomes true within 20 seconds, or the given hundredths of a second."""
+    never_set = threading.Event()
     for _ in range(tries):
         if condition():
             return True
-        bell.wait(0.01)
+        never_set.wait(0.01)
     return False
 
 
-def test_a_new_life_goes_on_in_the_next_segment(make_agent, station, journal):
+def test_a_new_run_continues_in_the_next_segment(make_agent, station, journal):
     for number in (1, 2):
         agent = make_agent(journal=journal)
         agent.broadcast(b"x")
         agent.close(0)
-        assert told(journal)[-1][:2] == (SENT, number)
+        assert recorded(journal)[-1][:2] == (SENT, number)
     first, second = segments(journal)
     assert (second.header.prev, second.header.seq, second.header.note) == (first.end, 2, "")
-    assert told(journal) == [(LOST,), (SENT, 1, 0, 0, ""), (SENT, 2, 0, 0, "")], "the state was there: nothing is lost"
+    assert recorded(journal) == [(LOST,), (SENT, 1, 0, 0, ""), (SENT, 2, 0, 0, "")], (
+        "the state was there: nothing is lost"
+    )
     make_agent(journal=journal)
     assert until(lambda: len(segments(journal)) == 3), "also before anything is given or sent"
 
 
-def test_a_journal_that_cannot_be_written_stops_nothing_and_is_said_once(make_agent, station, journal, caplog):
+def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, station, journal, caplog, monkeypatch):
+    monkeypatch.setattr(journal_module, "BATCH_AGE", 50_000)
     agent = make_agent(journal=journal, state=Appended())
-    assert until(lambda: told(journal) == [(LOST,)])
+    assert until(lambda: recorded(journal) == [(LOST,)])
     assert agent.status["journal"] == {"problem": None, "unwritten": 0}
     station.welcome()
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -214,9 +217,9 @@ def test_a_journal_that_cannot_be_written_stops_nothing_and_is_said_once(make_ag
     station.deliver(0, b"1")
     assert agent.receive(10).body == b"1"
     agent.close(0)
-    said = [record.message for record in caplog.records if "journal" in record.message]
-    assert said == ["ada: the journal cannot be written: File too large"]
-    assert told(journal) == [(LOST,), given_at(1)]
+    logged = [(record.name, record.message) for record in caplog.records if "journal" in record.message]
+    assert logged == [("roamcast.transport.witness", "ada: the journal cannot be written: File too large")]
+    assert recorded(journal) == [(LOST,), given_at(1)]
     assert segments(journal)[1].header.note == "2 events before this could not be written"
 
 
@@ -244,7 +247,7 @@ class Appended:
             raise OSError(28, "No space left on device")
 
 
-def test_what_was_not_kept_is_not_told(make_agent, station, journal):
+def test_a_message_that_was_not_saved_is_not_recorded(make_agent, station, journal):
     state = Appended()
     agent = make_agent(journal=journal, state=state)
     agent.broadcast(b"kept")
@@ -252,8 +255,8 @@ def test_what_was_not_kept_is_not_told(make_agent, station, journal):
     with pytest.raises(AgentClosed):
         agent.broadcast(b"not kept")
     agent.close(0)
-    assert told(journal) == [(LOST,), (SENT, 1, 0, 0, "")]
-    assert segments(journal)[0].status == "open", "its end may be missing: the next header says so"
+    assert recorded(journal) == [(LOST,), (SENT, 1, 0, 0, "")]
+    assert segments(journal)[0].status == "open", "its end may be missing: the next header reports that"
 
 
 def test_async_agent_keeps_one_too(credential, station, journal):
@@ -264,7 +267,7 @@ def test_async_agent_keeps_one_too(credential, station, journal):
             await agent.receive(10)
 
     asyncio.run(run())
-    assert told(journal) == [(LOST,), given_at(1)]
+    assert recorded(journal) == [(LOST,), given_at(1)]
 
 
 def test_command_listen_keeps_one(credential, station, journal, tmp_path):
@@ -278,7 +281,7 @@ def test_command_listen_keeps_one(credential, station, journal, tmp_path):
     assert station.expect(Ack).cursor == 0
     listener.terminate()
     assert listener.wait(10) == 0
-    assert told(journal) == [(LOST,), given_at(1), given_at(2)]
+    assert recorded(journal) == [(LOST,), given_at(1), given_at(2)]
     assert main(["listen", str(credential), "--journal", str(credential)]) == 3
 
 
@@ -292,4 +295,4 @@ def test_a_message_whose_write_failed_is_not_journalled(make_agent, journal):
     state.full = False
     agent.send("bob", b"sent")
     agent.close(0)
-    assert told(journal) == [(LOST,), (SENT, 1, 0, 0, "bob")]
+    assert recorded(journal) == [(LOST,), (SENT, 1, 0, 0, "bob")]

@@ -1,4 +1,4 @@
-"""What a witness journal says of live messages. The agent's core alone: no thread, no link."""
+"""Live messages in the journal, tested on the core without thread or link."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from roamcast.middleware.model.rows import Item, Kind
 from roamcast.transport.segment.reader import read_segment
 
 
-class Witness:
-    """A core that journals, in its first session."""
+class Rig:
+    """A journaling core in its first session."""
 
     def __init__(self, path: Path, held: ExitStack) -> None:
         self.path, self.now = path, 1_000_000_000
-        self.core = journal.WitnessedCore(
+        self.core = journal.JournalingCore(
             path, "g", held, name="me", stations=[("s1", 1, "tcp://s1:1", b"k" * 40)], enrolled_at=1,
             image=AgentImage(), settings=AgentSettings(), rng=random.Random(1),
         )  # fmt: skip
@@ -44,7 +44,7 @@ class Witness:
         return self.core.flush()
 
     def hear(self, *frames: Any, after: int = 0) -> None:
-        """Frames come as soon as they are handed down."""
+        """Receive frames without delay."""
         at = self.now + after
         fresh = [replace(frame, at=at) if isinstance(frame, LiveMsg) else frame for frame in frames]
         self.tick(*(lambda core, frame=frame: core.receive(frame) for frame in fresh), after=after)
@@ -57,8 +57,8 @@ class Witness:
     def ack(self, given: Any) -> None:
         self.tick(lambda core: core.ack(given.token))
 
-    def told(self, *events: str) -> list[tuple[Any, ...]]:
-        """Rows in their order, of these events."""
+    def recorded(self, *events: str) -> list[tuple[Any, ...]]:
+        """Return the rows of these events, in order."""
         self.tick(after=2 * journal.BATCH_AGE)
         rows = []
         for file in sorted(self.path.glob("*.rclog")):
@@ -72,9 +72,9 @@ class Witness:
 
 
 @pytest.fixture
-def rig(tmp_path: Path) -> Iterator[Witness]:
+def rig(tmp_path: Path) -> Iterator[Rig]:
     with ExitStack() as held:
-        yield Witness(tmp_path / "journal", held)
+        yield Rig(tmp_path / "journal", held)
 
 
 def live(last: int, stamp: int = 70, left: int = 1_000) -> LiveMsg:
@@ -85,46 +85,46 @@ def row(n: int) -> Msg:
     return Msg(n - 1, n, ((n, Item(2, n, "bob", 7, n, Kind.BROADCAST, b".")),))
 
 
-def test_it_is_told_at_once_if_nothing_before_it_is_to_be_acknowledged(rig: Witness) -> None:
+def test_it_is_recorded_at_once_if_nothing_before_it_is_unacknowledged(rig: Rig) -> None:
     rig.hear(live(0))
     rig.take(after=400)
-    assert rig.told(HEARD) == [(HEARD, 1, 0, 2, 70, 0, 600)]
+    assert rig.recorded(HEARD) == [(HEARD, 1, 0, 2, 70, 0, 600)]
 
 
-def test_it_is_told_behind_what_was_given_before_it(rig: Witness) -> None:
+def test_it_is_recorded_after_earlier_deliveries(rig: Rig) -> None:
     rig.hear(row(1), live(1), row(2))
     first, second, third = rig.take(), rig.take(), rig.take()
-    assert rig.told(GIVEN, HEARD) == []
+    assert rig.recorded(GIVEN, HEARD) == []
     rig.ack(first)
-    assert rig.told(GIVEN, HEARD) == [(GIVEN, 1, 1, 2, 1), (HEARD, 1, 1, 2, 70, 0, 1_000)]
+    assert rig.recorded(GIVEN, HEARD) == [(GIVEN, 1, 1, 2, 1), (HEARD, 1, 1, 2, 70, 0, 1_000)]
     rig.ack(third)
-    assert rig.told(GIVEN, HEARD)[2:] == [(GIVEN, 1, 2, 2, 2)]
+    assert rig.recorded(GIVEN, HEARD)[2:] == [(GIVEN, 1, 2, 2, 2)]
     assert second.body == b"x"
 
 
-def test_it_says_behind_which_own_message_it_was_given(rig: Witness) -> None:
+def test_it_records_the_last_message_sent_before_it(rig: Rig) -> None:
     rig.tick(lambda core: core.submit(b"1"))
     rig.hear(live(0))
     rig.take()
     rig.tick(lambda core: core.submit(b"2"))
     rig.hear(live(0, 80))
     rig.take()
-    assert [event for event, *_ in rig.told(SENT, HEARD)] == [SENT, HEARD, SENT, HEARD]
-    assert [after for _, _, _, _, _, after, _ in rig.told(HEARD)] == [1, 2]
+    assert [event for event, *_ in rig.recorded(SENT, HEARD)] == [SENT, HEARD, SENT, HEARD]
+    assert [after for _, _, _, _, _, after, _ in rig.recorded(HEARD)] == [1, 2]
 
 
-def test_what_comes_twice_and_what_comes_late_is_told_so(rig: Witness) -> None:
-    """The journal does not rely on the inbox: it has the frame's word."""
+def test_duplicate_and_late_deliveries_are_recorded_as_such(rig: Rig) -> None:
+    """The journal takes the deadline from the frame, and does not rely on the inbox."""
     rig.hear(live(0), live(0))
-    rig.core.session.inbox._live = type(rig.core.session.inbox._live)(  # an inbox that forgets deadlines
-        (hand, notices, by * 2, until * 2, live) for hand, notices, by, until, live in rig.core.session.inbox._live
-    )
+    buffered = rig.core.session.inbox._live
+    for index, entry in enumerate(list(buffered)):  # imitate an inbox that ignores deadlines
+        buffered[index] = entry._replace(deadline=2 * entry.deadline, station_deadline=2 * entry.station_deadline)
     rig.take(after=1_500)
     rig.take()
-    assert [values[-1] for _, *values in rig.told(HEARD)] == [-500, -500]
+    assert [values[-1] for _, *values in rig.recorded(HEARD)] == [-500, -500]
 
 
-def test_a_flood_that_nobody_acknowledges_takes_no_memory(rig: Witness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_flood_that_nobody_acknowledges_takes_no_memory(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal, "LIVE_MAX", 10)
     rig.hear(row(1))
     first = rig.take()
@@ -133,4 +133,4 @@ def test_a_flood_that_nobody_acknowledges_takes_no_memory(rig: Witness, monkeypa
         rig.take()
     assert len(rig.core._given) == 10 and len(rig.core._until) <= 10
     rig.ack(first)
-    assert len(rig.told(HEARD)) == 9
+    assert len(rig.recorded(HEARD)) == 9

@@ -1,4 +1,4 @@
-"""Live messages of the agent as a library: sent now or not at all, never kept, whatever the link does."""
+"""Live messages through `Agent`: sent now or not at all, and never stored."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FLOOD_S = 60.0
 
 @pytest.fixture
 def station(make_station: Callable[..., Any]) -> Any:
-    """One that takes few frames before it is asked for them."""
+    """A station with a short receive queue."""
     return make_station(queue=4)
 
 
@@ -48,7 +48,7 @@ def dropped(agent: Agent, receipt: Any) -> str:
     return reason
 
 
-def test_it_goes_up_and_its_receipt_waits_for_nothing(attached: Agent, station: Any) -> None:
+def test_it_is_sent_and_its_receipt_does_not_wait(attached: Agent, station: Any) -> None:
     receipts = [attached.broadcast(b"all", deadline=0.25), attached.send("bob", b"mail", deadline=1)]
     receipts.append(attached.broadcast(bytearray(b"topic"), "t", deadline=2))
     assert [receipt.wait() for receipt in receipts] == ["sent"] * 3
@@ -61,7 +61,7 @@ def test_it_goes_up_and_its_receipt_waits_for_nothing(attached: Agent, station: 
     assert attached.status["live"] == {"sent": 3, "given": 0, "dropped": 0, "expired": 0}
 
 
-def test_what_the_station_drops_is_told(attached: Agent, station: Any) -> None:
+def test_a_drop_at_the_station_shows_in_the_receipt(attached: Agent, station: Any) -> None:
     first, second = attached.broadcast(b"1", deadline=1), attached.broadcast(b"2", deadline=1)
     tag = station.expect(LiveData).tag
     station.say(LiveRefused("expired", "it was over", tag))
@@ -86,39 +86,41 @@ def test_without_a_link_it_is_dropped_and_nothing_raised(make_agent: Callable[..
 
 
 @pytest.mark.parametrize("deadline", [0, -1, float("nan"), float("inf")])
-def test_no_such_deadline(attached: Agent, deadline: float) -> None:
+def test_a_deadline_out_of_range(attached: Agent, deadline: float) -> None:
     with pytest.raises(ValueError, match="deadline"):
         attached.send("bob", b"x", deadline=deadline)
 
 
 @pytest.mark.parametrize("deadline", [10**400, 1e300, 86_401])
 def test_a_deadline_of_more_than_a_day(attached: Agent, deadline: float) -> None:
-    with pytest.raises(ValueError, match="deadline is more than 0 and at most 86400 seconds"):
+    with pytest.raises(ValueError, match="deadline must be greater than 0 and at most 86400 seconds"):
         attached.broadcast(b"x", deadline=deadline)
 
 
 @pytest.mark.parametrize("deadline", ["1", [], Decimal(1), True, b"1"])
 def test_a_deadline_that_is_no_number(attached: Agent, station: Any, deadline: Any) -> None:
     for call in (attached.broadcast, lambda body, **more: attached.send("bob", body, **more)):
-        with pytest.raises(TypeError, match=f"deadline is .* an int or a float, not {type(deadline).__name__}"):
+        with pytest.raises(TypeError, match=f"deadline must be .*int or float., not {type(deadline).__name__}"):
             call(b"x", deadline=deadline)
 
 
 @pytest.mark.parametrize("deadline", [None, 1])
 def test_names_that_are_no_text(attached: Agent, deadline: float | None) -> None:
     for name in (5, b"t"):
-        with pytest.raises(TypeError, match=f"topic is a str, not {type(name).__name__}"):
+        with pytest.raises(TypeError, match=f"topic must be a str, not {type(name).__name__}"):
             attached.broadcast(b"x", topic=name, deadline=deadline)  # type: ignore[arg-type]
-        with pytest.raises(TypeError, match=f"host is a str, not {type(name).__name__}"):
+        with pytest.raises(TypeError, match=f"host must be a str, not {type(name).__name__}"):
             attached.send(name, b"x", deadline=deadline)  # type: ignore[arg-type]
-    with pytest.raises(TypeError, match="topic is a str"):
+    with pytest.raises(TypeError, match="topic must be a str"):
         attached.subscribe(5)  # type: ignore[arg-type]
     assert attached.status["outbox"] == 0
 
 
 @pytest.mark.parametrize("deadline", [None, 1])
-def test_mail_to_nobody_is_no_broadcast(attached: Agent, station: Any, deadline: float | None) -> None:
-    with pytest.raises(BadAddressee, match="none is named"):
+def test_a_direct_message_without_a_recipient_is_not_broadcast(
+    attached: Agent, station: Any, deadline: float | None
+) -> None:
+    with pytest.raises(BadAddressee, match="requires a recipient"):
         attached.send(None, b"secret", deadline=deadline)  # type: ignore[arg-type]
     attached.send("bob", b"mail")
     frame = station.expect(Data)
@@ -126,7 +128,7 @@ def test_mail_to_nobody_is_no_broadcast(attached: Agent, station: Any, deadline:
     assert not [frame for frame in station.heard if isinstance(frame, LiveData)]
 
 
-def test_what_makes_no_sense_is_raised(attached: Agent) -> None:
+def test_invalid_arguments_raise(attached: Agent) -> None:
     with pytest.raises(ValueError, match="retained"):
         attached.broadcast(b"x", "t", retain=True, deadline=1)
     with pytest.raises(BadAddressee):
@@ -149,7 +151,7 @@ def test_nothing_is_written_for_it(
     assert state.read_bytes() == before and not synced
 
 
-def test_more_than_the_thread_can_take_is_dropped_at_once(attached: Agent, station: Any) -> None:
+def test_messages_beyond_the_threads_queue_are_dropped_at_once(attached: Agent, station: Any) -> None:
     with attached._mutex:  # its thread waits for that
         receipts = [attached.broadcast(b"%d" % i, deadline=1) for i in range(LIVE_TODO_MAX + 6)]
         attached.broadcast(b"durable")
@@ -160,8 +162,8 @@ def test_more_than_the_thread_can_take_is_dropped_at_once(attached: Agent, stati
     assert station.expect(Data).body == b"durable" and attached.broadcast(b"x", deadline=1).state == "sent"
 
 
-def test_a_link_that_takes_no_more(attached: Agent, station: Any) -> None:
-    """The station does not read: live messages are dropped then, durable ones wait, and go in their place."""
+def test_a_congested_link(attached: Agent, station: Any) -> None:
+    """While the station does not read, live messages are dropped and durable ones wait, keeping their order."""
     receipts: list[Any] = []
     end = time.monotonic() + FLOOD_S
     while not any(receipt.state == "dropped" for receipt in receipts):
@@ -185,7 +187,7 @@ def test_a_link_that_takes_no_more(attached: Agent, station: Any) -> None:
     assert numbers == sorted(numbers), "each behind the durable message before it"
 
 
-def test_what_comes_is_an_event(attached: Agent, station: Any) -> None:
+def test_an_incoming_live_message_is_an_event(attached: Agent, station: Any) -> None:
     station.say(live(b"all"), live(b"mail", kind=Kind.MAIL), live(b"on t", "t", Kind.TOPIC))
     events = [attached.receive(10) for _ in range(3)]
     assert all(isinstance(event, Live) for event in events)
@@ -196,7 +198,7 @@ def test_what_comes_is_an_event(attached: Agent, station: Any) -> None:
     assert attached.status["live"]["given"] == 3
 
 
-def test_what_the_application_takes_too_late_is_not_given(attached: Agent, station: Any) -> None:
+def test_a_message_read_too_late_is_not_delivered(attached: Agent, station: Any) -> None:
     station.say(live(b"x", left=1))
     station.deliver(0, b"durable")
     assert attached.wait_for(lambda: attached.status["in_hand"] == 1, 10)
@@ -247,7 +249,7 @@ def test_send_live_that_is_never_attached(credential: Path, capsys: pytest.Captu
     assert "mh-agent: not-attached" in capsys.readouterr().err
 
 
-def test_send_live_by_one_who_is_no_member(credential: Path, station: Any) -> None:
+def test_send_live_after_the_membership_has_ended(credential: Path, station: Any) -> None:
     sender, codes = run_send(credential, "--deadline", "1", "--timeout", "60")
     station.expect(Hello)
     station.say(Refused("revoked", "this host was revoked"))
@@ -258,7 +260,7 @@ def test_send_live_by_one_who_is_no_member(credential: Path, station: Any) -> No
 @pytest.mark.parametrize(
     "options", [("0",), ("-1",), ("nan",), ("inf",), ("1e300",), ("x",), ("1", "--retain", "--topic", "t")]
 )
-def test_send_live_wrongly(credential: Path, options: tuple[str, ...]) -> None:
+def test_send_live_with_invalid_arguments(credential: Path, options: tuple[str, ...]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["send", str(credential), "hello", "--deadline", *options])
     assert ended.value.code == 2

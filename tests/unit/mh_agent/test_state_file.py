@@ -1,4 +1,4 @@
-"""The file under the agent's state: what survives a torn end, a full disk, a second process."""
+"""The state file survives a torn end and a full disk, and is locked against a second process."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_what_was_saved_is_there_after_a_restart(path):
     assert open_log(path).image.outbox == {1: (None, b"a", 0), 2: ("bob", b"b", 0)}
 
 
-def test_it_is_there_at_once_for_whoever_reads_the_file(path):
+def test_a_save_is_visible_in_the_file_at_once(path):
     log = open_log(path)
     log.save((Queued(1, None, b"a body of its own"),))
     assert b"a body of its own" in path.read_bytes()
@@ -76,7 +76,7 @@ def test_the_lock_holds_over_a_compaction(path):
 
 def test_another_file_is_left_alone(path):
     path.write_text("something else")
-    with pytest.raises(StateError, match="no agent state"):
+    with pytest.raises(StateError, match="not an agent's state file"):
         open_log(path)
     assert path.read_text() == "something else"
 

@@ -1,4 +1,4 @@
-"""The log of the state: records, compaction, damage; over a store in memory and a plain encoder."""
+"""The state log's records, compaction and damage handling, over an in-memory store."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from roamcast.middleware.mobile_host.state import (
 
 
 class Appended:
-    """The least store there can be."""
+    """A store with only the required methods."""
 
     def __init__(self, content: bytes = b"") -> None:
         self.content = content
@@ -38,7 +38,7 @@ class Appended:
 
 
 class Replaced(Appended):
-    """One that can be compacted and synced."""
+    """A store that can also be compacted and synced."""
 
     syncs = 0
 
@@ -75,7 +75,7 @@ EVERY_FACT = (
 
 
 @pytest.mark.parametrize("store", [Appended(), Replaced()])
-def test_every_fact_comes_back(store):
+def test_every_fact_round_trips(store):
     log = open_log(store)
     image = log.image
     for fact in EVERY_FACT:
@@ -151,7 +151,7 @@ def test_damage_at_the_end_is_cut_where_it_can_be():
         open_log(Appended(damaged))
 
 
-def test_zeros_behind_the_end_are_cut():
+def test_zeros_after_the_end_are_cut():
     log = open_log(store := Replaced())
     log.save((Epoch(7),))
     assert open_log(Replaced(store.content + bytes(100))).image.epoch == 7
@@ -169,7 +169,7 @@ def test_records_of_another_release_are_an_error(plain):
         open_log(Replaced(record))
 
 
-def test_a_log_that_cannot_begin_lets_go_of_its_store():
+def test_a_failed_open_closes_the_store():
     class Closed(Replaced):
         closed = 0
 

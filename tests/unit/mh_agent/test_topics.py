@@ -20,7 +20,7 @@ COMMAND = [sys.executable, "-c", "import sys; from roamcast.mh_agent.cli import 
 
 
 def own(hello: Hello, n: int, number: int, kind: Kind, topic: str, body: bytes = b"") -> Item:
-    """A message of this host as it comes back, number n of station 1."""
+    """Return this host's message as it appears in the stream, with number n at station 1."""
     hlc = n if kind >= Kind.TOPIC else 0
     return Item(1, n, hello.name, hello.incarnation & 0xFFFFFFFF, number, kind, body, topic, hlc)
 
@@ -55,7 +55,7 @@ def test_a_topic_from_the_call_to_its_last_event(make_agent, station):
         pass
 
 
-def test_what_is_sent_on_a_topic_is_kept_and_goes_up_as_it_is(make_agent, station, credential):
+def test_a_topic_message_is_saved_and_sent_unchanged(make_agent, station, credential):
     agent = make_agent()
     agent.broadcast(b"sun", "weather")
     agent.broadcast(b"rain", topic="weather", retain=True)
@@ -67,7 +67,7 @@ def test_what_is_sent_on_a_topic_is_kept_and_goes_up_as_it_is(make_agent, statio
     ]  # fmt: skip
 
 
-def test_names_and_calls_that_cannot_be(make_agent):
+def test_invalid_names_and_arguments(make_agent):
     agent = make_agent()
     for call in (lambda: agent.subscribe(""), lambda: agent.broadcast(b"x", "a\nb"), lambda: agent.subscribe("x" * 97)):
         with pytest.raises(BadAddressee, match="topic"):
@@ -91,7 +91,7 @@ def test_a_refusal_is_an_event_in_its_place_and_on_the_receipt(make_agent, stati
     assert (asked.state, asked.reason, sent.reason) == ("refused", "no right to receive", "no right to send")
 
 
-def test_what_others_end_is_told_once_and_again_by_the_next_process_until_it_is_acknowledged(make_agent, station):
+def test_an_ended_subscription_is_delivered_until_it_is_acknowledged(make_agent, station):
     agent = make_agent(acknowledge="manual")
     station.welcome(ended=((1, 5, "weather"),))
     assert agent.receive(10) == Subscription(None, 0, "weather", "ended")
@@ -135,7 +135,7 @@ def test_async_agent_has_the_same_calls(credential, station):
     ]
 
 
-def test_journal_has_what_stands_in_the_order_and_no_last_value(make_agent, station, tmp_path):
+def test_the_journal_omits_retained_messages(make_agent, station, tmp_path):
     agent = make_agent(journal=tmp_path / "journal", acknowledge="manual")
     hello = station.welcome()
     agent.subscribe("t")
@@ -151,7 +151,7 @@ def test_journal_has_what_stands_in_the_order_and_no_last_value(make_agent, stat
     )))  # fmt: skip
     events = [agent.receive(10) for _ in range(4)]
     events[-1].ack()
-    agent.close()
+    agent.close(0)
     (segment,) = [read_segment(file.read_bytes()) for file in (tmp_path / "journal").glob("*.rclog")]
     given, sent = segment.columns(GIVEN), segment.columns(SENT)
     places = list(zip(given["c"], given["slot"], given["n"], given["number"], strict=True))
@@ -159,7 +159,7 @@ def test_journal_has_what_stands_in_the_order_and_no_last_value(make_agent, stat
     assert list(zip(sent["number"], sent["addressee"], strict=True)) == [(1, "#t"), (2, "#t"), (3, "t")]
 
 
-def test_command_listen_prints_what_is_what(credential, station):
+def test_command_listen_output(credential, station):
     options = ["listen", str(credential), "--topic", "t", "--presence", "bob"]
     listener = subprocess.Popen([*COMMAND, *options], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     hello = station.welcome()
@@ -193,7 +193,7 @@ def test_command_listen_prints_what_is_what(credential, station):
     assert listener.returncode == 0
 
 
-def test_a_lost_state_is_told_and_the_command_asks_again(credential, station):
+def test_the_command_resubscribes_after_state_lost(credential, station):
     listener = subprocess.Popen(
         [*COMMAND, "listen", str(credential), "--topic", "t"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )
@@ -237,14 +237,14 @@ def test_wrong_use_of_topics(credential, options, capsys):
     assert exit_.value.code == 2
 
 
-def test_help_tells_the_format(capsys):
+def test_help_describes_the_output(capsys):
     with pytest.raises(SystemExit):
         main(["listen", "--help"])
     text = capsys.readouterr().out
     assert all(first in text for first in ("sender", "#topic", "=topic", "!topic", "@host"))
 
 
-def test_a_name_that_no_topic_has_could_not_run(credential, capsys):
+def test_an_invalid_topic_name_exits_3(credential, capsys):
     assert main(["send", str(credential), "--topic", "x" * 97, "hello"]) == 3
     assert "1 to 96 bytes" in capsys.readouterr().err
     with Agent(credential) as agent:

@@ -1,4 +1,4 @@
-"""A rig that drives one AgentCore: applies its Saves to a disk, keeps what it sends, can crash and restart it."""
+"""A rig that drives one AgentCore: it applies Saves to an image, records the effects, and can crash the core."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ KEY = b"k" * 40
 
 
 def station(slot: int, name: str | None = None, key: bytes = KEY) -> Station:
-    """As a station's list names it: `s` and its slot."""
+    """Return an entry of a station list. The default id is `s` and the slot."""
     name = name or f"s{slot}"
     return name, slot, f"tcp://{name}:7001", key
 
 
 def item(slot, n, sender="other", incarnation32=7, number=1, kind=Kind.BROADCAST) -> Item:
-    """A message; its body is its id."""
+    """Return a message whose body is its id."""
     return Item(slot, n, sender, incarnation32, number, kind, b"%d.%d" % (slot, n))
 
 
@@ -52,7 +52,7 @@ class Rig:
         )  # fmt: skip
 
     def tick(self, *calls: Callable[[AgentCore], Any], after: int = 0, crash_at: int | None = None) -> list[Any]:
-        """One tick `after` microseconds later. `crash_at`: only so many effects are performed."""
+        """Run a tick `after` microseconds later. With `crash_at`, only that many effects are performed."""
         self.now += after
         self.core.begin(self.now)
         for call in calls:
@@ -71,7 +71,7 @@ class Rig:
         return self.tick(*[lambda core, frame=frame: core.receive(frame) for frame in frames], after=after)
 
     def crash(self) -> None:
-        """The process dies and starts again on what the disk holds."""
+        """Restart the core from the saved state."""
         self.core = self.start_core()
         self.tick(AgentCore.start)
 
@@ -100,7 +100,7 @@ class Rig:
     def receipts(self) -> list[tuple[int, str]]:
         return [(effect.number, effect.state) for effect in self.of(Receipt)]
 
-    # ---- short cuts ----
+    # ---- shortcuts ----
 
     @property
     def epoch(self) -> int:
@@ -109,16 +109,16 @@ class Rig:
     def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, window: int = 512, **more: Any) -> Welcome:
         return Welcome(PROTOCOL_VERSION, self.epoch, last_number, gap, at, 256 << 10, window, **more)
 
-    def attach(self, **said: Any) -> list[Any]:
-        """Start if need be, and be welcomed. Returns the effects of the WELCOME's tick."""
+    def attach(self, **fields: Any) -> list[Any]:
+        """Start the core if necessary and send it a WELCOME. Return the effects of that tick."""
         if self.core.status()["state"] == "off":
             self.tick(AgentCore.start)
-        return self.hear(self.welcome(**said))
+        return self.hear(self.welcome(**fields))
 
-    def reattach(self, **said: Any) -> list[Any]:
-        """The link breaks in a settled session, and the next attempt is welcomed."""
+    def reattach(self, **fields: Any) -> list[Any]:
+        """Break the link of a settled session, and welcome the next attempt."""
         self.tick(lambda core: core.link_lost("cut"), after=self.settings.settled)
-        return self.attach(**said)
+        return self.attach(**fields)
 
     def msg(self, prev: int, last: int, *entries: tuple[int, Item]) -> list[Any]:
         return self.hear(Msg(prev, last, entries))
@@ -146,12 +146,12 @@ class Rig:
     # ---- topics ----
 
     def on(self, slot, n, kind, sender="other", number=1, topic="t", body=None, hlc=0) -> Item:
-        """An item on a topic; of this host itself if the sender is `me`."""
+        """Return an item on a topic. The sender `me` is this host."""
         low = self.disk.incarnation & 0xFFFFFFFF if sender == "me" else 7
         return Item(slot, n, sender, low, number, kind, b"%d.%d" % (slot, n) if body is None else body, topic, hlc)
 
     def sub(self, slot=1, n=5, number=1, kind=Kind.SUB, topic="t", body=b"") -> Item:
-        """A change of the own subscription, as it comes back."""
+        """Return a change of this host's subscription, as it appears in the stream."""
         return self.on(slot, n, kind, "me", number, topic, body)
 
     def submit_on(self, kind: Kind, topic="t", body=b"") -> int:
@@ -160,7 +160,7 @@ class Rig:
         return numbers[0]
 
     def saved(self, kind: type) -> list[Any]:
-        """Facts saved in the last tick."""
+        """Return the facts of this type that the last tick saved."""
         return [fact for save in self.of(Save) for fact in save.facts if isinstance(fact, kind)]
 
 
@@ -186,7 +186,7 @@ def make_station() -> Callable[..., Station]:
 
 @pytest.fixture
 def subscribed(rig) -> Rig:
-    """A rig that has asked for topic t, as own number 1; a station has said where it stands."""
+    """A rig that has subscribed to topic t with sequence number 1, and has a starting point for `seen`."""
     rig.attach(passed=((9, 0),))
     rig.submit_on(Kind.SUB)
     return rig
@@ -194,5 +194,5 @@ def subscribed(rig) -> Rig:
 
 @pytest.fixture
 def shape() -> Callable[[list[Any]], list[Any]]:
-    """(kind, id, retained) of what is given; of a notice its type."""
+    """Summarise deliveries as (kind, id, retained), and notices as their type."""
     return lambda given: [(g.kind, g.id, g.retained) if isinstance(g, Delivered) else type(g) for g in given]

@@ -124,7 +124,7 @@ def test_move_to_where_it_is_does_nothing(rig):
     assert rig.tick(lambda core: core.move(1)) == []
 
 
-def test_move_to_an_unknown_station_is_the_callers_fault(rig):
+def test_move_to_an_unknown_station_raises(rig):
     with pytest.raises(LocalProtocolError):
         rig.core.move(9)
 
@@ -137,7 +137,7 @@ def test_only_the_welcome_of_the_present_attempt_opens(rig):
     assert rig.core.status()["state"] == "attaching"
 
 
-def test_nothing_of_a_session_counts_before_the_welcome(rig, make_item):
+def test_session_frames_before_the_welcome_are_ignored(rig, make_item):
     rig.tick(AgentCore.start)
     rig.submit()
     rig.hear(Msg(0, 1, ((1, make_item(2, 1)),)), Uack(1, 1, 1, 1), Left())
@@ -146,7 +146,7 @@ def test_nothing_of_a_session_counts_before_the_welcome(rig, make_item):
     assert rig.core.status()["outbox"] == 1
 
 
-def test_what_comes_in_the_tick_that_gives_up_a_connection_is_of_the_old_one(rig):
+def test_frames_in_the_tick_that_abandons_a_connection_are_ignored(rig):
     rig.attach()
     rig.tick(lambda core: core.move(2), lambda core: core.receive(NoSession()), lambda core: core.link_lost("cut"))
     assert rig.connects == [2]
@@ -226,7 +226,7 @@ def test_network_change_reconnects_at_once(rig):
     assert rig.connects == [1]
 
 
-def test_detach_says_the_acknowledgements_and_goodbye(rig, make_item):
+def test_detach_sends_the_acknowledgements_first(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
@@ -259,7 +259,7 @@ def test_leave_that_was_done_already_is_no_error(rig):
     assert rig.take().code == "left"
 
 
-def test_hello_says_what_is_durable(rig, make_item):
+def test_hello_reports_the_durable_state(rig, make_item):
     rig.attach()
     rig.msg(0, 3, (2, make_item(2, 1)))
     rig.ack(rig.take())

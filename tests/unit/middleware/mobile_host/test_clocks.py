@@ -1,4 +1,4 @@
-"""PING, progress, silence, freezes: when a session is over, and when not yet."""
+"""Session timers: pings, progress, silence and frozen processes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from roamcast.middleware.model.settings import SECOND
 
 
 def run(rig, until: int) -> list:
-    """Let timers fire for so many microseconds, each PING answered. Returns (seconds since, frame) of what was sent."""
+    """Run the timers for some microseconds, answering each PING. Return (seconds elapsed, frame) of all sent."""
     start, sent = rig.now, []
     while (deadline := rig.core.next_deadline()) is not None and deadline <= start + until:
         rig.tick(after=max(deadline - rig.now, 0))
@@ -53,7 +53,7 @@ def test_data_without_progress_ends_the_session(rig):
     assert rig.connects == [1]
 
 
-def test_progress_prolongs(rig):
+def test_progress_extends_the_timeout(rig):
     rig.attach()
     rig.submit()
     rig.submit()
@@ -121,7 +121,7 @@ def test_thawed_agent_on_a_living_link_goes_on(rig):
     assert [time for time, _ in run(rig, 600 * SECOND)] == [240, 480]
 
 
-def test_thawed_agent_waiting_for_an_answer_to_hello_tries_on(rig):
+def test_thawed_agent_waiting_for_an_answer_to_hello_tries_the_next_station(rig):
     rig.tick(AgentCore.start)
     rig.tick(after=600 * SECOND)
     assert rig.connects != []

@@ -1,7 +1,7 @@
-"""Random runs against a plain model of one station's stream: every message is acknowledged by the application exactly
-once, in order, across lost links, lost frames, crashes between any two effects, and late acknowledgements. What it
-answers to ASK lies at any time between what the station was told and what the application has acknowledged. With some
-SUBs comes a last value, which changes: before c passes the SUB, the value that came with it was acknowledged.
+"""Random runs against a model station, with lost links and frames, late acknowledgements, and crashes between effects.
+
+The application acknowledges every message exactly once, in order. SEEN always lies between what the station was sent
+and what the application has acknowledged. The cursor passes a SUB only after its retained message is acknowledged.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from roamcast.middleware.model.settings import SECOND
 
 
 class StreamModel:
-    """What stations owe one host, seen as a single log: claims move the base, sessions count positions anew."""
+    """The messages pending for one host, as a single log. Each session counts positions from its own base."""
 
     def __init__(self, rng: random.Random) -> None:
         self.log: list[Item] = []
@@ -32,9 +32,9 @@ class StreamModel:
         self.last_number = 0
         self.stored: list[bytes] = []
         self.value = 0
-        """Number of the last value of every topic; 0: there is none."""
+        """The number of every topic's retained message; 0 if there is none."""
         self.offered: dict[int, int] = {}
-        """Of a SUB in the log: the value that came with it in this session."""
+        """For each SUB in the log, the retained message that came with it in this session."""
         self._rng = rng
 
     def hello(self, frame: Hello) -> None:
@@ -50,7 +50,7 @@ class StreamModel:
     def claim(self, c: int) -> None:
         self.confirmed = self.session
         count = self.origin[self.session] + c - self.at[self.session]
-        assert self.base <= count <= len(self.log), "a claim goes back, or beyond what there is"
+        assert self.base <= count <= len(self.log), "the cursor goes back, or beyond the log"
         self.base = count
 
     def position(self, index: int) -> int:
@@ -73,7 +73,7 @@ class StreamModel:
 
 
 class Run:
-    """One host's life: its application, its link, its crashes; all drawn from `rng`."""
+    """One host's application, link and crashes, all drawn from `rng`."""
 
     def __init__(self, rig, rng: random.Random) -> None:
         self.rig = rig
@@ -82,17 +82,17 @@ class Run:
         self.acknowledged: list[int | tuple[int, int]] = []
         self.accepted: list[bytes] = []
         self.held: list[tuple[int, int | tuple[int, int]]] = []
-        """(token, number) given and not acknowledged; of a last value (place of its SUB in the log, its number)."""
+        """(token, number) of unacknowledged deliveries. A retained message has (index of its SUB, its number)."""
         self.values: set[tuple[int, int]] = set()
-        """Last values that this process was given."""
+        """Retained messages that were delivered to this process."""
         self.answers: list[object] = []
         self.quiet = False
-        self.said = [0]
-        """What SEEN said, each time."""
+        self.reported = [0]
+        """The content of each SEEN."""
         self.step(AgentCore.start)
 
     def step(self, call, done=()) -> None:
-        """A tick; perhaps the process dies between two of its effects. `done`: what is true once the Save is made."""
+        """Run a tick, and perhaps crash between two of its effects. `done` applies once the Save is made."""
         rig = self.rig
         rig.now += self.rng.choice((0, 0, 1000, SECOND, 3 * SECOND))
         rig.core.begin(rig.now)
@@ -134,15 +134,15 @@ class Run:
                 self.store(e, number, body, Kind.BROADCAST, "")
             case SendUp(TopicData(e, number, _, kind, topic, body)):
                 self.store(e, number, topic.encode() + body, kind, topic)
-            case SendUp(Seen(_, seen, ack, highest_sent, doubtful)):
-                self.said.append(dict(seen).get(1, 0))
+            case SendUp(Seen(_, seen, ack, highest_sent, unreplicated)):
+                self.reported.append(dict(seen).get(1, 0))
                 assert (
-                    max(model.base, self.said[-2])
-                    <= self.said[-1]
+                    max(model.base, self.reported[-2])
+                    <= self.reported[-1]
                     <= sum(isinstance(one, int) for one in self.acknowledged)
                 )
                 assert ack <= model.last_number <= highest_sent
-                assert not doubtful or max(doubtful) <= ack
+                assert not unreplicated or max(unreplicated) <= ack
 
     def store(self, e: int, number: int, what: bytes, kind: Kind, topic: str) -> None:
         model = self.model
@@ -158,7 +158,7 @@ class Run:
         if given.retained:
             e, position = given.place
             what = (self.model.origin[e] + position - self.model.at[e] - 1, given.id[1])
-            assert what not in self.values, "given before, by this process"
+            assert what not in self.values, "already delivered to this process"
             self.values.add(what)
         self.held.append((given.token, what))
 
@@ -167,7 +167,7 @@ class Run:
             self.step(lambda core: core.receive(frame))
 
     def go_on(self) -> None:
-        """One random thing happens. In the quiet phase nothing is sent, lost or cut any more."""
+        """Take one random step. In the quiet phase nothing is sent, lost or cut."""
         rng, model, core, dice = self.rng, self.model, self.rig.core, self.rng.random()
         if not self.quiet and dice < 0.05:
             self.step(lambda core: core.link_lost("cut"))
@@ -218,6 +218,6 @@ def test_exactly_once_in_order(make_rig, seed):
     owed = {(i, value) for i, value in model.offered.items() if value and i < model.base}
     assert owed <= set(run.acknowledged)
     assert len(owed) > 1
-    assert len(set(run.said)) > 10
+    assert len(set(run.reported)) > 10
     assert run.model.stored == [body for body in run.accepted if body in stored]
     assert rig.core.status()["outbox"] == len(run.accepted) - len(run.model.stored)

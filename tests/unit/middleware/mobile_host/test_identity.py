@@ -1,4 +1,4 @@
-"""Identity: a new incarnation, state that went back, other holders of the identity, the end."""
+"""Incarnations: a lost or rolled-back state, another process with the same identity, and the end of membership."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def facts(rig) -> list:
     return [fact for save in rig.of(Save) for fact in save.facts]
 
 
-def test_reset_takes_a_new_incarnation_and_says_so(rig):
+def test_reset_starts_a_new_incarnation_and_reports_it(rig):
     rig.attach()
     before = rig.disk.incarnation
     rig.submit(b"on a link")
@@ -41,7 +41,7 @@ def test_reset_takes_a_new_incarnation_and_says_so(rig):
     assert [(frame.number, frame.body) for frame in rig.sent(Data)] == [(1, b"never on a link")]
 
 
-def test_after_a_restart_it_is_known_what_may_have_been_on_a_link(rig):
+def test_the_highest_sent_number_survives_a_restart(rig):
     rig.attach()
     rig.submit(b"on a link")
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
@@ -52,7 +52,7 @@ def test_after_a_restart_it_is_known_what_may_have_been_on_a_link(rig):
     assert rig.disk.outbox == {1: (None, b"never", 0)}
 
 
-def test_state_lost_is_told_again_until_it_is_acknowledged(rig):
+def test_state_lost_is_reported_again_until_it_is_acknowledged(rig):
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.hear(Reset(rig.epoch))
@@ -65,7 +65,7 @@ def test_state_lost_is_told_again_until_it_is_acknowledged(rig):
     assert rig.take() is None
 
 
-def test_reset_of_another_attempt_counts_for_nothing(rig):
+def test_reset_of_another_attempt_is_ignored(rig):
     rig.tick(AgentCore.start)
     assert rig.hear(Reset(rig.epoch - 1)) == []
 
@@ -80,7 +80,7 @@ def test_reset_again_and_again_backs_off(rig):
     assert rig.core.status()["state"] == "paused"
 
 
-def test_lastseq_above_the_own_numbers_means_that_the_state_went_back(rig):
+def test_a_stored_number_above_the_assigned_ones_means_a_rollback(rig):
     rig.tick(AgentCore.start)
     before = rig.core.status()["incarnation"]
     rig.hear(rig.welcome(last_number=20))
@@ -90,7 +90,7 @@ def test_lastseq_above_the_own_numbers_means_that_the_state_went_back(rig):
     assert not any(isinstance(fact, Welcomed) for fact in facts(rig))
 
 
-def test_lastseq_of_numbers_that_were_never_on_a_link_means_the_same(rig):
+def test_a_stored_number_that_was_never_sent_means_a_rollback(rig):
     rig.submit(b"1")
     rig.crash()
     rig.submit(b"2")
@@ -112,7 +112,7 @@ def test_takeover_by_another_holder_is_an_alarm_and_a_long_pause(rig):
     assert rig.connects == [1]
 
 
-def test_takeover_of_an_older_session_counts_for_nothing(rig):
+def test_takeover_of_an_older_session_is_ignored(rig):
     rig.attach()
     rig.reattach()
     assert rig.hear(Replaced(rig.epoch - 1)) == []
@@ -141,8 +141,8 @@ def test_welcome_of_another_major_version_ends_the_agent(rig):
     assert rig.take().code == "version"
 
 
-def test_a_state_that_was_lost_is_told_when_the_stations_know_an_older_incarnation(rig):
-    """O-3: its first WELCOME opens a join; until it is acknowledged it is told, also after a restart."""
+def test_state_lost_is_delivered_when_the_stations_know_an_older_incarnation(rig):
+    """The first WELCOME then opens a join. The notice is repeated until acknowledged, also after a restart."""
     rig.attach(at=JOINED_AT)
     assert isinstance(rig.take(), StateLost)
     rig.crash()
@@ -155,7 +155,7 @@ def test_a_state_that_was_lost_is_told_when_the_stations_know_an_older_incarnati
     assert rig.take() is None
 
 
-def test_a_reset_that_ends_in_a_join_is_told_once(rig):
+def test_a_reset_that_ends_in_a_join_is_reported_once(rig):
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.hear(Reset(rig.epoch))

@@ -1,4 +1,4 @@
-"""Live messages at the agent: in their place behind what came before, in time, or not at all."""
+"""Live messages in the agent's core are delivered in order and in time, or not at all."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 
 STATION = 1_795_000_000_000_000
-"""What the station's clock reads when the rig's reads 0."""
+"""The station's clock when the rig's reads 0."""
 
 
 def live(last: int, body: bytes = b"x", left: int = 100 * MS, at: int = STATION) -> LiveMsg:
     return LiveMsg(last, (70, 2), "other", 7, Kind.BROADCAST, "", left, at, body)
 
 
-def test_it_comes_behind_what_came_before_and_before_what_came_after(rig, make_item):
+def test_it_keeps_its_place_among_durable_messages(rig, make_item):
     rig.attach()
     rig.msg(0, 3, (1, make_item(2, 1)), (3, make_item(2, 2)))
     rig.hear(live(3))
@@ -45,7 +45,7 @@ def test_it_needs_no_acknowledgement_and_its_token_is_that_of_the_message_before
     assert (event.sender, event.body, event.mail, event.topic, event.id) == ("other", b"x", False, None, (70, 2))
 
 
-def test_what_is_too_old_when_its_turn_comes_is_not_given(rig):
+def test_it_is_dropped_if_it_expires_before_its_turn(rig):
     rig.attach()
     rig.hear(live(0, b"old", 100 * MS), live(0, b"young", 101 * MS))
     rig.tick(after=101 * MS)
@@ -53,60 +53,60 @@ def test_what_is_too_old_when_its_turn_comes_is_not_given(rig):
     assert rig.core.status()["live"] == {"sent": 0, "given": 1, "dropped": 0, "expired": 1}
 
 
-def handed(rig, body: bytes, age: int = 0, left: int = 100 * MS) -> LiveMsg:
-    """Handed down so long ago, which its station knows by its own clock."""
+def sent_ago(rig, body: bytes, age: int = 0, left: int = 100 * MS) -> LiveMsg:
+    """Return a live message that the station sent this long ago."""
     return live(0, body, left, STATION + rig.now - age)
 
 
-def test_what_waited_in_buffers_while_the_host_slept_is_not_given(rig):
-    """Read together after the sleep, it is as old as it is."""
+def test_messages_that_waited_in_buffers_during_sleep_expire(rig):
+    """They are read together after the sleep, but each keeps its age."""
     rig.attach()
-    rig.hear(handed(rig, b"before"))
+    rig.hear(sent_ago(rig, b"before"))
     rig.now += 5 * SECOND
-    rig.hear(handed(rig, b"stale", 4 * SECOND), handed(rig, b"late", 101 * MS), handed(rig, b"fresh", 99 * MS))
+    rig.hear(sent_ago(rig, b"stale", 4 * SECOND), sent_ago(rig, b"late", 101 * MS), sent_ago(rig, b"fresh", 99 * MS))
     assert [given.body for given in rig.take_all()] == [b"fresh"]
-    assert rig.core.status()["live"]["expired"] == 3, "what was in hand before it slept, too"
+    assert rig.core.status()["live"]["expired"] == 3, "including the one buffered before the sleep"
 
 
-def test_after_a_long_sleep_it_is_compared_with_what_came_before(rig):
+def test_after_a_long_sleep_age_is_measured_against_earlier_frames(rig):
     rig.attach()
-    rig.hear(handed(rig, b"before"))
+    rig.hear(sent_ago(rig, b"before"))
     rig.take_all()
     rig.now += 400 * SECOND
-    rig.hear(*[handed(rig, b"%d" % age, age * SECOND) for age in (390, 200, 1)], handed(rig, b"fresh"))
+    rig.hear(*[sent_ago(rig, b"%d" % age, age * SECOND) for age in (390, 200, 1)], sent_ago(rig, b"fresh"))
     assert [given.body for given in rig.take_all()] == [b"fresh"]
 
 
-def test_without_a_reading_in_the_welcome_the_first_frames_are_as_old_as_the_newest_of_them_says(rig):
+def test_without_a_clock_in_the_welcome_age_is_measured_against_the_newest_frame(rig):
     rig.attach()
-    rig.hear(handed(rig, b"stale", 4 * SECOND), handed(rig, b"newest", 3 * SECOND))
+    rig.hear(sent_ago(rig, b"stale", 4 * SECOND), sent_ago(rig, b"newest", 3 * SECOND))
     assert [given.body for given in rig.take_all()] == [b"newest"], (
         "taken as fresh: there is nothing to compare it with"
     )
     rig.reattach()
-    rig.hear(handed(rig, b"stale", 4 * SECOND))
-    assert [given.body for given in rig.take_all()] == [b"stale"], "another session, another way"
+    rig.hear(sent_ago(rig, b"stale", 4 * SECOND))
+    assert [given.body for given in rig.take_all()] == [b"stale"], "a new session starts a new measurement"
 
 
-def test_the_welcome_tells_how_old_the_first_frames_of_a_session_are(rig):
+def test_the_welcome_dates_the_first_frames_of_a_session(rig):
     rig.attach(reading=STATION + rig.now)
-    rig.hear(handed(rig, b"stale", 3 * SECOND), handed(rig, b"fresh"), after=3 * SECOND)
+    rig.hear(sent_ago(rig, b"stale", 3 * SECOND), sent_ago(rig, b"fresh"), after=3 * SECOND)
     assert [given.body for given in rig.take_all()] == []
-    rig.hear(handed(rig, b"stale", 3 * SECOND), handed(rig, b"fresh"))
+    rig.hear(sent_ago(rig, b"stale", 3 * SECOND), sent_ago(rig, b"fresh"))
     assert [given.body for given in rig.take_all()] == [b"fresh"]
 
 
-def test_what_nobody_takes_does_not_pile_up(make_rig):
+def test_unread_live_messages_do_not_pile_up(make_rig):
     rig = make_rig(live_in_hand=3)
     rig.attach()
-    rig.hear(*[handed(rig, b"%d" % i) for i in range(5)])
+    rig.hear(*[sent_ago(rig, b"%d" % i) for i in range(5)])
     assert [given.body for given in rig.take_all()] == [b"2", b"3", b"4"]
-    rig.hear(handed(rig, b"old"))
-    rig.hear(handed(rig, b"young", -SECOND), after=SECOND)
-    assert rig.core.status()["live"]["expired"] == 3, "what is over goes when something comes"
+    rig.hear(sent_ago(rig, b"old"))
+    rig.hear(sent_ago(rig, b"young", -SECOND), after=SECOND)
+    assert rig.core.status()["live"]["expired"] == 3, "expired ones are dropped when the next arrives"
 
 
-def test_what_is_in_hand_when_the_session_ends_never_comes(rig):
+def test_buffered_live_messages_end_with_the_session(rig):
     rig.attach()
     rig.hear(live(0))
     rig.reattach()
@@ -119,7 +119,7 @@ def test_a_frame_that_was_lost_before_it_ends_the_session(rig):
     assert rig.take_all() == [] and "session-ended" in rig.reports
 
 
-def test_it_goes_up_at_once_with_the_number_that_it_follows(rig):
+def test_it_is_sent_at_once_with_the_number_that_it_follows(rig):
     assert rig.core.send_live(b"x", 100 * MS) == Receipt(-1, "dropped", reason="not-attached")
     rig.attach()
     rig.submit()
@@ -134,7 +134,7 @@ def test_it_goes_up_at_once_with_the_number_that_it_follows(rig):
     assert rig.core.status()["live"] == {"sent": 2, "given": 0, "dropped": 3, "expired": 0}
 
 
-def test_what_makes_no_sense_is_refused_at_once(rig):
+def test_invalid_arguments_raise_at_once(rig):
     rig.attach()
     with pytest.raises(MessageTooLarge):
         rig.core.send_live(bytes(64 * 1024 + 1), MS)

@@ -1,4 +1,4 @@
-"""How old a live frame is, by differences of two clocks that have nothing to do with each other."""
+"""The age of a live frame, estimated from two unsynchronised clocks."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from roamcast.middleware.model.settings import MS, SECOND
 
 WAY = 30 * MS
 OFFSET = 1_795_000_000_000_000 - 5_000
-"""The station's clock less the host's."""
+"""The station's clock minus the host's."""
 
 
 def came(age: LiveAge, true: int, held: int = 0, offset: int = OFFSET) -> int:
-    """A frame handed down at `true` by the host's clock, which was held up for so long beyond its way."""
+    """Observe a frame that was sent at `true` by the host's clock, and held up by `held` beyond the base delay."""
     return age.came(true + WAY + held, true + offset)
 
 
-def test_what_was_held_up_is_as_old_as_that():
+def test_age_is_the_time_held_up():
     age = LiveAge()
     assert came(age, SECOND) == 0
     assert came(age, 2 * SECOND, held=700 * MS) == 700 * MS
@@ -31,8 +31,8 @@ def test_the_first_is_fresh_until_something_shows_that_it_was_not():
     assert came(age, 4 * SECOND, held=SECOND) == 0, "of another session"
 
 
-def test_a_slow_way_becomes_the_usual_one():
-    """A bucket after the other is of late frames."""
+def test_a_slower_path_becomes_the_base_delay():
+    """Both buckets fill with late frames."""
     age = LiveAge()
     came(age, 0)
     ages = [came(age, second * SECOND, held=200 * MS) for second in range(1, 70)]
@@ -48,7 +48,7 @@ def test_a_sleep_ends_no_bucket_however_long():
     assert came(age, slept, held=SECOND) == SECOND - (slept + SECOND) // DRIFT
 
 
-def test_clocks_that_run_apart_make_nothing_old():
+def test_clock_drift_makes_nothing_old():
     """100 parts in a million, frames twice a minute, for a day; and after a quiet day."""
     age = LiveAge()
     for step in range(2 * 60 * 24):

@@ -1,4 +1,4 @@
-"""A station is lost for good: what the host says of itself (SEEN), and what it is told of its own messages."""
+"""After a station is permanently lost: the host's answer to ASK, and the outcome of its own messages."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from roamcast.middleware.model.settings import SECOND
 
 
 def ask(rig) -> Seen:
-    """ASK in the present attempt or session; the answer."""
+    """Send ASK in the present attempt or session, and return the answer."""
     rig.hear(Ask(rig.epoch))
     (frame,) = rig.sent(Seen)
     return frame
@@ -22,19 +22,19 @@ def mine(rig, make_item, slot: int, n: int, number: int, kind: Kind = Kind.BROAD
     return make_item(slot, n, "me", rig.disk.incarnation & 0xFFFFFFFF, number, kind)
 
 
-# ---- what was seen ----
+# ---- the vector `seen` ----
 
 
-def test_a_host_that_knows_nothing_says_so(rig):
+def test_a_new_host_answers_with_empty_values(rig):
     rig.tick(AgentCore.start)
     assert ask(rig) == Seen(1, (), 0, 0, ())
 
 
 STANDS = ((9, 0),)
-"""A station has said where the host stands: at the beginning of everything."""
+"""A station's starting point for `seen`, before any message."""
 
 
-def test_seen_is_empty_until_a_station_has_said_where_the_host_stands(rig, make_item):
+def test_seen_is_empty_until_a_station_reports_a_starting_point(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(5, 1)))
     rig.ack(rig.take_all()[0])
@@ -63,7 +63,7 @@ def test_seen_is_saved_with_the_position_that_it_follows_from(rig, make_item):
     assert ask(rig).seen == ((2, 1), (5, 3), *STANDS)
 
 
-def test_a_late_acknowledgement_counts_when_the_replay_has_given_it_a_place(rig, make_item):
+def test_a_late_acknowledgement_counts_once_the_replay_assigns_its_position(rig, make_item):
     rig.attach(passed=STANDS)
     rig.msg(0, 1, (1, make_item(2, 1)))
     given = rig.take()
@@ -76,14 +76,14 @@ def test_a_late_acknowledgement_counts_when_the_replay_has_given_it_a_place(rig,
     assert rig.disk.seen == {2: 1, 9: 0}
 
 
-def test_what_is_refused_counts_though_nobody_is_given_it(rig, make_item):
+def test_a_refusal_counts_as_seen_although_it_is_not_delivered(rig, make_item):
     rig.attach(passed=STANDS)
     rig.submit(to="nobody")
     rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)))
     assert ask(rig).seen == ((1, 5), *STANDS)
 
 
-def test_what_the_station_says_is_not_owed_counts_as_seen(rig):
+def test_messages_that_the_station_reports_as_passed_count_as_seen(rig):
     rig.attach(passed=((1, 7), (2, 3)))
     rig.hear(Pong(0, passed=((2, 9), (3, 1))))
     assert ask(rig).seen == ((1, 7), (2, 9), (3, 1))
@@ -128,10 +128,10 @@ def test_ask_changes_no_timer_of_a_session(rig):
     assert rig.core.status()["waiting"] is None
 
 
-# ---- own numbers ----
+# ---- sequence numbers ----
 
 
-def test_ack_and_tx_are_what_was_acknowledged_and_what_was_on_a_link(rig):
+def test_seen_reports_the_highest_acknowledged_and_sent_numbers(rig):
     rig.attach()
     for _ in range(3):
         rig.submit()
@@ -142,8 +142,8 @@ def test_ack_and_tx_are_what_was_acknowledged_and_what_was_on_a_link(rig):
     assert (frame.ack, frame.highest_sent, frame.stored) == (1, 3, (1,))
 
 
-def test_after_a_restart_it_says_what_may_have_been_on_a_link(rig):
-    """What waited for a station that is lost meanwhile is not given up: nobody can have it."""
+def test_after_a_restart_seen_reports_what_may_have_been_sent(rig):
+    """A message that was never sent is kept, because no station can have it."""
     rig.attach()
     for _ in range(2):
         rig.submit()
@@ -167,7 +167,7 @@ def test_a_new_incarnation_has_put_nothing_on_a_link(rig):
     assert ask(rig) == Seen(rig.epoch, (), 0, 0, ())
 
 
-def test_stored_are_those_that_are_not_known_to_be_everywhere_though_one_came_back(rig, make_item):
+def test_stored_lists_unreplicated_numbers_even_if_they_appeared_in_the_stream(rig, make_item):
     rig.attach()
     for _ in range(5):
         rig.submit(b"x", "bob")
@@ -218,7 +218,7 @@ def test_what_never_was_on_a_link_is_sent_after_the_absent_ones(rig):
     assert [(frame.number, frame.body) for frame in rig.sent(Data)] == [(2, b"2")]
 
 
-def test_the_fate_of_a_message_is_told_once(rig):
+def test_the_outcome_of_a_message_is_reported_once(rig):
     rig.attach()
     rig.submit()
     rig.hear(Uack(1, 1, 1, 1))
@@ -228,7 +228,7 @@ def test_the_fate_of_a_message_is_told_once(rig):
     assert rig.receipts == []
 
 
-def test_fates_of_another_session_or_of_other_numbers_say_nothing(rig):
+def test_fates_of_another_session_or_of_other_numbers_are_ignored(rig):
     rig.attach()
     rig.reattach()
     rig.submit()

@@ -1,4 +1,4 @@
-"""Stations that come and go: the list that a host follows, and MOVE."""
+"""Changes to the list of stations, and MOVE."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def fail(rig) -> None:
 
 
 def calls_of_a_round(rig) -> list[int]:
-    """The present attempt and the rest of its round all fail: the slots called."""
+    """Fail the present attempt and the rest of its round. Return the slots that were tried."""
     called = []
     while rig.core.status()["state"] == "attaching":
         fail(rig)
@@ -38,7 +38,7 @@ def test_a_new_list_is_used_kept_and_reported(rig, make_station):
     assert rig.core.status()["station"] == "s4"
 
 
-def test_no_news_and_old_news_change_nothing(rig):
+def test_an_empty_or_unchanged_list_changes_nothing(rig):
     rig.attach(stations=rig.credential)
     assert rig.disk.stations == ()
     rig.reattach()
@@ -67,8 +67,8 @@ def test_a_station_is_called_with_the_key_and_address_of_the_list(rig, make_stat
     assert rig.of(Connect) == [Connect(1, "tcp://hill:7001", b"n" * 40)]
 
 
-def test_a_list_that_leads_nowhere_is_not_the_end(rig, make_station):
-    """A list with addresses that it cannot reach: after a whole round the credential's stations are tried too."""
+def test_an_unreachable_list_falls_back_to_the_credential(rig, make_station):
+    """After a whole failed round, the credential's stations are tried too."""
     rig.attach(stations=(make_station(1, "inside"), make_station(2)))
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     assert [*rig.connects, *calls_of_a_round(rig)] == [1, 2]
@@ -111,7 +111,7 @@ def test_move_answers_a_hello_as_well(rig):
     assert rig.connects in ([2], [3])
 
 
-def test_the_station_that_said_move_comes_last(rig):
+def test_the_station_that_sent_move_comes_last(rig):
     rig.attach()
     rig.hear(Move(()), after=10 * SECOND)
     called = [*rig.connects, *calls_of_a_round(rig)]
@@ -119,7 +119,7 @@ def test_the_station_that_said_move_comes_last(rig):
     assert called[2:] == [1]
 
 
-def test_the_only_station_is_called_again_and_not_without_end(rig, make_station):
+def test_the_only_station_is_retried_with_back_off(rig, make_station):
     rig.attach(stations=(make_station(1),))
     rig.hear(Move(()), after=10 * SECOND)
     assert rig.connects == [1]
@@ -127,7 +127,7 @@ def test_the_only_station_is_called_again_and_not_without_end(rig, make_station)
     assert rig.core.status()["state"] == "paused"
 
 
-def test_stations_that_all_send_their_hosts_away_are_called_at_the_pace_of_failed_ones(rig):
+def test_stations_that_all_redirect_are_retried_at_the_pace_of_failed_ones(rig):
     rig.tick(AgentCore.start)
     calls = len(rig.connects)
     for _ in range(50):
@@ -138,7 +138,7 @@ def test_stations_that_all_send_their_hosts_away_are_called_at_the_pace_of_faile
     assert calls <= 6
 
 
-def test_stations_that_send_their_hosts_away_after_the_welcome_are_no_loop_either(rig):
+def test_redirects_after_the_welcome_do_not_loop(rig):
     rig.tick(AgentCore.start)
     for _ in range(50):
         if rig.core.status()["state"] == "paused":
@@ -148,7 +148,7 @@ def test_stations_that_send_their_hosts_away_after_the_welcome_are_no_loop_eithe
     assert rig.core.status()["state"] == "paused"
 
 
-def test_move_brings_news_of_the_stations(rig, make_station):
+def test_move_updates_the_list_of_stations(rig, make_station):
     rig.tick(AgentCore.start)
     rig.hear(Move((make_station(1), make_station(7))))
     assert rig.connects == [7]
@@ -162,7 +162,7 @@ def test_the_application_may_go_back_to_it(rig):
     assert rig.connects == [1]
 
 
-def test_a_settled_session_forgives(rig):
+def test_a_settled_session_clears_the_redirects(rig):
     rig.attach()
     rig.hear(Move(()), after=10 * SECOND)
     rig.attach()
@@ -181,7 +181,7 @@ def test_move_means_nothing_where_there_is_no_connection(rig):
     assert rig.hear(Move(())) == []
 
 
-def test_what_comes_behind_move_is_of_the_old_connection(rig):
+def test_frames_after_move_are_ignored(rig):
     rig.attach()
     rig.submit()
     rig.hear(Move(()), Uack(1, 1, 1, 1), after=10 * SECOND)

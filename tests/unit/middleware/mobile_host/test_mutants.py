@@ -1,4 +1,4 @@
-"""Each rule that a mutant switches off is needed: a scenario that holds with the rule and falls without it."""
+"""Each mutant of the agent's core has a scenario that passes on the real code and fails on the mutant."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.mutation.patches.mobile_host import MUTANTS
 
 
 def left(rig, kind: type) -> list:
-    """Frames of the last tick that left before the crash."""
+    """Return the frames of the last tick that were sent before the crash."""
     return [effect.frame for effect in rig.effects if isinstance(effect, SendUp) and isinstance(effect.frame, kind)]
 
 
 def number_late(rig, make_item) -> bool:
-    """A number whose DATA has left is not given to another message."""
+    """A number whose DATA was sent is not assigned to another message."""
     rig.attach()
     for crash_at in (1, 2):
         rig.tick(lambda core: core.submit(b"first"), crash_at=crash_at)
@@ -39,7 +39,7 @@ def welcome_late(rig, make_item) -> bool:
 
 
 def c_late(rig, make_item) -> bool:
-    """A position that was acknowledged to the station is not taken back by a crash."""
+    """A crash does not undo a position that was acknowledged to the station."""
     rig.attach(window=4)
     rig.msg(0, 1, (1, make_item(2, 1)))
     given = rig.take()
@@ -50,7 +50,7 @@ def c_late(rig, make_item) -> bool:
 
 
 def own_not_dropped(rig, make_item) -> bool:
-    """What has come back is stored: after a loss of state it is neither unknown nor sent again."""
+    """A message that appeared in the stream is stored: after a loss of state it is neither unknown nor resent."""
     rig.attach()
     rig.submit()
     rig.msg(0, 1, (1, make_item(1, 1, "me", rig.disk.incarnation & 0xFFFFFFFF, 1)))
@@ -59,14 +59,14 @@ def own_not_dropped(rig, make_item) -> bool:
 
 
 def live_last(rig, make_item) -> bool:
-    """Nothing live is given before what was lost on the air and comes again."""
+    """A live message is not delivered before an earlier message that was lost and is replayed."""
     rig.attach()
     rig.hear(LiveMsg(1, (7, 2), "other", 7, Kind.BROADCAST, "", SECOND, 1, b"x"))
     return rig.take() is None
 
 
 def live_age(rig, make_item) -> bool:
-    """What waited in buffers is as old as it is."""
+    """Time in buffers counts towards the deadline."""
     rig.attach()
     rig.hear(LiveMsg(0, (7, 2), "other", 7, Kind.BROADCAST, "", SECOND, 1, b"x"))
     rig.hear(LiveMsg(0, (8, 2), "other", 7, Kind.BROADCAST, "", SECOND, 2, b"y"), after=2 * SECOND)
@@ -90,7 +90,7 @@ def msg_before_welcome(rig, make_item) -> bool:
 
 
 def hand_kept(rig, make_item) -> bool:
-    """What was in hand at the end of a session is given once."""
+    """A message that was buffered at the end of a session is delivered once."""
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.reattach(at=5)
@@ -99,7 +99,7 @@ def hand_kept(rig, make_item) -> bool:
 
 
 def given_forgotten(rig, make_item) -> bool:
-    """What was given and not acknowledged is not given again."""
+    """A delivered but unacknowledged message is not delivered again."""
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.take()
@@ -122,7 +122,7 @@ def late_ack_lost(rig, make_item) -> bool:
 
 
 def epoch_late(rig, make_item) -> bool:
-    """No epoch is used again after a crash: a late HELLO of the former life would pass for the newer one."""
+    """No epoch is reused after a crash: a delayed HELLO from before it would pass for the newer one."""
     rig.tick(AgentCore.start)
     rig.tick(after=2 * SECOND)
     used = rig.hello.epoch
@@ -131,7 +131,7 @@ def epoch_late(rig, make_item) -> bool:
 
 
 def seen_not_saved(rig, make_item) -> bool:
-    """What SEEN has said is not taken back by a crash."""
+    """A crash does not undo what SEEN has reported."""
     rig.attach(passed=((2, 0),))
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
@@ -143,7 +143,7 @@ def seen_not_saved(rig, make_item) -> bool:
 
 
 def value_unheld(rig, make_item) -> bool:
-    """A last value that was not acknowledged comes again with its SUB after a crash."""
+    """An unacknowledged retained message comes again with its SUB after a crash."""
     rig.attach()
     rig.tick(lambda core: core.submit(b"", "t", Kind.SUB))
     own = Item(1, 5, "me", rig.disk.incarnation & 0xFFFFFFFF, 1, Kind.SUB, b"", "t")
@@ -154,7 +154,7 @@ def value_unheld(rig, make_item) -> bool:
 
 
 def end_not_saved(rig, make_item) -> bool:
-    """The end of a subscription, once it was heard of, is told though the process dies and no station says it again."""
+    """The end of a subscription is delivered even if the process dies and no station repeats it."""
     rig.attach(ended=((1, 5, "t"),))
     rig.crash()
     rig.attach(at=3)

@@ -1,4 +1,4 @@
-"""Presence, never backwards; subscriptions that ended, told once and till acknowledged; a crash at any effect."""
+"""Presence never goes backwards, and the end of a subscription is delivered once, also across crashes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def seen(rig, n, attempt, kind, sender="bob") -> Item:
     return rig.on(2, n, kind, sender, attempt, f"$presence/{sender}", b"")
 
 
-def test_presence_is_given_with_attempt_and_never_backwards(subscribed):
+def test_presence_is_delivered_with_attempt_and_never_backwards(subscribed):
     rig = subscribed
     said = [
         (1, 3, Kind.ONLINE), (2, 2, Kind.OFFLINE), (3, 3, Kind.OFFLINE), (4, 3, Kind.ONLINE), (5, 2, Kind.ONLINE),
@@ -43,7 +43,7 @@ def test_old_presence_alone_is_passed_and_acknowledged(subscribed):
     assert rig.sent(Ack)[-1] == Ack(1, 2)
 
 
-def test_presence_of_another_incarnation_is_given_as_it_comes(subscribed):
+def test_presence_of_another_incarnation_is_delivered_as_it_comes(subscribed):
     rig = subscribed
     other = Item(2, 2, "bob", 8, 1, Kind.ONLINE, b"", "$presence/bob")
     rig.msg(0, 2, (1, seen(rig, 1, 3, Kind.ONLINE)), (2, other))
@@ -51,14 +51,14 @@ def test_presence_of_another_incarnation_is_given_as_it_comes(subscribed):
 
 
 def test_own_presence_is_no_own_message(subscribed):
-    """Its number counts attempts: it trims nothing, even if it is that of a message under way or far above."""
+    """Its number is an epoch, so it trims nothing, even if it equals or exceeds that of a queued message."""
     rig = subscribed
     rig.msg(0, 2, (1, seen(rig, 1, 1, Kind.ONLINE, "me")), (2, seen(rig, 2, 77, Kind.ONLINE, "me")))
     assert [(g.own, g.number) for g in rig.take_all()] == [(False, 1), (False, 77)]
     assert (rig.receipts, rig.core.status()["outbox"]) == ([], 1)
 
 
-def test_a_presence_value_older_than_what_was_given_is_not_given_and_holds_nothing_up(rig):
+def test_a_presence_value_older_than_what_was_delivered_is_not_delivered_and_holds_nothing_up(rig):
     rig.attach()
     rig.submit_on(Kind.SUB, "$presence/bob")
     rig.msg(0, 1, (1, seen(rig, 9, 5, Kind.ONLINE)))
@@ -78,7 +78,7 @@ def ended(given) -> tuple:
     return given.sub, given.topic
 
 
-def test_what_a_welcome_says_is_durable_before_it_is_acknowledged(rig):
+def test_ends_in_a_welcome_are_durable_before_it_is_acknowledged(rig):
     rig.attach(ended=((1, 5, "t"),))
     facts = rig.saved(SubsEnded)
     assert facts == [SubsEnded(((1, 5, "t"),))]
@@ -86,7 +86,7 @@ def test_what_a_welcome_says_is_durable_before_it_is_acknowledged(rig):
     assert rig.saved(Welcomed)
 
 
-def test_an_end_is_told_once_whatever_is_repeated(rig):
+def test_an_end_is_reported_once_whatever_is_repeated(rig):
     rig.attach(ended=((1, 5, "t"),))
     assert ended(rig.take()) == ((1, 5), "t")
     rig.hear(Unsubscribed(1, ((1, 5, "t"), (1, 6, "u"))))
@@ -95,20 +95,20 @@ def test_an_end_is_told_once_whatever_is_repeated(rig):
     assert rig.take() is None
 
 
-def test_an_end_not_acknowledged_is_told_again_after_a_crash_and_an_acknowledged_one_is_not(rig):
+def test_an_end_not_acknowledged_is_reported_again_after_a_crash_and_an_acknowledged_one_is_not(rig):
     rig.attach(ended=((1, 5, "t"), (1, 6, "u")))
     rig.ack(rig.take())
     rig.crash()
     notice = rig.take()
     assert ended(notice) == ((1, 6), "u")
     rig.attach(ended=((1, 5, "t"), (1, 6, "u")))
-    assert rig.take() is None, "the end of (1, 5) was told, and what is subscribed since is not meant"
+    assert rig.take() is None, "the end of (1, 5) was delivered, and does not apply to the newer subscription"
     rig.ack(notice)
     rig.crash()
     assert rig.take() is None
 
 
-def test_the_end_of_a_former_subscription_is_not_told_once_the_present_one_was_given(subscribed):
+def test_the_end_of_a_former_subscription_is_not_reported_once_the_present_one_was_delivered(subscribed):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
     assert rig.take().id == (1, 5)
@@ -119,7 +119,7 @@ def test_the_end_of_a_former_subscription_is_not_told_once_the_present_one_was_g
     assert rig.disk.ended == {(1, 3): None, (1, 5): "t"}
 
 
-def test_what_no_station_says_any_more_is_forgotten(rig):
+def test_an_end_that_no_station_repeats_is_forgotten(rig):
     rig.attach(ended=((1, 5, "t"), (1, 6, "u")))
     rig.ack(rig.take())
     rig.reattach()
@@ -129,7 +129,7 @@ def test_what_no_station_says_any_more_is_forgotten(rig):
     assert rig.disk.ended == {}
 
 
-def test_the_end_of_all_is_told_once_a_session(rig):
+def test_the_end_of_all_is_reported_once_a_session(rig):
     everything = ((0, 0, ""),)
     rig.attach(ended=everything)
     rig.hear(Unsubscribed(1, everything))
@@ -146,7 +146,7 @@ def test_the_end_of_all_is_told_once_a_session(rig):
     assert ended(rig.take()) == ((0, 0), "")
 
 
-def test_an_end_comes_behind_what_was_received_before_it(subscribed, shape):
+def test_an_end_comes_after_what_was_received_before_it(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (1, rig.sub()), (2, rig.on(2, 1, Kind.TOPIC)))
     rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
@@ -156,7 +156,7 @@ def test_an_end_comes_behind_what_was_received_before_it(subscribed, shape):
     ]  # fmt: skip
 
 
-def test_an_end_outlives_what_was_in_hand_before_it(subscribed, shape):
+def test_an_end_outlives_the_buffer_before_it(subscribed, shape):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
     rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
@@ -164,13 +164,13 @@ def test_an_end_outlives_what_was_in_hand_before_it(subscribed, shape):
     assert shape(rig.take_all()) == [SubscriptionEnded]
 
 
-def test_an_end_of_another_session_counts_for_nothing(rig):
+def test_an_end_of_another_session_is_ignored(rig):
     rig.attach()
     rig.hear(Unsubscribed(7, ((1, 5, "t"),)))
     assert rig.take() is None
 
 
-def test_gap_and_ends_are_told_and_acknowledged_each_for_itself(rig):
+def test_gap_and_ends_are_delivered_and_acknowledged_separately(rig):
     rig.attach(gap=True, ended=((0, 0, ""),))
     gap, end = rig.take_all()
     assert isinstance(gap, Discontinuity)
@@ -180,7 +180,7 @@ def test_gap_and_ends_are_told_and_acknowledged_each_for_itself(rig):
     assert rig.disk.ended == {}
 
 
-def test_a_new_incarnation_is_subscribed_to_nothing_and_is_told_that_alone(rig):
+def test_a_new_incarnation_gets_only_state_lost(rig):
     rig.attach(ended=((1, 5, "t"),))
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.hear(Reset(rig.epoch))
@@ -194,7 +194,7 @@ def test_a_new_incarnation_is_subscribed_to_nothing_and_is_told_that_alone(rig):
 
 
 def test_crash_at_every_effect_loses_no_change_no_value_and_doubles_no_number(make_rig, shape):
-    """One life, cut at each effect of each tick in turn; the station repeats what is not acknowledged."""
+    """Crash at each effect of each tick in turn. The station repeats whatever is unacknowledged."""
 
     def life(tick_cut: int, effect_cut: int) -> tuple[bool, list[tuple], list]:
         rig = make_rig()

@@ -127,15 +127,17 @@ def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
     assert rig.now - sent_at == timeout
 
 
-@pytest.mark.parametrize("sign", [Progress(), Fragment(0, 200_000, bytes(4_096))], ids=["up", "down"])
-def test_a_long_transfer_keeps_the_session_alive_at_both_ends(rig, sign):
+@pytest.mark.parametrize("frame_of_progress", [Progress(), Fragment(0, 200_000, bytes(4_096))], ids=["up", "down"])
+def test_a_long_transfer_keeps_the_session_alive_at_both_ends(rig, frame_of_progress):
     attach_extended(rig)
     rig.submit()
-    rig.hear(sign, after=6 * SECOND)
+    rig.hear(frame_of_progress, after=6 * SECOND)
     assert rig.sent(Ping)
     for _ in range(50):
-        rig.hear(sign, after=6 * SECOND)
-        assert rig.sent() == ([Ack(1, 0)] if isinstance(sign, Fragment) else []), "the station hears an upload anyway"
+        rig.hear(frame_of_progress, after=6 * SECOND)
+        assert rig.sent() == ([Ack(1, 0)] if isinstance(frame_of_progress, Fragment) else []), (
+            "an upload already shows that the host is alive"
+        )
     assert rig.epoch == 1
 
 

@@ -1,4 +1,4 @@
-"""The image: every fact's meaning, and that a snapshot rebuilds it."""
+"""The meaning of every fact, and snapshots of the image."""
 
 from __future__ import annotations
 
@@ -44,14 +44,14 @@ def test_highest_number_outlives_the_outbox():
     assert (image.outbox, image.highest) == ({}, 3)
 
 
-def test_what_may_have_been_on_a_link_is_the_highest_that_was():
+def test_highest_sent_only_rises():
     waiting = Queued(4, None, b"d", sent=False)
     assert [image_of(*START, *more).highest_sent for more in [(), (waiting,), (waiting, Sent(4))]] == [3, 3, 4]
     image = image_of(*START, waiting)
     assert image_of(*image.snapshot()).highest_sent == 3
 
 
-def test_of_a_state_of_a_former_release_all_may_have_been_on_a_link():
+def test_an_old_checkpoint_counts_everything_as_sent():
     tag, number, to, body, *_ = to_plain(Queued(1, None, b"a", sent=False))
     assert image_of(from_plain([tag, number, to, body])).highest_sent == 1
     *plain, _ = to_plain(Checkpoint(99, 1, 3, 0, 0, 7, False, False, 2))
@@ -65,12 +65,12 @@ def test_without_topics_a_former_release_can_read_it():
 
 
 @pytest.mark.parametrize("plain", [[3, 1, "t", b"", True, 99], [3, 1, "t", b"", True, 11, 0], [12, 1]])
-def test_what_a_later_release_has_written_is_an_error(plain):
+def test_facts_of_a_later_release_are_an_error(plain):
     with pytest.raises((TypeError, ValueError, IndexError)):
         from_plain(plain)
 
 
-def test_ended_subscriptions_are_to_be_told_known_and_forgotten():
+def test_ended_subscriptions_are_pending_then_acknowledged_then_forgotten():
     image = image_of(*START, SubsEnded(((1, 5, "t"), (2, 6, "u"))), SubsEnded((), ((1, 5),)))
     assert image.ended == {(1, 5): None, (2, 6): "u"}
     image.apply(SubsEnded((), (), ((1, 5), (8, 8))))
@@ -83,7 +83,7 @@ def test_trimming_is_by_number():
     assert list(image_of(*START, OutboxTrimmed(1)).outbox) == [2, 3]
 
 
-def test_what_was_seen_is_of_one_incarnation_and_outlives_sessions():
+def test_seen_belongs_to_one_incarnation_and_outlives_sessions():
     image = image_of(*START, Acked(0, 0, (), ((2, 7), (5, 1))), Welcomed(5, 4, 0, False, 0), Acked(4, 1, (), ((2, 9),)))
     assert image.seen == {2: 9, 5: 1}
     image.apply(NewIncarnation(100, 3, True))
@@ -100,12 +100,12 @@ def test_welcome_sets_the_session_and_trims():
     assert (image.last, image.last_epoch, image.cursor, image.epoch, list(image.outbox)) == (5, 4, -3, 4, [3])
 
 
-def test_c_of_another_session_is_not_taken():
+def test_the_cursor_of_another_session_is_ignored():
     image = image_of(*START, Welcomed(5, 4, 0, False, 0), Acked(4, 7), Acked(3, 99))
     assert image.cursor == 7
 
 
-def test_late_acknowledgements_go_with_the_c_that_covers_them():
+def test_late_acknowledgements_go_with_the_cursor_that_covers_them():
     image = image_of(*START, LateAck(1, 5), LateAck(1, 6), Acked(0, 0, ((1, 5),)))
     assert list(image.late) == [(1, 6)]
 
@@ -114,7 +114,7 @@ def test_epoch_only_rises():
     assert image_of(Epoch(7), Epoch(5)).epoch == 7
 
 
-def test_told_clears_both_notices():
+def test_acknowledging_clears_both_notices():
     image = image_of(NewIncarnation(1, 1, True), Welcomed(1, 1, 0, True, 0), Welcomed(1, 2, 0, False, 0))
     assert image.gap
     image.apply(Told())

@@ -1,4 +1,4 @@
-"""Down: what is taken, given, acknowledged, replayed; over lost sessions, crashes and gaps."""
+"""The incoming stream: delivery, acknowledgement and replay across lost sessions, crashes and gaps."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def saved(rig, kind: type) -> list:
     return [fact for save in rig.of(Save) for fact in save.facts if isinstance(fact, kind)]
 
 
-def test_messages_are_given_in_order_with_what_they_are(rig, make_item):
+def test_messages_are_delivered_in_order_with_their_fields(rig, make_item):
     rig.attach()
     rig.msg(0, 5, (2, make_item(2, 1)), (5, make_item(3, 9, "bob", 8, 4, Kind.MAIL)))
     first, second = rig.take_all()
@@ -52,7 +52,7 @@ def test_a_frame_that_goes_backwards_ends_the_session(rig):
     assert rig.connects == [1]
 
 
-def test_a_bad_frame_stays_the_problem_until_a_frame_is_taken_and_is_reported_once(rig, make_item):
+def test_a_bad_frame_stays_the_problem_until_a_valid_one_and_is_reported_once(rig, make_item):
     for again in range(3):
         rig.attach()
         rig.hear(Msg(0, 0, ((1, make_item(2, 1)),)), after=rig.settings.settled)
@@ -66,7 +66,7 @@ def test_a_bad_frame_stays_the_problem_until_a_frame_is_taken_and_is_reported_on
     assert "bad-frame" in rig.reports
 
 
-def test_what_hinders_an_attempt_comes_before_the_bad_frame_of_the_session(rig):
+def test_an_attempts_failure_takes_precedence_over_a_bad_frame(rig):
     rig.attach()
     rig.tick(lambda core: core.link_lost("bad frame: too long"))
     rig.tick(lambda core: core.link_lost("unreachable"))
@@ -91,7 +91,7 @@ def test_pong_shows_a_lost_frame_at_the_end(rig):
     assert rig.connects == [1]
 
 
-def test_c_is_the_position_before_the_first_unacknowledged(rig, make_item):
+def test_cursor_is_the_position_before_the_first_unacknowledged(rig, make_item):
     rig.attach()
     rig.msg(0, 9, (2, make_item(2, 1)), (5, make_item(2, 2)))
     first, second = rig.take_all()
@@ -108,7 +108,7 @@ def test_acknowledgement_is_cumulative_and_durable_with_the_flush(rig, make_item
     assert rig.effects == [Save((Acked(1, 2, (), ((2, 2),)),))]
 
 
-def test_acknowledging_what_was_never_given_is_the_callers_fault(rig):
+def test_acknowledging_an_undelivered_token_raises(rig):
     with pytest.raises(LocalProtocolError):
         rig.core.ack(1)
 
@@ -152,7 +152,7 @@ def test_ack_goes_with_own_data(rig, make_item):
     assert rig.sent() == [Data(1, 1, 1, None, b"x"), Ack(1, 1)]
 
 
-def test_c_is_saved_before_every_frame_that_says_it(rig, make_item):
+def test_cursor_is_saved_before_every_frame_that_reports_it(rig, make_item):
     rig.attach(window=4, passed=((2, 0),))
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
@@ -171,7 +171,7 @@ def test_a_station_far_beyond_its_window_is_hung_up(make_rig, make_item):
 # ---- over a new session ----
 
 
-def test_what_was_in_hand_is_dropped_and_replayed(rig, make_item):
+def test_buffered_messages_are_dropped_and_replayed(rig, make_item):
     rig.attach()
     rig.msg(0, 2, (1, make_item(2, 1)), (2, make_item(2, 2)))
     rig.ack(rig.take())
@@ -181,7 +181,7 @@ def test_what_was_in_hand_is_dropped_and_replayed(rig, make_item):
     assert rig.bodies() == [b"2.2"]
 
 
-def test_given_but_not_acknowledged_is_not_given_again(rig, make_item):
+def test_delivered_but_not_acknowledged_is_not_delivered_again(rig, make_item):
     rig.attach()
     rig.msg(0, 2, (1, make_item(2, 1)), (2, make_item(3, 1)))
     first, second = rig.take_all()
@@ -205,7 +205,7 @@ def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
     assert rig.hello.cursor == 1
 
 
-def test_acknowledgement_behind_the_hello_is_late_and_leaves_c_alone(rig, make_item):
+def test_acknowledgement_after_the_hello_is_late_and_leaves_cursor_alone(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
     given = rig.take()
@@ -246,7 +246,7 @@ def test_acknowledgement_between_welcome_and_replay_is_late_too(rig, make_item):
     assert (rig.disk.cursor, rig.disk.late) == (51, {})
 
 
-def test_late_acknowledgement_stays_until_the_new_c_is_durable(rig, make_item):
+def test_late_acknowledgement_stays_until_the_new_cursor_is_durable(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
     given = rig.take()
@@ -259,7 +259,7 @@ def test_late_acknowledgement_stays_until_the_new_c_is_durable(rig, make_item):
     assert rig.bodies() == []
 
 
-def test_what_fell_into_a_gap_is_forgotten_when_its_origin_goes_on(rig, make_item):
+def test_ids_lost_in_a_gap_are_forgotten_when_their_origin_continues(rig, make_item):
     rig.attach()
     rig.msg(0, 3, *[(n, make_item(2, n)) for n in (1, 2, 3)])
     first, _, third = rig.take_all()
@@ -287,7 +287,7 @@ def test_late_acknowledgements_are_bounded(make_rig, make_item):
     assert list(rig.disk.late) == [(2, 3), (2, 4), (2, 5)]
 
 
-def test_gap_is_told_in_its_place(rig, make_item):
+def test_gap_is_reported_in_its_place(rig, make_item):
     rig.attach(gap=True)
     rig.msg(0, 1, (1, make_item(2, 1)))
     gap, message = rig.take_all()
@@ -295,7 +295,7 @@ def test_gap_is_told_in_its_place(rig, make_item):
     assert isinstance(message, Delivered)
 
 
-def test_gap_is_told_again_after_a_crash_until_it_is_acknowledged(rig):
+def test_gap_is_reported_again_after_a_crash_until_it_is_acknowledged(rig):
     rig.attach(gap=True)
     assert isinstance(rig.take(), Discontinuity)
     rig.crash()
@@ -306,7 +306,7 @@ def test_gap_is_told_again_after_a_crash_until_it_is_acknowledged(rig):
     assert rig.take() is None
 
 
-def test_a_gap_behind_one_that_was_given_is_not_lost(rig):
+def test_a_gap_after_one_that_was_delivered_is_not_lost(rig):
     rig.attach(gap=True)
     first = rig.take()
     rig.reattach(gap=True)
@@ -315,7 +315,7 @@ def test_a_gap_behind_one_that_was_given_is_not_lost(rig):
     assert isinstance(rig.take(), Discontinuity)
 
 
-def test_two_gaps_not_given_yet_are_told_as_one(rig):
+def test_two_gaps_not_delivered_yet_are_reported_as_one(rig):
     rig.attach(gap=True)
     rig.reattach(gap=True)
     assert [type(given) for given in rig.take_all()] == [Discontinuity]

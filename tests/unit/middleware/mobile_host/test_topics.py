@@ -1,4 +1,4 @@
-"""Topics at the agent: own sends, subscriptions in their place, last values, presence, subscriptions that ended."""
+"""Topics in the agent's core: sending, subscriptions in their place in the order, and retained messages."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from roamcast.middleware.model.host_frames import Ack, Data, Reset, TopicData, U
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
 
-# ---- own sends ----
+# ---- sending ----
 
 
 @pytest.mark.parametrize("kind", [Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB])
-def test_what_is_sent_on_a_topic_is_numbered_and_kept_before_it_leaves(rig, kind):
+def test_a_topic_message_is_numbered_and_saved_before_it_is_sent(rig, kind):
     rig.attach()
     rig.submit(b"before")
     assert rig.submit_on(kind, "weather", b"rain") == 2
@@ -26,7 +26,7 @@ def test_what_is_sent_on_a_topic_is_numbered_and_kept_before_it_leaves(rig, kind
     ]
 
 
-def test_after_a_crash_all_goes_up_again_in_order_as_what_it_was(rig):
+def test_after_a_crash_everything_is_resent_in_order_with_its_kind(rig):
     rig.attach()
     rig.submit_on(Kind.SUB)
     rig.submit(b"all")
@@ -41,7 +41,7 @@ def test_after_a_crash_all_goes_up_again_in_order_as_what_it_was(rig):
     assert [f.number for f in rig.sent() if isinstance(f, (Data, TopicData))] == [1, 2, 3]
 
 
-def test_what_waited_at_the_loss_of_the_state_keeps_its_topic(rig):
+def test_a_renumbered_message_keeps_its_topic(rig):
     rig.attach()
     rig.tick(AgentCore.suspend)
     rig.submit_on(Kind.SUB, "t")
@@ -53,9 +53,10 @@ def test_what_waited_at_the_loss_of_the_state_keeps_its_topic(rig):
 
 
 @pytest.mark.parametrize("topic", ["", "x" * 97, "\N{EURO SIGN}" * 33, "a\tb", "a\nb", "\ud800", None])
-def test_names_that_no_topic_has(rig, topic):
+def test_invalid_topic_names(rig, topic):
     for kind in (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB):
-        with pytest.raises(BadAddressee, match="1 to 96 bytes"):
+        cause = "retain=True requires a topic" if topic is None and kind is Kind.RETAINED else "1 to 96 bytes"
+        with pytest.raises(BadAddressee, match=cause):
             rig.core.submit(b"", topic, kind)
     assert rig.core.submit(b"", "x" * 96, Kind.SUB) == 1
     assert rig.core.submit(b"", "\N{EURO SIGN}" * 32, Kind.SUB) == 2
@@ -67,7 +68,7 @@ def test_body_on_a_topic_has_the_limit_of_the_others(make_rig):
         rig.core.submit(b"1234", "t", Kind.TOPIC)
 
 
-def test_refused_send_on_a_topic_is_told_by_its_receipt_alone(rig):
+def test_refused_send_on_a_topic_is_reported_by_its_receipt_alone(rig):
     rig.attach()
     rig.submit_on(Kind.TOPIC)
     rig.msg(0, 1, (1, Item(1, 9, "me", rig.disk.incarnation & 0xFFFFFFFF, 1, Kind.REFUSED, b"no right")))
@@ -76,7 +77,7 @@ def test_refused_send_on_a_topic_is_told_by_its_receipt_alone(rig):
     assert rig.take() is None
 
 
-def test_messages_of_a_state_of_the_former_release_go_up_as_what_they_were(rig):
+def test_messages_in_a_former_releases_state_keep_their_kind(rig):
     rig.attach()
     rig.disk.apply(from_plain([3, 1, None, b"all"]))
     rig.disk.apply(from_plain([3, 2, "bob", b"mail", True]))
@@ -99,7 +100,7 @@ def test_uack_covers_what_was_sent_on_topics(subscribed):
 # ---- subscriptions in their place ----
 
 
-def test_a_subscription_is_given_in_its_place_and_acknowledged_by_position(subscribed):
+def test_a_subscription_is_delivered_in_its_place_and_acknowledged_by_position(subscribed):
     rig = subscribed
     rig.msg(0, 9, (3, rig.on(2, 1, Kind.TOPIC)), (5, rig.sub()), (7, rig.on(2, 2, Kind.TOPIC, hlc=70)))
     assert rig.receipts == [(1, "stored")]
@@ -115,7 +116,7 @@ def test_a_subscription_is_given_in_its_place_and_acknowledged_by_position(subsc
 
 
 @pytest.mark.parametrize("kind", [Kind.SUB, Kind.UNSUB, Kind.NOSUB])
-def test_every_change_is_given_and_trims_the_outbox_with_the_c_that_covers_it(subscribed, kind):
+def test_every_change_is_delivered_and_trims_the_outbox_with_the_cursor_that_covers_it(subscribed, kind):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub(kind=kind, body=b"why" if kind is Kind.NOSUB else b"")))
     assert (1, "refused") in rig.receipts if kind is Kind.NOSUB else rig.receipts == [(1, "stored")]
@@ -136,7 +137,7 @@ def test_changes_of_another_incarnation_of_this_host_pass_silently(subscribed):
     assert rig.sent(Ack) == [Ack(1, 4)]
 
 
-def test_a_change_given_and_not_acknowledged_comes_once_in_this_process_and_again_in_the_next(subscribed, shape):
+def test_a_change_delivered_and_not_acknowledged_comes_once_in_this_process_and_again_in_the_next(subscribed, shape):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
     rig.take()
@@ -149,10 +150,10 @@ def test_a_change_given_and_not_acknowledged_comes_once_in_this_process_and_agai
     assert shape(rig.take_all()) == [(Kind.SUB, (1, 5), False)]
 
 
-# ---- last values ----
+# ---- retained messages ----
 
 
-def test_the_last_value_comes_behind_its_subscription(subscribed):
+def test_the_retained_message_comes_after_its_subscription(subscribed):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED, hlc=9)))
     change, value = rig.take_all()
@@ -164,11 +165,11 @@ def test_the_last_value_comes_behind_its_subscription(subscribed):
     assert rig.disk.seen == {9: 0}
     rig.ack(value)
     assert (rig.disk.cursor, rig.disk.late) == (2, {})
-    assert rig.disk.seen == {1: 5, 9: 0}, "of what was seen a last value says nothing"
+    assert rig.disk.seen == {1: 5, 9: 0}, "a retained message does not affect `seen`"
 
 
-def test_a_value_older_than_what_its_station_sent_before_drops_nothing(subscribed, shape):
-    """The rule that a lower number of an origin never comes any more does not know last values."""
+def test_an_older_retained_message_drops_no_remembered_id(subscribed, shape):
+    """Retained messages are exempt from the rule that an origin's lower numbers never come again."""
     rig = subscribed
     rig.msg(0, 2, (1, rig.on(3, 4, Kind.TOPIC)), (2, rig.on(3, 5, Kind.TOPIC)))
     rig.take_all()
@@ -182,7 +183,7 @@ def test_a_value_older_than_what_its_station_sent_before_drops_nothing(subscribe
     assert rig.disk.seen[3] == 5
 
 
-def test_the_same_value_replayed_is_not_given_again_and_another_one_is(subscribed, shape):
+def test_the_same_value_replayed_is_not_delivered_again_and_another_one_is(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     first = rig.take_all()
@@ -199,7 +200,7 @@ def test_the_same_value_replayed_is_not_given_again_and_another_one_is(subscribe
     assert (rig.disk.cursor, rig.disk.late) == (21, {})
 
 
-def test_a_value_that_was_never_given_comes_again_without_its_subscription(subscribed, shape):
+def test_a_retained_message_that_was_never_delivered_comes_again_without_its_subscription(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     rig.take()
@@ -208,8 +209,8 @@ def test_a_value_that_was_never_given_comes_again_without_its_subscription(subsc
     assert shape(rig.take_all()) == [(Kind.RETAINED, (3, 1), True)]
 
 
-def test_a_value_that_follows_in_the_stream_this_time_holds_nothing_up(subscribed, shape):
-    """At the former station it stood before the subscription, here behind it: news, once."""
+def test_a_retained_message_that_follows_in_the_stream_this_time_holds_nothing_up(subscribed, shape):
+    """At the former station it preceded the subscription; here it follows, and is delivered once."""
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     given = rig.take_all()
@@ -223,7 +224,7 @@ def test_a_value_that_follows_in_the_stream_this_time_holds_nothing_up(subscribe
     assert rig.disk.cursor == 12
 
 
-def test_the_position_given_counts_a_subscription_before_its_value(subscribed):
+def test_the_position_delivered_counts_a_subscription_before_its_retained_message(subscribed):
     rig = subscribed
     rig.msg(0, 9, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)), (5, rig.on(2, 2, Kind.TOPIC)))
     places = []
@@ -234,7 +235,7 @@ def test_the_position_given_counts_a_subscription_before_its_value(subscribed):
     assert places == [1, 2, 4, 9]
 
 
-def test_late_acknowledgement_of_a_subscription_is_durable_and_its_value_comes_again(subscribed, shape):
+def test_late_acknowledgement_of_a_subscription_is_durable_and_its_retained_message_comes_again(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
     value = rig.take_all()[-1]
@@ -274,7 +275,7 @@ def test_crash_between_the_acknowledgements_gives_the_value_again_and_not_the_ch
     assert shape(rig.take_all()) == [(Kind.RETAINED, (3, 1), True)]
 
 
-def test_own_last_value_trims_nothing(subscribed):
+def test_own_retained_message_trims_nothing(subscribed):
     rig = subscribed
     rig.submit(b"2")
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(1, 3, Kind.RETAINED, "me", 99)))
@@ -282,7 +283,7 @@ def test_own_last_value_trims_nothing(subscribed):
     assert rig.core.status()["outbox"] == 1
 
 
-# ---- frames that cannot be ----
+# ---- invalid frames ----
 
 
 @pytest.mark.parametrize(
@@ -292,7 +293,7 @@ def test_own_last_value_trims_nothing(subscribed):
         (Kind.RETAINED, "u"), (Kind.ONLINE, "$presence/bob"),
     ],
 )  # fmt: skip
-def test_nothing_but_its_value_stands_where_a_subscription_stands(subscribed, second):
+def test_only_its_retained_message_may_share_a_subscriptions_position(subscribed, second):
     rig = subscribed
     kind, topic = second
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, kind, topic=topic)))
@@ -300,7 +301,7 @@ def test_nothing_but_its_value_stands_where_a_subscription_stands(subscribed, se
 
 
 @pytest.mark.parametrize("first", [Kind.TOPIC, Kind.UNSUB, Kind.NOSUB, Kind.RETAINED, Kind.ONLINE])
-def test_a_value_without_a_subscription_ends_the_session(subscribed, first):
+def test_a_retained_message_without_a_subscription_ends_the_session(subscribed, first):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub(kind=first)), (2, rig.on(3, 1, Kind.RETAINED)))
     assert rig.connects == [1]
@@ -313,7 +314,7 @@ def test_a_second_value_ends_the_session(subscribed):
     assert rig.connects == [1]
 
 
-def test_a_frame_that_begins_with_a_value_ends_the_session(subscribed):
+def test_a_frame_that_begins_with_a_retained_message_ends_the_session(subscribed):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()))
     rig.msg(2, 3, (2, rig.on(3, 1, Kind.RETAINED)))
@@ -321,7 +322,7 @@ def test_a_frame_that_begins_with_a_value_ends_the_session(subscribed):
 
 
 @pytest.mark.parametrize("kind", [Kind.NOSUB, Kind.SUB, Kind.UNSUB, Kind.TOPIC, Kind.REFUSED, Kind.BROADCAST])
-def test_an_own_number_never_given_ends_the_session_and_trims_nothing(subscribed, kind):
+def test_an_unassigned_own_number_ends_the_session_and_trims_nothing(subscribed, kind):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub(number=2, kind=kind)))
     assert rig.connects == [1]

@@ -1,6 +1,8 @@
-"""Up: numbers, outbox, UACK, own messages coming back, refusals."""
+"""Outgoing messages: sequence numbers, the outbox, UACK, own messages in the stream, and refusals."""
 
 from __future__ import annotations
+
+import copy
 
 import pytest
 
@@ -26,7 +28,7 @@ def test_number_and_outbox_entry_are_saved_before_the_data(rig):
     assert rig.effects == [Save((Queued(1, "bob", b"hello"),)), SendUp(Data(1, 1, 0, "bob", b"hello"))]
 
 
-def test_what_goes_on_a_link_later_is_said_durably_before(rig):
+def test_sending_a_queued_message_is_saved_first(rig):
     rig.submit(b"1")
     rig.submit(b"2")
     assert (rig.disk.highest_sent, rig.disk.highest) == (0, 2)
@@ -37,7 +39,7 @@ def test_what_goes_on_a_link_later_is_said_durably_before(rig):
     assert marked < min(i for i, e in enumerate(effects) if isinstance(e, SendUp) and isinstance(e.frame, Data))
 
 
-def test_outbox_goes_up_after_the_welcome_without_what_is_stored(rig):
+def test_the_outbox_is_sent_after_the_welcome_without_stored_messages(rig):
     rig.attach()
     for body in (b"1", b"2", b"3"):
         rig.submit(body)
@@ -48,7 +50,7 @@ def test_outbox_goes_up_after_the_welcome_without_what_is_stored(rig):
     assert list(rig.disk.outbox) == [2, 3]
 
 
-def test_uack_removes_and_tells(rig):
+def test_uack_removes_the_message_and_emits_its_receipt(rig):
     rig.attach()
     rig.submit()
     rig.submit()
@@ -61,7 +63,7 @@ def test_uack_removes_and_tells(rig):
     assert list(rig.disk.outbox) == [3]
 
 
-def test_uack_of_another_session_counts_for_nothing(rig):
+def test_uack_of_another_session_is_ignored(rig):
     rig.attach()
     rig.reattach()
     rig.submit()
@@ -89,7 +91,7 @@ def test_own_message_coming_back_is_delivered_and_leaves_the_outbox(rig, make_it
 
 
 def test_what_was_sent_before_a_message_that_came_back_is_stored_too(rig, make_item):
-    """Stations take numbers in turn; mail to another host never comes back itself."""
+    """Stations accept numbers in order, and a direct message never appears in its sender's stream."""
     rig.attach()
     rig.submit(b"x", "bob")
     rig.submit()
@@ -106,7 +108,7 @@ def test_same_name_and_number_of_another_incarnation_is_not_own(rig, make_item):
     assert rig.core.status()["outbox"] == 1
 
 
-def test_refused_mail_fails_its_receipt_and_is_given_to_nobody(rig, make_item):
+def test_refused_mail_fails_its_receipt_and_is_delivered_to_nobody(rig, make_item):
     rig.attach()
     rig.submit(b"x", "nobody")
     rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)))
@@ -117,14 +119,14 @@ def test_refused_mail_fails_its_receipt_and_is_given_to_nobody(rig, make_item):
     assert rig.sent(Ack) == [Ack(1, 1)]
 
 
-def test_refusal_behind_the_uack_is_told_as_well(rig, make_item):
+def test_refusal_after_the_uack_is_reported_as_well(rig, make_item):
     rig.attach()
     rig.submit(b"x", "nobody")
     rig.hear(Uack(1, 1, 1, 5), Msg(0, 1, ((1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)),)))
     assert rig.receipts == [(1, "stored"), (1, "refused")]
 
 
-def test_data_says_what_was_given_when_it_was_queued(rig, make_item):
+def test_data_reports_the_position_delivered_when_it_was_queued(rig, make_item):
     rig.attach()
     rig.msg(0, 9, (2, make_item(2, 1)), (6, make_item(2, 2)))
     rig.submit()
@@ -137,7 +139,7 @@ def test_data_says_what_was_given_when_it_was_queued(rig, make_item):
     assert [frame.cursor for frame in rig.sent(Data)] == [20, 20, 20]
 
 
-def test_given_position_of_each_call(rig, make_item):
+def test_delivered_position_of_each_call(rig, make_item):
     rig.attach()
     rig.msg(0, 9, (2, make_item(2, 1)), (6, make_item(2, 2)))
     seen = []
@@ -173,7 +175,7 @@ def test_too_large_message_takes_no_number(make_rig):
     assert rig.submit(b"1234") == 1
 
 
-def test_welcome_says_how_large_a_message_may_be(make_rig):
+def test_welcome_sets_the_size_limit(make_rig):
     rig = make_rig(message_bytes_max=4)
     rig.attach()
     assert rig.submit(b"12345") == 1
@@ -184,3 +186,10 @@ def test_impossible_addressee_takes_no_number(rig, name):
     with pytest.raises(BadAddressee):
         rig.core.submit(b"x", name)
     assert rig.submit(b"x", "é" * 32) == 1
+
+
+def test_the_size_error_carries_size_and_limit(rig):
+    with pytest.raises(MessageTooLarge, match="body is 262145 bytes; the limit is 262144") as caught:
+        rig.core.submit(bytes(262_145))
+    for error in (caught.value, copy.copy(caught.value)):
+        assert (error.size, error.limit) == (262_145, 262_144)
