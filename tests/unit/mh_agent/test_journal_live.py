@@ -131,6 +131,6 @@ def test_a_flood_that_nobody_acknowledges_takes_no_memory(rig: Rig, monkeypatch:
     for stamp in range(100, 200):
         rig.hear(live(1, stamp))
         rig.take()
-    assert len(rig.core._given) == 10 and len(rig.core._until) <= 10
+    assert len(rig.core._unacknowledged) == 10 and len(rig.core._live_deadlines) <= 10
     rig.ack(first)
     assert len(rig.recorded(HEARD)) == 9
