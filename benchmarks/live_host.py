@@ -162,7 +162,7 @@ class LiveStationHost(StationHost):
         if frame.last != self._c:
             self._live.unfit += 1
             return
-        if self._age.came(time.time_ns() // 1_000, frame.at) > frame.left:
+        if self._age.observe(time.time_ns() // 1_000, frame.at) > frame.left:
             self._live.aged += 1
             return
         sent_ns, station = HEAD.unpack_from(frame.body)

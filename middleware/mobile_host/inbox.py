@@ -206,7 +206,7 @@ class Inbox:
         self.frozen = False
         self._age.reset()
         if reading:
-            self._age.came(now, reading)
+            self._age.observe(now, reading)
         self._queue.clear()
         self.unreported = self.unreported_bytes = 0
         if gap:
@@ -291,7 +291,7 @@ class Inbox:
         Returns:
             The time for which it was held up on its way, in microseconds.
         """
-        age = self._age.came(now, at)
+        age = self._age.observe(now, at)
         self._live_bytes += len(live.body)
         while self._live and (
             self._live[0].deadline < now

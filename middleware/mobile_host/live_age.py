@@ -37,7 +37,7 @@ class LiveAge:
         self._bucket_start = 0
         self._current = self._previous = NO_SAMPLE
 
-    def came(self, now: int, at: int) -> int:
+    def observe(self, now: int, at: int) -> int:
         """Record a frame that was sent at `at` (station's clock) and is read at `now`. Return its age."""
         delay = now - at
         if self._current == NO_SAMPLE:

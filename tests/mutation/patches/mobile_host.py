@@ -88,7 +88,7 @@ MUTANTS = (
     Mutant(
         "live_age",
         "The time that a live message spent in buffers does not count towards its deadline.",
-        Edit("middleware/mobile_host/inbox.py", "Inbox.put_live", "self._age.came(now, at)", "0"),
+        Edit("middleware/mobile_host/inbox.py", "Inbox.put_live", "self._age.observe(now, at)", "0"),
     ),
     Mutant(
         "value_unheld",

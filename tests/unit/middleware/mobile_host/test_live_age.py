@@ -12,7 +12,7 @@ OFFSET = 1_795_000_000_000_000 - 5_000
 
 def came(age: LiveAge, true: int, held: int = 0, offset: int = OFFSET) -> int:
     """Observe a frame that was sent at `true` by the host's clock, and held up by `held` beyond the base delay."""
-    return age.came(true + WAY + held, true + offset)
+    return age.observe(true + WAY + held, true + offset)
 
 
 def test_age_is_the_time_held_up():
