@@ -43,7 +43,7 @@ class StoppedStation:
         self.updates = Updates(opened.directory, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
 
     def enrol(self, name: str, key: str) -> HostRecord:
-        """Enrol a host: write its configuration entry, custody record and log entry. Raises SchemaError, LanRefused."""
+        """Write a new host's record, custody record and log entry. Raises SchemaError, LanRefused."""
         opened, slot = self._opened, self._config.info.slot
         core = make_core(opened.directory, slot, opened.image)
         check_serving(core.ledger.view)

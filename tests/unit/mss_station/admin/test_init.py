@@ -1,4 +1,4 @@
-"""The first content of a store: a founder knows itself, a newcomer what it was told and whose snapshot it waits for."""
+"""The initial store of a group's first station and of a joining station."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def station(path: Path, id: str, slot: int) -> StationConfig:
     return create_station(path, id=id, slot=slot, group="g", hosts=f"tcp://{id}:1", stations=f"tcp://{id}:2")
 
 
-def test_a_founder_knows_itself_and_waits_for_nobody(tmp_path: Path) -> None:
+def test_a_first_station_has_only_its_own_record(tmp_path: Path) -> None:
     config = station(tmp_path, "s1", 1)
     create_first_store(tmp_path, WALL)
     assert list(read_lan(tmp_path).entries) == ["stations/s1"]
@@ -32,12 +32,12 @@ def test_a_founder_knows_itself_and_waits_for_nobody(tmp_path: Path) -> None:
         create_first_store(tmp_path, WALL)
 
 
-def test_a_newcomer_knows_all_records_and_takes_up_what_was_begun(tmp_path: Path) -> None:
+def test_a_joining_station_stores_all_records_and_resumes(tmp_path: Path) -> None:
     config = station(tmp_path / "s4", "s4", 4)
     station(tmp_path / "s7", "s7", 7)
     entries = tuple(own_entry(tmp_path / name, WALL) for name in ("s4", "s7"))
-    for told in (entries[:1], entries):
-        fill(tmp_path / "s4", config.info, 7, told, WALL)
+    for received in (entries[:1], entries):
+        fill(tmp_path / "s4", config.info, 7, received, WALL)
     assert read_lan(tmp_path / "s4").entries == {entry.key: entry for entry in entries}
     assert len(read_history(tmp_path / "s4", "stations/s7")) == 1
     with DirectoryLock(tmp_path / "s4"), open_store(tmp_path / "s4", config) as opened:

@@ -1,4 +1,4 @@
-"""`mss-station config`, `hosts`, `stations` at a stopped station: what is said, and what is refused without a trace."""
+"""`mss-station config`, `hosts` and `stations` at a stopped station: output, and refusals that change nothing."""
 
 from __future__ import annotations
 
@@ -35,24 +35,24 @@ class Operator:
         capsys.readouterr()
 
     def run(self, command: str, *arguments: str) -> tuple[int, str, str]:
-        """Exit code, output, errors."""
+        """Return the exit code, standard output and standard error of a command."""
         code = main([*command.split(), str(self.path), *arguments])
         out, err = self._capsys.readouterr()
         return code, out, err
 
-    def told(self, command: str, *arguments: str) -> str:
+    def output(self, command: str, *arguments: str) -> str:
         code, out, err = self.run(command, *arguments)
         assert (code, err) == (0, ""), err
         return out
 
     def json(self, command: str, *arguments: str) -> Any:
-        return json.loads(self.told(command, *arguments, "--json"))
+        return json.loads(self.output(command, *arguments, "--json"))
 
     def image(self) -> LanImage:
         return read_lan(self.path)
 
     def put(self, *writes: PutEntry | PutFound | PutHistory) -> None:
-        """What came from another station."""
+        """Store writes as if they had come from another station."""
         with open_store(self.path, read_station(self.path)) as opened:
             opened.store.commit(writes)
 
@@ -65,53 +65,53 @@ def operator(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Operator:
 def test_a_new_group_knows_its_first_station(operator: Operator) -> None:
     (station,) = operator.json("stations list")
     assert (station["id"], station["slot"], station["state"], station["own"]) == ("s1", 1, "active", True)
-    assert "s1" in operator.told("stations list") and "this station" in operator.told("stations list")
+    assert "s1" in operator.output("stations list") and "this station" in operator.output("stations list")
     (entry,) = operator.json("config list")
     assert (entry["key"], entry["by"]) == ("stations/s1", "s1")
 
 
-def test_a_setting_is_set_shown_and_goes_back(operator: Operator) -> None:
-    assert operator.told("config get", AWAY) == "30d (default)\n"
-    said = operator.told("config set", AWAY, "14d")
-    assert said == f"{AWAY} is 14d\ntakes effect at each station as soon as it arrives there\n"
-    assert operator.told("config get", AWAY) == "14d\n"
+def test_a_setting_is_set_shown_and_reset(operator: Operator) -> None:
+    assert operator.output("config get", AWAY) == "30d (default)\n"
+    text = operator.output("config set", AWAY, "14d")
+    assert text == f"{AWAY} is 14d\ntakes effect at each station as soon as it arrives there\n"
+    assert operator.output("config get", AWAY) == "14d\n"
     assert operator.json("config get", AWAY)["value"] == 14 * DAY
-    assert f"{AWAY}  14d" in operator.told("config list", "settings/")
-    assert "it replaces 14d, written at s1 on " in operator.told("config set", AWAY, "7d")
-    said = operator.told("config delete", AWAY)
-    assert said.startswith(f"{AWAY} is reset to 30d\nit replaces 7d, written at s1 on ")
-    assert operator.told("config get", AWAY) == "30d (default)\n"
-    assert operator.told("config list", "settings/") == "no entries\n"
+    assert f"{AWAY}  14d" in operator.output("config list", "settings/")
+    assert "it replaces 14d, written at s1 on " in operator.output("config set", AWAY, "7d")
+    text = operator.output("config delete", AWAY)
+    assert text.startswith(f"{AWAY} is reset to 30d\nit replaces 7d, written at s1 on ")
+    assert operator.output("config get", AWAY) == "30d (default)\n"
+    assert operator.output("config list", "settings/") == "no entries\n"
     states = [(line["value"], line["state"]) for line in operator.json("config history", AWAY)]
     assert states == [(None, "holds"), (7 * DAY, "replaced"), (14 * DAY, "replaced")]
-    assert "(deleted)" in operator.told("config history", AWAY)
+    assert "(deleted)" in operator.output("config history", AWAY)
 
 
-def test_clusters_are_set_shown_and_go_back(operator: Operator) -> None:
-    assert operator.told("config get", "settings/clusters") == "flat (default)\n"
-    said = operator.told("config set", "settings/clusters", "a: s1/b:s1")
-    assert said == "settings/clusters is a: s1 / b: s1\ntakes effect at each station as soon as it arrives there\n"
+def test_clusters_are_set_shown_and_reset(operator: Operator) -> None:
+    assert operator.output("config get", "settings/clusters") == "flat (default)\n"
+    text = operator.output("config set", "settings/clusters", "a: s1/b:s1")
+    assert text == "settings/clusters is a: s1 / b: s1\ntakes effect at each station as soon as it arrives there\n"
     assert operator.json("config get", "settings/clusters")["value"] == "a: s1 / b: s1"
-    assert "a: s1 / b: s1" in operator.told("config list", "--settings")
-    assert "settings/clusters is flat\n" in operator.told("config set", "settings/clusters", "")
-    assert operator.told("config delete", "settings/clusters").startswith("settings/clusters is reset to flat\n")
+    assert "a: s1 / b: s1" in operator.output("config list", "--settings")
+    assert "settings/clusters is flat\n" in operator.output("config set", "settings/clusters", "")
+    assert operator.output("config delete", "settings/clusters").startswith("settings/clusters is reset to flat\n")
 
 
-def test_when_it_takes_effect_is_said(operator: Operator) -> None:
-    assert "at the next start of each station" in operator.told("config set", "settings/durability", "process")
-    assert "as soon as it arrives" in operator.told("config set", "settings/live-delta", "100ms")
+def test_the_output_explains_when_a_setting_takes_effect(operator: Operator) -> None:
+    assert "at the next start of each station" in operator.output("config set", "settings/durability", "process")
+    assert "as soon as it arrives" in operator.output("config set", "settings/live-delta", "100ms")
 
 
-def test_all_settings_are_listed_with_their_meaning(operator: Operator) -> None:
-    operator.told("config set", AWAY, "14d")
+def test_all_settings_are_listed_with_their_description(operator: Operator) -> None:
+    operator.output("config set", AWAY, "14d")
     listed = {one["name"]: one for one in operator.json("config list", "--settings")}
     assert listed["away-max"]["value"] == 14 * DAY and listed["away-max"]["default"] == 30 * DAY
     assert all(one["about"] and one["effect"] and one["wanted"] for one in listed.values())
-    assert "Time that a host may be absent" in operator.told("config list", "--settings")
+    assert "Time that a host may be absent" in operator.output("config list", "--settings")
 
 
 @pytest.mark.parametrize(
-    ("command", "arguments", "said"),
+    ("command", "arguments", "text"),
     [
         ("config set", ("settings/awaymax", "1d"), "did you mean away-max"),
         ("config set", ("away-max", "1d"), "did you mean settings/away-max?"),
@@ -148,18 +148,18 @@ def test_all_settings_are_listed_with_their_meaning(operator: Operator) -> None:
         ("hosts revoke", ("ann",), "there is no host 'ann'"),
     ],
 )
-def test_wrong_use_is_told_and_changes_nothing(
-    operator: Operator, command: str, arguments: tuple[str, ...], said: str
+def test_a_usage_error_is_reported_and_changes_nothing(
+    operator: Operator, command: str, arguments: tuple[str, ...], text: str
 ) -> None:
     before = operator.image()
     code, out, err = operator.run(command, *arguments)
-    assert code == 2 and out == "" and err.startswith("mss-station: ") and err.count("\n") == 1 and said in err
+    assert code == 2 and out == "" and err.startswith("mss-station: ") and err.count("\n") == 1 and text in err
     assert operator.image() == before
 
 
 def test_a_map_is_changed_as_one_json_object(operator: Operator) -> None:
     record = operator.json("config get", "stations/s1")["value"]
-    operator.told("config set", "stations/s1", json.dumps({**record, "clusters": [[1, 2]]}))
+    operator.output("config set", "stations/s1", json.dumps({**record, "clusters": [[1, 2]]}))
     value = operator.image().entries["stations/s1"].value
     assert value is not None
     assert decode_map(value) == {**record, "clusters": [[1, 2]]}
@@ -174,48 +174,48 @@ def test_a_map_is_changed_as_one_json_object(operator: Operator) -> None:
         assert operator.run("config set", "stations/s1", json.dumps({**record, **wrong}))[0] == 2
 
 
-def test_a_host_is_enrolled_given_a_new_key_and_revoked(operator: Operator, tmp_path: Path) -> None:
+def test_a_host_is_enrolled_rekeyed_and_revoked(operator: Operator, tmp_path: Path) -> None:
     enrolled = operator.json("hosts enrol", "ann", "--out", str(tmp_path / "ann.toml"))
     assert enrolled["host"]["number"] == 1 << 32 | 1
-    operator.told("hosts enrol", "bob", "--out", str(tmp_path / "bob.toml"))
+    operator.output("hosts enrol", "bob", "--out", str(tmp_path / "bob.toml"))
     assert [host["number"] & 0xFF for host in operator.json("hosts list")] == [1, 2]
-    card = operator.json("config get", "hosts/ann")["value"]
+    record = operator.json("config get", "hosts/ann")["value"]
     key = generate().public
-    operator.told("config set", "hosts/ann", json.dumps({**card, "key": key}))
-    directory = read_configuration(operator.path)[2]
-    assert directory.host(key) is not None and directory.host(card["key"]) is None
+    operator.output("config set", "hosts/ann", json.dumps({**record, "key": key}))
+    registry = read_configuration(operator.path)[2]
+    assert registry.host(key) is not None and registry.host(record["key"]) is None
     bobs = operator.json("config get", "hosts/bob")["value"]["key"]
-    code, _, err = operator.run("config set", "hosts/ann", json.dumps({**card, "key": bobs}))
+    code, _, err = operator.run("config set", "hosts/ann", json.dumps({**record, "key": bobs}))
     assert code == 2 and "belongs to 'bob'" in err
-    operator.told("hosts revoke", "ann")
-    operator.told("hosts revoke", "ann")
+    operator.output("hosts revoke", "ann")
+    operator.output("hosts revoke", "ann")
     assert [host["revoked"] for host in operator.json("hosts list")] == [True, False]
-    for name, said in (("ann", "enrol it again under a new name"), ("bob", "is already enrolled")):
+    for name, text in (("ann", "enrol it again under a new name"), ("bob", "is already enrolled")):
         code, _, err = operator.run("hosts enrol", name, "--out", str(tmp_path / "again.toml"))
-        assert code == 2 and said in err and not (tmp_path / "again.toml").exists()
+        assert code == 2 and text in err and not (tmp_path / "again.toml").exists()
 
 
 def write_of(author: str, value: int, time: int, after: Version | None = None) -> Entry:
     return Entry(AWAY, Version(time, 0, author, 1), schema.setting_value(value), after, bytes(64))
 
 
-def test_a_write_that_was_overruled_unseen_is_said_at_every_turn(operator: Operator) -> None:
+def test_an_overridden_concurrent_write_is_reported_by_get_history_and_set(operator: Operator) -> None:
     lost, won = write_of("s2", 7 * DAY, 1_700_000_000_000_000), write_of("s3", 9 * DAY, 1_700_000_001_000_000)
     operator.put(PutEntry(won), PutHistory(won, 2), PutHistory(lost, 1, won.version))
-    overruled = "which overrode the concurrent write 7d, written at s2 on 2023-11-14 22:13:20 UTC"
-    assert operator.told("config get", AWAY) == f"9d\n{overruled}\n"
-    assert "lost to the concurrent write of s3 at 2023-11-14 22:13:21" in operator.told("config history", AWAY)
-    (told,) = [line for line in operator.json("config history", AWAY) if line["state"] == "lost"]
-    assert told["by"] == "s2" and told["lost_to"] == list(won.version)
-    said = operator.told("config set", AWAY, "14d")
-    assert f"it replaces 9d, written at s3 on 2023-11-14 22:13:21 UTC\n{overruled}\n" in said
+    overridden = "which overrode the concurrent write 7d, written at s2 on 2023-11-14 22:13:20 UTC"
+    assert operator.output("config get", AWAY) == f"9d\n{overridden}\n"
+    assert "lost to the concurrent write of s3 at 2023-11-14 22:13:21" in operator.output("config history", AWAY)
+    (loser,) = [line for line in operator.json("config history", AWAY) if line["state"] == "lost"]
+    assert loser["by"] == "s2" and loser["lost_to"] == list(won.version)
+    text = operator.output("config set", AWAY, "14d")
+    assert f"it replaces 9d, written at s3 on 2023-11-14 22:13:21 UTC\n{overridden}\n" in text
     again = operator.json("config set", AWAY, "15d")
     assert again["unseen"] == [] and again["replaced"]["value"] == 14 * DAY
 
 
-def test_when_a_stopped_station_was_last_fresh_is_not_moved_by_a_command(operator: Operator) -> None:
-    """It has heard of nobody: what was deleted elsewhere meanwhile would come back from it."""
-    operator.told("config set", AWAY, "14d")
+def test_a_command_does_not_mark_a_stopped_station_as_up_to_date(operator: Operator) -> None:
+    """It has not synchronised with a peer, so it could resurrect entries that were deleted elsewhere."""
+    operator.output("config set", AWAY, "14d")
     assert operator.image().alive == 0
 
 
@@ -225,30 +225,30 @@ def test_values_of_another_release_are_shown_and_kept(operator: Operator) -> Non
     operator.put(PutEntry(foreign), PutEntry(broken))
     listed = {one["key"]: one["value"] for one in operator.json("config list")}
     assert listed["topics/news"] == {"n": "00ff"} and listed["logs/s2"] == {"undecodable": "ff"}
-    assert "topics/news" in operator.told("config list")
+    assert "topics/news" in operator.output("config list")
 
 
-def test_what_was_set_aside_is_listed_by_itself(operator: Operator) -> None:
+def test_lost_and_found_is_listed_separately(operator: Operator) -> None:
     operator.put(PutFound(write_of("s2", 7 * DAY, 5), 6))
     (found,) = operator.json("config list", "--found")
     assert (found["key"], found["value"]) == (AWAY, 7 * DAY)
-    assert AWAY not in operator.told("config list") and AWAY in operator.told("config list", "--found")
+    assert AWAY not in operator.output("config list") and AWAY in operator.output("config list", "--found")
 
 
 @pytest.mark.parametrize("command", ["config set", "config get", "config list", "hosts list", "stations list"])
-def test_a_directory_without_a_station_is_told(tmp_path: Path, command: str) -> None:
+def test_a_directory_without_a_station_is_an_error(tmp_path: Path, command: str) -> None:
     arguments = {"config set": [AWAY, "1d"], "config get": [AWAY]}.get(command, [])
     assert main([*command.split(), str(tmp_path / "nowhere"), *arguments]) in (2, 3)
 
 
-def test_the_status_of_what_is_no_station_is_told(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    for path, more, said in (
+def test_status_rejects_a_directory_without_a_station(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for path, more, text in (
         (tmp_path / "nowhere", ["--json"], f"there is no directory {tmp_path / 'nowhere'}"),
         (tmp_path / "nowhere", [], f"there is no directory {tmp_path / 'nowhere'}"),
         (tmp_path, [], f"{tmp_path} is not a station directory"),
     ):
         assert main(["status", str(path), *more]) == 2
-        assert said in capsys.readouterr().err
+        assert text in capsys.readouterr().err
 
 
 def test_a_directory_may_have_any_name(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -258,3 +258,26 @@ def test_a_directory_may_have_any_name(tmp_path: Path, capsys: pytest.CaptureFix
         3,
         "no station runs on " + str(operator.path).replace("\udcff", "\\udcff") + ": stopped\n",
     )
+
+
+@pytest.mark.parametrize("was_stale", [True, False])
+def test_declare_fresh_reports_whether_the_station_was_stale(fake_station, capsys, was_stale) -> None:
+    fake_station.script = lambda request: {"ok": True, "was_stale": was_stale}
+    assert main(["config", "declare-fresh", str(fake_station.path), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == {"was_stale": was_stale}
+    assert main(["config", "declare-fresh", str(fake_station.path)]) == 0
+    assert ("was stale" if was_stale else "was not stale") in capsys.readouterr().out
+    assert fake_station.requests == [{"command": "declare-fresh"}] * 2
+
+
+def test_declare_fresh_reports_a_refusal(fake_station, capsys) -> None:
+    fake_station.script = lambda request: {"ok": False, "error": "the disk is full"}
+    assert main(["config", "declare-fresh", str(fake_station.path)]) == 3
+    assert capsys.readouterr().err == "mss-station: the disk is full\n"
+
+
+def test_declare_fresh_needs_a_running_station(operator: Operator) -> None:
+    before = operator.image()
+    code, _, error = operator.run("config declare-fresh")
+    assert code == 3 and f"mss-station run {operator.path}" in error
+    assert operator.image() == before

@@ -1,4 +1,4 @@
-"""`mss-station hosts enrol`: no key is lost whatever becomes of the answer, and the same command may be given again."""
+"""`mss-station hosts enrol` never loses a key, and can be repeated if the station does not answer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from roamcast.mss_station.system import control
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.identity.curve import generate
 
-Say = Callable[..., tuple[int, str]]
+Enrol = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
@@ -30,21 +30,21 @@ def station(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def enrol(station: Path, capsys: pytest.CaptureFixture[str]) -> Say:
-    """Give the command; exit code, and all that it says."""
+def enrol(station: Path, capsys: pytest.CaptureFixture[str]) -> Enrol:
+    """A function that runs the command and returns its exit code and all its output."""
 
-    def say(name: str, out: Path, *more: str) -> tuple[int, str]:
+    def run(name: str, out: Path, *more: str) -> tuple[int, str]:
         capsys.readouterr()
         code = main(["hosts", "enrol", str(station), name, "--out", str(out), *more])
-        said = capsys.readouterr()
-        return code, said.out + said.err
+        text = capsys.readouterr()
+        return code, text.out + text.err
 
-    return say
+    return run
 
 
 @contextmanager
 def silence(station: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """The socket of a station that stands still: it takes a request and answers none."""
+    """Listen on the control socket like a stalled station, which accepts requests and never answers."""
     monkeypatch.setattr(control, "ANSWER_TIMEOUT_S", 0.1)
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(station / "control"))
@@ -53,75 +53,75 @@ def silence(station: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     (station / "control").unlink()
 
 
-def card_of(station: Path, name: str) -> HostRecord | None:
+def record_of(station: Path, name: str) -> HostRecord | None:
     return read_configuration(station)[2].named(name)
 
 
-def test_no_answer_keeps_the_key_and_the_same_command_enrols_with_it(
-    station: Path, enrol: Say, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_an_unanswered_command_keeps_the_key_and_can_be_repeated(
+    station: Path, enrol: Enrol, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     out = tmp_path / "ann.toml"
     with silence(station, monkeypatch):
         for _ in range(2):
-            code, said = enrol("ann", out)
-            assert code == 3 and "does not answer" in said
-            assert f"host ann may or may not be enrolled; its key is in {out}: run the same" in said
+            code, text = enrol("ann", out)
+            assert code == 3 and "does not answer" in text
+            assert f"host ann may or may not be enrolled; its key is in {out}: run the same" in text
     kept = out.read_text()
-    assert card_of(station, "ann") is None
+    assert record_of(station, "ann") is None
     for _ in range(2):  # enrolled by the first one, found enrolled by the second one
-        code, said = enrol("ann", out)
-        assert code == 0 and f"host ann enrolled; its credential is {out}" in said
+        code, text = enrol("ann", out)
+        assert code == 0 and f"host ann enrolled; its credential is {out}" in text
     assert out.read_text() == kept
-    card = card_of(station, "ann")
-    assert card is not None and card.key == read_credential(out).keys.public
-    assert json.loads(enrol("ann", out, "--json")[1])["host"]["number"] == card.number
+    record = record_of(station, "ann")
+    assert record is not None and record.key == read_credential(out).keys.public
+    assert json.loads(enrol("ann", out, "--json")[1])["host"]["number"] == record.number
 
 
 def test_an_interrupted_command_keeps_the_key(
-    station: Path, enrol: Say, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    station: Path, enrol: Enrol, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
         patch.setattr(client, "ask", interrupt)
-        code, said = enrol("ann", tmp_path / "ann.toml")
-    assert code == 3 and "interrupted: host ann may or may not be enrolled" in said
+        code, text = enrol("ann", tmp_path / "ann.toml")
+    assert code == 3 and "interrupted: host ann may or may not be enrolled" in text
     assert enrol("ann", tmp_path / "ann.toml")[0] == 0
 
 
-def test_a_request_that_was_done_after_all_is_found_done(
-    station: Path, enrol: Say, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_an_earlier_request_that_completes_late_counts_as_success(
+    station: Path, enrol: Enrol, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Between the look into the store and the second request the station has taken up the first one."""
+    """The station carries out the first request after the repeated command has read the store."""
     out = tmp_path / "ann.toml"
     with silence(station, monkeypatch):
         enrol("ann", out)
     before = read_configuration(station)
     assert enrol("ann", out)[0] == 0
-    looks = iter([before, read_configuration(station)])
-    monkeypatch.setattr(hosts, "read_configuration", lambda path: next(looks))
+    reads = iter([before, read_configuration(station)])
+    monkeypatch.setattr(hosts, "read_configuration", lambda path: next(reads))
     assert enrol("ann", out)[0] == 0
 
 
-def test_a_public_key_is_taken_up_again_too(
-    station: Path, enrol: Say, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_command_with_a_public_key_can_be_repeated(
+    station: Path, enrol: Enrol, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     out, key = tmp_path / "ann.toml", generate().public
     while not key.startswith("-"):  # as one of 85 does
         key = generate().public
     with silence(station, monkeypatch):
         assert enrol("ann", out, "--public-key", key)[0] == 3
-    code, said = enrol("ann", out, "--public-key", generate().public)
-    assert code == 2 and "is not overwritten" in said
+    code, text = enrol("ann", out, "--public-key", generate().public)
+    assert code == 2 and "is not overwritten" in text
     assert enrol("ann", out)[0] == 2, "there is no secret in the file"
     assert enrol("ann", out, "--public-key", key)[0] == 0
-    card = card_of(station, "ann")
-    assert card is not None and card.key == key
+    record = record_of(station, "ann")
+    assert record is not None and record.key == key
 
 
-def test_a_file_that_is_there_is_left_alone_unless_it_is_this_hosts(
-    station: Path, enrol: Say, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_an_existing_file_is_reused_only_for_the_same_host(
+    station: Path, enrol: Enrol, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ann, bob, other = (tmp_path / f"{name}.toml" for name in ("ann", "bob", "other"))
     bob.write_text("something else")
@@ -130,24 +130,24 @@ def test_a_file_that_is_there_is_left_alone_unless_it_is_this_hosts(
         enrol("ann", ann)
     kept = ann.read_text()
     for name, out, why in (("bob", bob, "it is not valid TOML"), ("bob", ann, "it belongs to host ann of group g")):
-        code, said = enrol(name, out)
-        assert code == 2 and f"{out} already exists and is not overwritten" in said and why in said
+        code, text = enrol(name, out)
+        assert code == 2 and f"{out} already exists and is not overwritten" in text and why in text
     assert enrol("ann", other)[0] == 0
-    code, said = enrol("ann", ann)
-    assert code == 2 and f"host 'ann' is already enrolled with a different key than the one in {ann}" in said
-    code, said = enrol("ann", tmp_path / "third.toml")
-    assert code == 2 and "is already enrolled" in said and not (tmp_path / "third.toml").exists()
+    code, text = enrol("ann", ann)
+    assert code == 2 and f"host 'ann' is already enrolled with a different key than the one in {ann}" in text
+    code, text = enrol("ann", tmp_path / "third.toml")
+    assert code == 2 and "is already enrolled" in text and not (tmp_path / "third.toml").exists()
     assert main(["hosts", "revoke", str(station), "ann"]) == 0
-    code, said = enrol("ann", other)
-    assert code == 2 and "was revoked" in said and other.exists()
+    code, text = enrol("ann", other)
+    assert code == 2 and "was revoked" in text and other.exists()
     assert (ann.read_text(), bob.read_text()) == (kept, "something else")
-    assert card_of(station, "bob") is None
+    assert record_of(station, "bob") is None
 
 
-def test_a_name_that_no_host_can_have_is_told_before_anything_is_written(enrol: Say, tmp_path: Path) -> None:
+def test_an_invalid_name_is_rejected_before_anything_is_written(enrol: Enrol, tmp_path: Path) -> None:
     for name, more in (("\udcff", ()), ("a b", ()), ("ann", ("--public-key", "\udcff" * 40))):
-        code, said = enrol(name, tmp_path / "q.toml", *more)
-        assert code == 2 and said.startswith("mss-station: ") and said.count("\n") == 1
+        code, text = enrol(name, tmp_path / "q.toml", *more)
+        assert code == 2 and text.startswith("mss-station: ") and text.count("\n") == 1
         assert list(tmp_path.glob("*q.toml*")) == []
 
 
@@ -160,7 +160,7 @@ def test_a_name_that_no_host_can_have_is_told_before_anything_is_written(enrol: 
         ("keys rotate", [], "check with mss-station config history DIR stations/ID"),
     ],
 )
-def test_a_change_without_an_answer_says_how_to_find_out(
+def test_an_unanswered_change_explains_how_to_check_it(
     station: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -170,5 +170,5 @@ def test_a_change_without_an_answer_says_how_to_find_out(
 ) -> None:
     with silence(station, monkeypatch):
         assert main([*command.split(), str(station), *arguments]) == 3
-    said = capsys.readouterr().err
-    assert "does not answer" in said and "may or may not" in said and how.replace("DIR", str(station)) in said
+    text = capsys.readouterr().err
+    assert "does not answer" in text and "may or may not" in text and how.replace("DIR", str(station)) in text

@@ -1,4 +1,4 @@
-"""The setting `clusters`: how it is written, what is refused and why, and what it means as stations come and go."""
+"""The setting `clusters`: its syntax, its errors, and the layout as stations join and leave."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def set_to(text: str) -> Entry:
     return Entry(schema.setting_key("clusters"), Version(1, 0, "hill", 7), schema.setting_value(text))
 
 
-def directory(*entries: Entry) -> ConfigRegistry:
+def registry_of(*entries: Entry) -> ConfigRegistry:
     return ConfigRegistry(OWN, {each.key: each for each in entries})
 
 
@@ -53,13 +53,13 @@ def directory(*entries: Entry) -> ConfigRegistry:
         (FORM, FORM),
     ],
 )
-def test_a_text_is_read_and_kept_in_one_form(text: str, held: str) -> None:
-    one = setting("clusters")
-    assert one.read(text) == held and one.check(held) == held
-    assert one.show(held) == (held or "flat") and one.read(one.show(held)) == held
+def test_a_text_is_stored_in_canonical_form(text: str, held: str) -> None:
+    definition = setting("clusters")
+    assert definition.read(text) == held and definition.check(held) == held
+    assert definition.show(held) == (held or "flat") and definition.read(definition.show(held)) == held
 
 
-def test_what_a_text_means() -> None:
+def test_a_text_is_parsed_into_a_layout() -> None:
     clusters = read_clusters(TWO)
     assert clusters == Clusters((("north", ("hill", "mast", "dome")), ("south", ("dome", "mast", "pier"))), ("mast",))
     assert clusters.ids() == ["dome", "hill", "mast", "pier"] and clusters.name(1) == "south"
@@ -69,7 +69,7 @@ def test_what_a_text_means() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("north", "'north' has no cluster name; write it as "),
         ("north: a b", "there is only one cluster: name two or more, or none; write it as "),
@@ -96,16 +96,16 @@ def test_what_a_text_means() -> None:
         ("a" * TEXT_BYTES_MAX + ": x", f"must not be longer than {TEXT_BYTES_MAX} bytes"),
     ],
 )
-def test_a_wrong_text_is_refused_with_the_reason(text: str, said: str) -> None:
+def test_an_invalid_text_is_refused_with_the_reason(text: str, message: str) -> None:
     with pytest.raises(SchemaError) as refused:
         setting("clusters").read(text)
-    assert said in str(refused.value) and str(refused.value).startswith("clusters: ")
+    assert message in str(refused.value) and str(refused.value).startswith("clusters: ")
     with pytest.raises(SchemaError):
         setting("clusters").check(text)
 
 
 @pytest.mark.parametrize("value", [None, 7, b"x", ["a"], {}])
-def test_what_is_no_text_is_refused(value: Any) -> None:
+def test_a_value_that_is_not_a_string_is_refused(value: Any) -> None:
     with pytest.raises(SchemaError, match="clusters must be flat, or NAME: STATIONS"):
         setting("clusters").check(value)
 
@@ -117,57 +117,57 @@ def test_the_longest_text_fits_into_an_entry() -> None:
 # ---- members ----
 
 
-def test_stations_that_are_no_members_are_refused() -> None:
-    found = directory(*(station(id, slot) for id, slot in (("mast", 2), ("dome", 4), ("pier", 5))))
+def test_non_members_are_refused() -> None:
+    registry = registry_of(*(station(id, slot) for id, slot in (("mast", 2), ("dome", 4), ("pier", 5))))
     with pytest.raises(SchemaError, match="there is no station 'hill'; `mss-station stations list` shows all"):
-        check_members(TWO, found.record)
-    found.apply(station("hill", 3))
-    check_members(TWO, found.record)
-    check_members("", found.record)
+        check_members(TWO, registry.record)
+    registry.apply(station("hill", 3))
+    check_members(TWO, registry.record)
+    check_members("", registry.record)
     for state in ("retired", "lost"):
-        found.apply(station("pier", 5, state))
+        registry.apply(station("pier", 5, state))
         with pytest.raises(SchemaError, match=f"pier is {state} and not a member; remove it from the setting"):
-            check_members(TWO, found.record)
+            check_members(TWO, registry.record)
 
 
-# ---- the directory ----
+# ---- the registry ----
 
 
-def test_the_core_is_told_the_slots_of_the_stations() -> None:
-    found = directory(*(station(id, slot) for id, slot in (("mast", 2), ("dome", 4), ("pier", 5))))
-    assert found.layout() == Layout() and found.faults == []
-    assert LayoutChanged() in found.apply(set_to(TWO))
+def test_station_ids_are_resolved_to_slots() -> None:
+    registry = registry_of(*(station(id, slot) for id, slot in (("mast", 2), ("dome", 4), ("pier", 5))))
+    assert registry.layout() == Layout() and registry.faults == []
+    assert LayoutChanged() in registry.apply(set_to(TWO))
     wanted = Layout(((3, 2, 4), (4, 2, 5)), frozenset({2}))
-    assert found.layout() == wanted and found.faults == []
-    found.apply(station("tower", 6))
-    found.apply(station("dome", 4, schema.LOST))
-    assert found.layout() == wanted, "its slot stays what it was"
-    assert LayoutChanged() in found.apply(set_to(""))
-    assert found.layout() == Layout()
+    assert registry.layout() == wanted and registry.faults == []
+    registry.apply(station("tower", 6))
+    registry.apply(station("dome", 4, schema.LOST))
+    assert registry.layout() == wanted, "its slot stays what it was"
+    assert LayoutChanged() in registry.apply(set_to(""))
+    assert registry.layout() == Layout()
 
 
 def test_every_order_of_arrival_ends_in_the_same_layout() -> None:
-    told = [station("mast", 2), station("dome", 4), station("pier", 5)]
-    found = directory()
-    assert LayoutChanged() not in found.apply(station("tower", 6)), "there are no clusters"
-    found.apply(set_to(TWO))
-    assert found.layout() == Layout(), "without a gateway there are no clusters"
-    assert [text for text in found.faults if "any two share exactly one gateway" in text]
-    for each in told:
-        assert LayoutChanged() in found.apply(each)
-    assert found.layout() == Layout(((OWN.slot, 2, 4), (4, 2, 5)), frozenset({2}))
-    assert found.faults == [] == found.early_faults()
+    records = [station("mast", 2), station("dome", 4), station("pier", 5)]
+    registry = registry_of()
+    assert LayoutChanged() not in registry.apply(station("tower", 6)), "there are no clusters"
+    registry.apply(set_to(TWO))
+    assert registry.layout() == Layout(), "without a gateway there are no clusters"
+    assert [text for text in registry.faults if "any two share exactly one gateway" in text]
+    for each in records:
+        assert LayoutChanged() in registry.apply(each)
+    assert registry.layout() == Layout(((OWN.slot, 2, 4), (4, 2, 5)), frozenset({2}))
+    assert registry.faults == [] == registry.early_faults()
 
 
-def test_a_station_that_is_not_known_yet_is_left_out_and_told() -> None:
-    found = directory(station("mast", 2), station("dome", 4))
-    found.apply(set_to(TWO))
-    assert found.layout() == Layout(((3, 2, 4), (4, 2)), frozenset({2}))
-    assert found.faults == ["settings/clusters names pier, which this station does not know yet"]
+def test_an_unknown_station_is_omitted_and_reported() -> None:
+    registry = registry_of(station("mast", 2), station("dome", 4))
+    registry.apply(set_to(TWO))
+    assert registry.layout() == Layout(((3, 2, 4), (4, 2)), frozenset({2}))
+    assert registry.faults == ["settings/clusters names pier, which this station does not know yet"]
 
 
-def test_a_value_that_another_station_wrote_and_cannot_be_is_no_layout() -> None:
-    found = directory()
-    found.apply(set_to("north: a / south: b"))
-    assert found.layout() == Layout() and found.value("clusters") is None
-    assert any("the entry is ignored" in text for text in found.faults)
+def test_an_invalid_replicated_value_leaves_the_group_flat() -> None:
+    registry = registry_of()
+    registry.apply(set_to("north: a / south: b"))
+    assert registry.layout() == Layout() and registry.value("clusters") is None
+    assert any("the entry is ignored" in text for text in registry.faults)

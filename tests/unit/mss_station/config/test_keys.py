@@ -1,4 +1,4 @@
-"""New keys of a station: what its files and its record say at every point, wherever the process ends."""
+"""Key rotation: the key files and the station's record at each step, and after a crash at any step."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from roamcast.transport.identity.curve import CurveKeys
 
 
 class Stopped(Exception):
-    """The process ends here."""
+    """A simulated crash."""
 
 
 class Rotating:
@@ -31,13 +31,13 @@ class Rotating:
         self.first = create_station(
             directory, id="hill", slot=3, group="g", hosts="tcp://10.0.0.3:1", stations="tcp://10.0.0.3:2"
         )
-        card = self.first.info
+        info = self.first.info
         self.record = StationRecord(
-            "hill", 3, card.generation, card.hosts, card.stations, (card.key,), (card.signing_key,)
+            "hill", 3, info.generation, info.hosts, info.stations, (info.key,), (info.signing_key,)
         )
 
     def config(self) -> StationConfig:
-        """As a start reads it."""
+        """Read the configuration as a starting station does."""
         recover(self.directory)
         return read_station(self.directory)
 
@@ -56,7 +56,7 @@ def public(directory: Path) -> str:
     return read_signing_key(directory).public_key().public_bytes_raw().hex()
 
 
-def test_without_a_rotation_the_record_says_the_keys_in_use(rotating: Rotating) -> None:
+def test_without_a_rotation_the_record_has_the_keys_in_use(rotating: Rotating) -> None:
     before = rotating.record
     assert rotating.put() == before and pending(rotating.directory) is None
     assert read_host_keys(rotating.directory) == rotating.first.keys
@@ -65,31 +65,31 @@ def test_without_a_rotation_the_record_says_the_keys_in_use(rotating: Rotating) 
 
 
 def test_new_keys_are_announced_beside_the_old_ones_which_stay_in_use(rotating: Rotating) -> None:
-    coming = begin(rotating.directory, rotating.record)
+    upcoming = begin(rotating.directory, rotating.record)
     assert rotating.config() == rotating.first and pending(rotating.directory) is not None
     record = rotating.put()
-    assert record.keys == (coming.curve.public, rotating.first.info.key)
-    assert record.signing == (coming.signing_key, rotating.first.info.signing_key)
-    assert rotating.put() == record, "after a restart there is nothing more to say"
+    assert record.keys == (upcoming.curve.public, rotating.first.info.key)
+    assert record.signing == (upcoming.signing_key, rotating.first.info.signing_key)
+    assert rotating.put() == record, "after a restart the record needs no further change"
 
 
-def test_after_the_switch_the_old_key_is_out_of_use_and_what_it_signed_stays_good(rotating: Rotating) -> None:
-    coming = begin(rotating.directory, rotating.record)
+def test_after_the_switch_only_the_old_signing_key_stays_in_the_record(rotating: Rotating) -> None:
+    upcoming = begin(rotating.directory, rotating.record)
     rotating.put()
     switch(rotating.directory)
     config = rotating.config()
-    assert (config.keys, public(rotating.directory)) == (coming.curve, coming.signing_key)
-    assert config.info == replace(rotating.first.info, key=coming.curve.public, signing_key=coming.signing_key)
+    assert (config.keys, public(rotating.directory)) == (upcoming.curve, upcoming.signing_key)
+    assert config.info == replace(rotating.first.info, key=upcoming.curve.public, signing_key=upcoming.signing_key)
     record = rotating.put()
-    assert record.keys == (coming.curve.public,)
-    assert record.signing == (coming.signing_key, rotating.first.info.signing_key)
+    assert record.keys == (upcoming.curve.public,)
+    assert record.signing == (upcoming.signing_key, rotating.first.info.signing_key)
     assert pending(rotating.directory) is None
     secrets = [rotating.first.keys.secret]
     found = [path.name for path in rotating.directory.iterdir() if any(s in path.read_text() for s in secrets)]
     assert found == ["hosts.key"], "for hosts the old pair is in use"
 
 
-def test_hosts_see_nothing_of_it(rotating: Rotating) -> None:
+def test_a_rotation_keeps_the_key_for_hosts(rotating: Rotating) -> None:
     for _ in range(2):
         begin(rotating.directory, rotating.record)
         rotating.put()
@@ -98,19 +98,21 @@ def test_hosts_see_nothing_of_it(rotating: Rotating) -> None:
     assert len(rotating.put().signing) == 3
 
 
-def test_the_key_for_hosts_is_changed_on_demand_and_nothing_else(rotating: Rotating) -> None:
+def test_rotating_the_key_for_hosts_changes_no_other_key(rotating: Rotating) -> None:
     key = rotate_hosts(rotating.directory).public
     assert read_host_keys(rotating.directory).public == key != rotating.first.info.key
     assert rotating.config() == rotating.first
-    coming = begin(rotating.directory, rotating.record)
+    upcoming = begin(rotating.directory, rotating.record)
     switch(rotating.directory)
-    assert (read_host_keys(rotating.directory).public, rotating.config().keys) == (key, coming.curve)
+    assert (read_host_keys(rotating.directory).public, rotating.config().keys) == (key, upcoming.curve)
 
 
-def test_secrets_are_for_the_owner_alone_and_do_not_show(rotating: Rotating) -> None:
-    coming = begin(rotating.directory, rotating.record)
+def test_secrets_are_private_and_hidden_from_repr(rotating: Rotating) -> None:
+    upcoming = begin(rotating.directory, rotating.record)
     rotate_hosts(rotating.directory)
-    assert coming.curve.secret not in repr(coming) and coming.signing.private_bytes_raw().hex() not in repr(coming)
+    assert upcoming.curve.secret not in repr(upcoming) and upcoming.signing.private_bytes_raw().hex() not in repr(
+        upcoming
+    )
     for name in ("curve.key", "signing.key", "hosts.key", "next.key"):
         assert stat.S_IMODE((rotating.directory / name).stat().st_mode) == 0o600
     switch(rotating.directory)
@@ -123,15 +125,15 @@ def test_one_rotation_at_a_time(rotating: Rotating) -> None:
         begin(rotating.directory, rotating.record)
 
 
-def test_a_record_that_is_full_is_not_forgotten_in_part(rotating: Rotating) -> None:
+def test_a_rotation_is_refused_when_the_record_is_full(rotating: Rotating) -> None:
     full = replace(rotating.record, signing=tuple(f"{number:064x}" for number in range(KEYS_MAX)))
     with pytest.raises(KeyFileError, match="has had 16 signing keys"):
         begin(rotating.directory, full)
     assert pending(rotating.directory) is None
 
 
-def falling(nth: int) -> Callable[[Callable[..., object]], Callable[..., object]]:
-    """The nth call of any of the functions that are wrapped ends the process, before it does anything."""
+def crashing_at(nth: int) -> Callable[[Callable[..., object]], Callable[..., object]]:
+    """Return a wrapper that crashes just before the nth call of any wrapped function."""
     steps = iter(range(1, 100))
 
     def wrap(step: Callable[..., object]) -> Callable[..., object]:
@@ -146,11 +148,9 @@ def falling(nth: int) -> Callable[[Callable[..., object]], Callable[..., object]
 
 
 @pytest.mark.parametrize("nth", [1, 2])
-def test_wherever_the_beginning_ends_nothing_has_changed_or_it_has_begun(
-    rotating: Rotating, nth: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_crash_in_begin_changes_nothing(rotating: Rotating, nth: int, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr(keys, "write_new", falling(nth)(keys.write_new))
+        patch.setattr(keys, "write_new", crashing_at(nth)(keys.write_new))
         with pytest.raises(Stopped):
             begin(rotating.directory, rotating.record)
     before = rotating.record
@@ -161,12 +161,12 @@ def test_wherever_the_beginning_ends_nothing_has_changed_or_it_has_begun(
 
 
 @pytest.mark.parametrize("nth", [1, 2, 3])
-def test_wherever_the_switch_ends_the_next_start_has_all_old_keys_or_all_new_ones(
+def test_a_crash_in_switch_leaves_all_old_or_all_new_keys(
     rotating: Rotating, nth: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    coming = begin(rotating.directory, rotating.record)
+    upcoming = begin(rotating.directory, rotating.record)
     announced_before = rotating.put()
-    wrap = falling(nth)
+    wrap = crashing_at(nth)
     with monkeypatch.context() as patch:
         for name in ("replace_file", "sync_folder"):
             patch.setattr(keys, name, wrap(getattr(keys, name)))
@@ -174,7 +174,7 @@ def test_wherever_the_switch_ends_the_next_start_has_all_old_keys_or_all_new_one
             switch(rotating.directory)
     config = rotating.config()
     old: tuple[CurveKeys, str] = (rotating.first.keys, rotating.first.info.signing_key)
-    new = (coming.curve, coming.signing_key)
+    new = (upcoming.curve, upcoming.signing_key)
     assert (config.keys, public(rotating.directory)) == (old if nth == 1 else new)
     assert config.info.signing_key == public(rotating.directory)
     record = rotating.put()
@@ -182,4 +182,4 @@ def test_wherever_the_switch_ends_the_next_start_has_all_old_keys_or_all_new_one
         assert record == announced_before
         switch(rotating.directory)
         record = rotating.put()
-    assert record.keys == (coming.curve.public,) and pending(rotating.directory) is None
+    assert record.keys == (upcoming.curve.public,) and pending(rotating.directory) is None

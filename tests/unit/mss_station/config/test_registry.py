@@ -1,4 +1,4 @@
-"""The directory over the configuration: who is let in, what a change changes, the same at every station."""
+"""The configuration registry: admission, reported changes, and independence from the order of arrival."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def entry(key: str, value: bytes | None, author: str = "hill") -> Entry:
 
 
 def host(name: str, number: int, key: str, slot: int = 3) -> tuple[HostRecord, Entry]:
-    card = HostRecord(name, slot << 32 | number, key, slot)
-    return card, entry(schema.host_key(name), schema.host_value(card))
+    record = HostRecord(name, slot << 32 | number, key, slot)
+    return record, entry(schema.host_key(name), schema.host_value(record))
 
 
 def station(id: str, slot: int, *keys: str, **changed: Any) -> Entry:
@@ -53,7 +53,7 @@ def set_to(name: str, value: Any) -> Entry:
     return entry(schema.setting_key(name), encode_map({"value": value}))
 
 
-def directory(*entries: Entry) -> ConfigRegistry:
+def registry_of(*entries: Entry) -> ConfigRegistry:
     return ConfigRegistry(OWN, {each.key: each for each in entries})
 
 
@@ -61,209 +61,222 @@ def directory(*entries: Entry) -> ConfigRegistry:
 
 
 def test_hosts_are_known_by_key_and_name() -> None:
-    (ann, told), (bob, also) = host("ann", 1, KEYS[1]), host("bob", 2, KEYS[2])
-    found: Directory = directory(also, told)
-    assert found.hosts() == [ann, bob]
-    assert (found.host(KEYS[1]), found.named("bob")) == (ann, bob)
-    assert found.host(KEYS[3]) is None and found.named("eve") is None and found.revoked() == []
+    (ann, written), (bob, other) = host("ann", 1, KEYS[1]), host("bob", 2, KEYS[2])
+    registry: Directory = registry_of(other, written)
+    assert registry.hosts() == [ann, bob]
+    assert (registry.host(KEYS[1]), registry.named("bob")) == (ann, bob)
+    assert registry.host(KEYS[3]) is None and registry.named("eve") is None and registry.revoked() == []
 
 
-def test_a_new_host_is_told_once() -> None:
-    ann, told = host("ann", 1, KEYS[1])
-    found = directory()
-    assert found.apply(told) == [HostKnown(ann)]
-    assert found.apply(told) == []
+def test_a_new_host_is_reported_once() -> None:
+    ann, written = host("ann", 1, KEYS[1])
+    registry = registry_of()
+    assert registry.apply(written) == [HostKnown(ann)]
+    assert registry.apply(written) == []
 
 
-def test_a_revoked_host_is_not_let_in() -> None:
-    ann, told = host("ann", 1, KEYS[1])
-    found = directory(told)
-    assert found.apply(revoked("ann", KEYS[1])) == [HostRevoked(ann)]
-    assert (found.host(KEYS[1]), found.named("ann"), found.hosts(), found.revoked()) == (None, None, [], [ann])
+def test_a_revoked_host_is_not_admitted() -> None:
+    ann, written = host("ann", 1, KEYS[1])
+    registry = registry_of(written)
+    assert registry.apply(revoked("ann", KEYS[1])) == [HostRevoked(ann)]
+    assert (registry.host(KEYS[1]), registry.named("ann"), registry.hosts(), registry.revoked()) == (
+        None,
+        None,
+        [],
+        [ann],
+    )
 
 
-def test_a_revocation_that_came_before_the_card_holds() -> None:
-    ann, told = host("ann", 1, KEYS[1])
-    found = directory(revoked("ann", KEYS[1]))
-    assert found.apply(told) == [HostKnown(ann), HostRevoked(ann)]
-    assert found.hosts() == []
+def test_a_revocation_that_arrives_before_the_record_applies() -> None:
+    ann, written = host("ann", 1, KEYS[1])
+    registry = registry_of(revoked("ann", KEYS[1]))
+    assert registry.apply(written) == [HostKnown(ann), HostRevoked(ann)]
+    assert registry.hosts() == []
 
 
-def test_a_revoked_key_is_let_in_under_no_other_name() -> None:
-    found = directory(revoked("ann", KEYS[1]), host("zoe", 2, KEYS[1])[1])
-    assert found.host(KEYS[1]) is None
+def test_a_revoked_key_is_refused_under_every_name() -> None:
+    registry = registry_of(revoked("ann", KEYS[1]), host("zoe", 2, KEYS[1])[1])
+    assert registry.host(KEYS[1]) is None
 
 
-def test_a_revocation_does_not_end_the_name_with_another_key() -> None:
-    ann, told = host("ann", 1, KEYS[2])
-    assert directory(revoked("ann", KEYS[1]), told).host(KEYS[2]) == ann
+def test_a_revocation_does_not_affect_the_name_with_another_key() -> None:
+    ann, written = host("ann", 1, KEYS[2])
+    assert registry_of(revoked("ann", KEYS[1]), written).host(KEYS[2]) == ann
 
 
-def test_a_host_with_another_key_must_come_anew() -> None:
-    (ann, told), (rekeyed, also) = host("ann", 1, KEYS[1]), host("ann", 1, KEYS[2])
-    found = directory(told)
-    assert found.apply(also) == [HostShut(ann), HostKnown(rekeyed)]
-    assert (found.host(KEYS[1]), found.host(KEYS[2])) == (None, rekeyed)
+def test_a_host_with_a_new_key_must_reconnect() -> None:
+    (ann, written), (rekeyed, other) = host("ann", 1, KEYS[1]), host("ann", 1, KEYS[2])
+    registry = registry_of(written)
+    assert registry.apply(other) == [HostShut(ann), HostKnown(rekeyed)]
+    assert (registry.host(KEYS[1]), registry.host(KEYS[2])) == (None, rekeyed)
 
 
-def test_of_two_enrolments_of_one_name_the_number_of_the_earlier_ends() -> None:
-    (first, told), (second, also) = host("ann", 1, KEYS[1]), host("ann", 7, KEYS[2], slot=4)
-    found = directory(told)
-    assert found.apply(also) == [HostRevoked(first), HostKnown(second)]
+def test_a_second_enrolment_of_a_name_revokes_the_first_number() -> None:
+    (first, written), (second, other) = host("ann", 1, KEYS[1]), host("ann", 7, KEYS[2], slot=4)
+    registry = registry_of(written)
+    assert registry.apply(other) == [HostRevoked(first), HostKnown(second)]
 
 
 @pytest.mark.parametrize("same", ["number", "key"])
 @pytest.mark.parametrize("first", ["ann", "bob"])
-def test_of_two_hosts_with_one_number_or_key_the_first_name_holds(same: str, first: str) -> None:
-    ann, told = host("ann", 1, KEYS[1])
-    bob, also = host("bob", *((1, KEYS[2]) if same == "number" else (2, KEYS[1])))
-    found = directory()
-    for each in (told, also) if first == "ann" else (also, told):
-        changes = found.apply(each)
-    assert found.hosts() == [ann] and found.named("bob") is None
-    (fault,) = found.faults
+def test_of_two_hosts_with_one_number_or_key_the_first_name_wins(same: str, first: str) -> None:
+    ann, written = host("ann", 1, KEYS[1])
+    bob, other = host("bob", *((1, KEYS[2]) if same == "number" else (2, KEYS[1])))
+    registry = registry_of()
+    for each in (written, other) if first == "ann" else (other, written):
+        changes = registry.apply(each)
+    assert registry.hosts() == [ann] and registry.named("bob") is None
+    (fault,) = registry.faults
     assert "hosts/bob claims the number or the key of hosts/ann" in fault and Fault(fault) in changes
     assert (HostShut(bob) in changes) == (first == "bob")
-    assert found.apply(replace(told, value=None)) == [HostShut(ann), HostKnown(bob)]
-    assert found.faults == [] and found.hosts() == [bob]
+    assert registry.apply(replace(written, value=None)) == [HostShut(ann), HostKnown(bob)]
+    assert registry.faults == [] and registry.hosts() == [bob]
 
 
-def test_a_card_that_cannot_be_read_shuts_its_host_out_and_ends_nothing_for_good() -> None:
-    ann, told = host("ann", 1, KEYS[1])
-    found = directory(told)
-    changes = found.apply(replace(told, value=b"\xff"))
+def test_an_undecodable_record_shuts_its_host_out_without_revoking_it() -> None:
+    ann, written = host("ann", 1, KEYS[1])
+    registry = registry_of(written)
+    changes = registry.apply(replace(written, value=b"\xff"))
     assert changes[1:] == [HostShut(ann)] and isinstance(changes[0], Fault) and "hosts/ann" in changes[0].text
-    assert found.apply(replace(told, value=encode_map({"number": 5})))[1:] == []
-    assert found.apply(told) == [HostKnown(ann)] and found.faults == []
+    assert registry.apply(replace(written, value=encode_map({"number": 5})))[1:] == []
+    assert registry.apply(written) == [HostKnown(ann)] and registry.faults == []
 
 
 # ---- stations ----
 
 
 def test_active_peers_are_known_by_any_of_their_keys_in_the_order_of_their_slots() -> None:
-    found = directory(station("dale", 5, KEYS[1], KEYS[2]), station("creek", 4, KEYS[3]), station("hill", 3, KEYS[0]))
-    assert [card.id for card in found.stations()] == ["creek", "dale"]
+    registry = registry_of(
+        station("dale", 5, KEYS[1], KEYS[2]), station("creek", 4, KEYS[3]), station("hill", 3, KEYS[0])
+    )
+    assert [record.id for record in registry.stations()] == ["creek", "dale"]
     for key in KEYS[1:3]:
-        card = found.station(key)
-        assert card is not None and (card.id, card.key, card.group, card.slot) == ("dale", KEYS[1], "fleet", 5)
-    assert found.station(KEYS[0]) is None, "a station is not its own peer"
-    assert found.peer("dale") == found.station(KEYS[1]) and found.peer("hill") is None
-    assert found.keys("dale") == (KEYS[1], KEYS[2]) and found.keys("nobody") == ()
-    assert [record.id for record in found.members()] == ["hill", "creek", "dale"]
+        record = registry.station(key)
+        assert record is not None and (record.id, record.key, record.group, record.slot) == (
+            "dale",
+            KEYS[1],
+            "fleet",
+            5,
+        )
+    assert registry.station(KEYS[0]) is None, "a station is not its own peer"
+    assert registry.peer("dale") == registry.station(KEYS[1]) and registry.peer("hill") is None
+    assert registry.keys("dale") == (KEYS[1], KEYS[2]) and registry.keys("nobody") == ()
+    assert [record.id for record in registry.members()] == ["hill", "creek", "dale"]
 
 
-def test_peers_that_come_move_and_go_are_told() -> None:
-    found = directory()
-    _, came = found.apply(station("dale", 5, KEYS[1]))
-    assert isinstance(came, StationsChanged) and came.before == () and came.after == tuple(found.stations())
-    _, moved = found.apply(station("dale", 5, KEYS[1], hosts="tcp://new:1", stations="tcp://new:2"))
+def test_added_moved_and_removed_peers_are_reported() -> None:
+    registry = registry_of()
+    _, came = registry.apply(station("dale", 5, KEYS[1]))
+    assert isinstance(came, StationsChanged) and came.before == () and came.after == tuple(registry.stations())
+    _, moved = registry.apply(station("dale", 5, KEYS[1], hosts="tcp://new:1", stations="tcp://new:2"))
     assert isinstance(moved, StationsChanged) and moved.after[0].stations == "tcp://new:2"
-    _, gone = found.apply(station("dale", 5, KEYS[1], state="retired"))
+    _, gone = registry.apply(station("dale", 5, KEYS[1], state="retired"))
     assert isinstance(gone, StationsChanged) and gone.after == ()
-    former = found.former(KEYS[1])
+    former = registry.former(KEYS[1])
     assert former is not None and (former.id, former.state) == ("dale", "retired")
-    assert found.station(KEYS[1]) is None and found.members() == found.ended() == [former]
+    assert registry.station(KEYS[1]) is None and registry.members() == registry.ended() == [former]
 
 
-def test_a_station_that_is_being_retired_is_a_peer_until_it_has_been() -> None:
-    found = directory(station("dale", 5, KEYS[1]))
-    assert found.apply(station("dale", 5, KEYS[1], state="retiring", heir="hill")) == [MembersChanged()]
-    assert found.station(KEYS[1]) is not None and found.ended() == []
-    found.apply(station("dale", 5, KEYS[1], state="retired", heir="hill"))
-    assert [(record.id, record.heir) for record in found.ended()] == [("dale", "hill")]
+def test_a_retiring_station_is_still_a_peer() -> None:
+    registry = registry_of(station("dale", 5, KEYS[1]))
+    assert registry.apply(station("dale", 5, KEYS[1], state="retiring", heir="hill")) == [MembersChanged()]
+    assert registry.station(KEYS[1]) is not None and registry.ended() == []
+    registry.apply(station("dale", 5, KEYS[1], state="retired", heir="hill"))
+    assert [(record.id, record.heir) for record in registry.ended()] == [("dale", "hill")]
 
 
-def test_a_lost_station_whose_hosts_are_not_waited_for_any_more_is_told_again() -> None:
-    found = directory(station("dale", 5, KEYS[1], state="lost"))
-    assert found.apply(station("dale", 5, KEYS[1], state="lost", released=True)) == [MembersChanged()]
-    assert [record.released for record in found.ended()] == [True]
+def test_releasing_a_lost_station_is_reported() -> None:
+    registry = registry_of(station("dale", 5, KEYS[1], state="lost"))
+    assert registry.apply(station("dale", 5, KEYS[1], state="lost", released=True)) == [MembersChanged()]
+    assert [record.released for record in registry.ended()] == [True]
 
 
-def test_a_station_that_holds_no_slot_ends_nobody() -> None:
-    """Its slot is that of another one, which lives."""
-    found = directory(station("creek", 5, KEYS[2]), station("dale", 5, KEYS[1], state="lost"))
-    assert found.ended() == [] and [card.id for card in found.stations()] == ["creek"]
+def test_a_shadowed_lost_record_does_not_remove_the_slots_owner() -> None:
+    registry = registry_of(station("creek", 5, KEYS[2]), station("dale", 5, KEYS[1], state="lost"))
+    assert registry.ended() == [] and [record.id for record in registry.stations()] == ["creek"]
 
 
-def test_another_key_of_a_peer_that_stays_behind_the_newest_needs_no_other_connection() -> None:
-    found = directory(station("dale", 5, KEYS[1]))
-    assert found.apply(station("dale", 5, KEYS[1], KEYS[2])) == [MembersChanged()]
-    assert found.keys("dale") == (KEYS[1], KEYS[2])
+def test_an_additional_older_key_needs_no_new_connection() -> None:
+    registry = registry_of(station("dale", 5, KEYS[1]))
+    assert registry.apply(station("dale", 5, KEYS[1], KEYS[2])) == [MembersChanged()]
+    assert registry.keys("dale") == (KEYS[1], KEYS[2])
 
 
-def test_what_is_said_of_this_station_is_told_with_its_author() -> None:
-    found = directory()
-    told = replace(station("hill", 3, KEYS[0], state="lost"), version=Version(2, 0, "dale", 1))
-    _, change = found.apply(told)
+def test_a_change_of_the_own_record_is_reported_with_its_author() -> None:
+    registry = registry_of()
+    written = replace(station("hill", 3, KEYS[0], state="lost"), version=Version(2, 0, "dale", 1))
+    _, change = registry.apply(written)
     assert isinstance(change, OwnChanged) and change.by == "dale" and change.record.state == "lost"
-    assert found.own_value() == (told.value, change.record)
+    assert registry.own_value() == (written.value, change.record)
 
 
 @pytest.mark.parametrize("first", [0, 1])
 def test_of_two_stations_with_one_slot_the_lower_id_keeps_it(first: int) -> None:
-    told = [station("dale", 5, KEYS[1]), station("creek", 5, KEYS[2])]
-    found = directory()
-    changes = found.apply(told[first]) + found.apply(told[1 - first])
-    assert [card.id for card in found.stations()] == ["creek"] and found.station(KEYS[1]) is None
-    (fault,) = found.faults
+    written = [station("dale", 5, KEYS[1]), station("creek", 5, KEYS[2])]
+    registry = registry_of()
+    changes = registry.apply(written[first]) + registry.apply(written[1 - first])
+    assert [record.id for record in registry.stations()] == ["creek"] and registry.station(KEYS[1]) is None
+    (fault,) = registry.faults
     assert fault.startswith("stations/dale claims the slot or a key of creek") and Fault(fault) in changes
 
 
-def test_nobody_takes_the_slot_or_key_of_this_station_behind_its_back() -> None:
-    found = directory(station("iris", 3, KEYS[1]), station("jane", 6, KEYS[0]))
-    assert found.stations() == [] and len(found.faults) == 2
-    found = directory(station("abel", 3, KEYS[1]))
-    assert any(text.startswith("stations/hill claims") for text in found.faults), "this one would be the second"
+def test_a_conflict_with_this_stations_slot_or_key_is_a_fault() -> None:
+    registry = registry_of(station("iris", 3, KEYS[1]), station("jane", 6, KEYS[0]))
+    assert registry.stations() == [] and len(registry.faults) == 2
+    registry = registry_of(station("abel", 3, KEYS[1]))
+    assert any(text.startswith("stations/hill claims") for text in registry.faults), "this one would be the second"
 
 
 # ---- settings ----
 
 
-def test_settings_hold_and_go_back() -> None:
-    found = directory(set_to("away-max", 14 * DAY))
-    assert found.settings() == Settings(away_max=14 * DAY) and found.value("away-max") == 14 * DAY
-    assert found.apply(set_to("window-entries", 7)) == [
+def test_settings_apply_and_reset() -> None:
+    registry = registry_of(set_to("away-max", 14 * DAY))
+    assert registry.settings() == Settings(away_max=14 * DAY) and registry.value("away-max") == 14 * DAY
+    assert registry.apply(set_to("window-entries", 7)) == [
         SettingsChanged(Settings(away_max=14 * DAY, window_entries=7), "window-entries")
     ]
-    assert found.apply(replace(set_to("away-max", 1), value=None)) == [
+    assert registry.apply(replace(set_to("away-max", 1), value=None)) == [
         SettingsChanged(Settings(window_entries=7), "away-max")
     ]
-    assert found.value("away-max") is None
+    assert registry.value("away-max") is None
 
 
-def test_a_setting_that_is_not_of_the_cores_is_told_too() -> None:
-    assert directory().apply(set_to("log-level", "debug")) == [SettingsChanged(Settings(), "log-level")]
+def test_a_setting_outside_the_cores_is_reported() -> None:
+    assert registry_of().apply(set_to("log-level", "debug")) == [SettingsChanged(Settings(), "log-level")]
 
 
-def test_a_wrong_setting_counts_as_not_set_and_is_told_once() -> None:
-    found = directory()
-    (fault,) = found.apply(set_to("away-max", -1))
+def test_an_invalid_setting_counts_as_unset_and_is_reported_once() -> None:
+    registry = registry_of()
+    (fault,) = registry.apply(set_to("away-max", -1))
     assert isinstance(fault, Fault) and "away-max must be" in fault.text
-    assert found.apply(set_to("away-max", -1)) == [] and found.settings() == Settings()
-    assert found.apply(set_to("away-max", 14 * DAY)) == [SettingsChanged(Settings(away_max=14 * DAY), "away-max")]
-    assert found.faults == []
+    assert registry.apply(set_to("away-max", -1)) == [] and registry.settings() == Settings()
+    assert registry.apply(set_to("away-max", 14 * DAY)) == [SettingsChanged(Settings(away_max=14 * DAY), "away-max")]
+    assert registry.faults == []
 
 
 def test_settings_that_contradict_each_other_have_their_defaults() -> None:
-    found = directory(set_to("away-max", 60_000_000), set_to("window-entries", 7))
-    changes = found.apply(set_to("ephemeral-away-max", 120_000_000))
+    registry = registry_of(set_to("away-max", 60_000_000), set_to("window-entries", 7))
+    changes = registry.apply(set_to("ephemeral-away-max", 120_000_000))
     assert SettingsChanged(Settings(window_entries=7), "ephemeral-away-max") in changes
     assert any(isinstance(each, Fault) for each in changes)
-    found.apply(set_to("away-max", 14 * DAY))
-    assert found.settings().ephemeral_away_max == 120_000_000 and found.faults == []
+    registry.apply(set_to("away-max", 14 * DAY))
+    assert registry.settings().ephemeral_away_max == 120_000_000 and registry.faults == []
 
 
 @pytest.mark.parametrize("key", ["settings/of-tomorrow", "logs/s1", "topics/news/class", "x", "hosts", "stationsx/a"])
-def test_what_another_release_writes_changes_nothing_here(key: str) -> None:
-    found = directory()
-    assert found.apply(entry(key, b"\xff")) == [] and found.apply(entry(key, None)) == [] and found.faults == []
+def test_entries_of_another_release_change_nothing(key: str) -> None:
+    registry = registry_of()
+    assert (
+        registry.apply(entry(key, b"\xff")) == [] and registry.apply(entry(key, None)) == [] and registry.faults == []
+    )
 
 
 # ---- the same at every station ----
 
 
 def world(rng: random.Random) -> list[Entry]:
-    """Entries of a few names, keys, numbers and slots, so that they meet."""
+    """Return random entries over so few names, keys, numbers and slots that they conflict."""
     entries = [station("hill", 3, KEYS[0])]
     for name in ("ann", "bob", "cat", "dan"):
         entries.append(host(name, rng.randint(1, 3), rng.choice(KEYS[1:4]))[1])
@@ -277,20 +290,28 @@ def world(rng: random.Random) -> list[Entry]:
     return [*entries, *broken]
 
 
-def answers(found: ConfigRegistry) -> tuple[Any, ...]:
-    return (found.hosts(), found.revoked(), found.stations(), found.members(), found.settings(), found.faults,
-            [found.host(key) for key in KEYS], [found.station(key) for key in KEYS],
-            [found.former(key) for key in KEYS])  # fmt: skip
+def answers(registry: ConfigRegistry) -> tuple[Any, ...]:
+    return (
+        registry.hosts(),
+        registry.revoked(),
+        registry.stations(),
+        registry.members(),
+        registry.settings(),
+        registry.faults,
+        [registry.host(key) for key in KEYS],
+        [registry.station(key) for key in KEYS],
+        [registry.former(key) for key in KEYS],
+    )
 
 
 def follow(live: set[HostRecord], changes: list[Change]) -> None:
-    """What a station does that only hears of changes."""
+    """Track the admitted hosts from the reported changes alone, as a station does."""
     for change in changes:
         match change:
-            case HostKnown(card):
-                live.add(card)
-            case HostShut(card) | HostRevoked(card):
-                live.discard(card)
+            case HostKnown(record):
+                live.add(record)
+            case HostShut(record) | HostRevoked(record):
+                live.discard(record)
 
 
 @pytest.mark.parametrize("_", range(50))
@@ -299,12 +320,12 @@ def test_the_order_of_arrival_does_not_matter(_: int, seed: int) -> None:
     arriving = world(rng)
     held = {each.key: each for each in arriving}
     expected = answers(ConfigRegistry(OWN, held))
-    found, live = directory(), set[HostRecord]()
+    registry, live = registry_of(), set[HostRecord]()
     for each in arriving:
-        follow(live, found.apply(each))
-    assert answers(found) == expected
-    assert live == set(found.hosts())
-    again = directory(*rng.sample(arriving, 5))
+        follow(live, registry.apply(each))
+    assert answers(registry) == expected
+    assert live == set(registry.hosts())
+    again = registry_of(*rng.sample(arriving, 5))
     live = set(again.hosts())
     follow(live, again.reload(dict(rng.sample(list(held.items()), len(held)))))
     assert answers(again) == expected

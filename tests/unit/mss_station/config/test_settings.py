@@ -1,4 +1,4 @@
-"""The settings of the group: few, described, in range; wrong ones are refused with what would do."""
+"""The definitions of the group's settings, and the errors for invalid names and values."""
 
 from __future__ import annotations
 
@@ -22,25 +22,26 @@ from roamcast.mss_station.config.settings import (
 from roamcast.mss_station.errors import SchemaError
 
 
-def test_defaults_are_good_settings() -> None:
-    for one in SETTINGS.values():
-        assert one.check(one.default) == one.default
-        assert one.read(one.show(one.default)) == one.default
+def test_defaults_are_valid() -> None:
+    for definition in SETTINGS.values():
+        assert definition.check(definition.default) == definition.default
+        assert definition.read(definition.show(definition.default)) == definition.default
     assert core_settings({}) == Settings()
-    assert core_settings({name: one.default for name, one in SETTINGS.items()}) == Settings()
+    assert core_settings({name: definition.default for name, definition in SETTINGS.items()}) == Settings()
     assert contradictions({}) == []
 
 
-def test_every_setting_of_the_cores_is_one_of_theirs() -> None:
+def test_every_core_setting_names_a_field() -> None:
     names = {field.name for field in fields(Settings)}
-    assert {one.field for one in SETTINGS.values() if one.field} <= names
+    assert {definition.field for definition in SETTINGS.values() if definition.field} <= names
 
 
-def test_every_setting_says_what_it_is() -> None:
-    for name, one in SETTINGS.items():
+def test_every_setting_is_described() -> None:
+    for name, definition in SETTINGS.items():
         assert re.fullmatch(r"[a-z]+(-[a-z]+)*", name)
-        assert one.about and one.wanted and one.effect
-        assert one.kind is not Kind.WORD or one.words
+        assert definition.about[0].isupper() and definition.about.endswith(".")
+        assert definition.wanted and definition.effect
+        assert definition.kind is not Kind.WORD or definition.words
     assert set(LOG_LEVELS) == set(SETTINGS["log-level"].words)
 
 
@@ -60,7 +61,7 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "said"),
+    ("name", "text", "message"),
     [
         ("away-max", "14", "14 without a unit means microseconds"),
         ("away-max", "two weeks", r"a duration from 1s to 366d \(30d, 10s, 250ms\), not 'two weeks'"),
@@ -74,19 +75,19 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
         ("durability", "none", "one of power, process"),
     ],
 )
-def test_a_wrong_value_is_refused_with_what_would_do(name: str, text: str, said: str) -> None:
-    with pytest.raises(SchemaError, match=said):
+def test_an_invalid_value_is_refused_with_the_valid_range(name: str, text: str, message: str) -> None:
+    with pytest.raises(SchemaError, match=message):
         setting(name).read(text)
 
 
 @pytest.mark.parametrize("value", [None, "30d", True, 1.5, b"x", [1], -1])
-def test_what_another_station_wrote_is_checked_too(value: Any) -> None:
+def test_replicated_values_are_validated(value: Any) -> None:
     with pytest.raises(SchemaError):
         setting("away-max").check(value)
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("name", "message"),
     [
         ("awaymax", "did you mean away-max"),
         ("away_max", "did you mean away-max"),
@@ -94,8 +95,8 @@ def test_what_another_station_wrote_is_checked_too(value: Any) -> None:
         ("zebra", "config list DIR --settings"),
     ],
 )
-def test_an_unknown_name_is_refused_with_near_ones(name: str, said: str) -> None:
-    with pytest.raises(SchemaError, match=said):
+def test_an_unknown_name_is_refused_with_suggestions(name: str, message: str) -> None:
+    with pytest.raises(SchemaError, match=message):
         setting(name)
 
 

@@ -1,4 +1,4 @@
-"""Signatures of configuration entries: of one entry in one group by one key, and by nobody else."""
+"""A signature is valid for one entry, one group and one key."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ UNSIGNED = Entry("topics/7", NEW, None, OLD, holders=frozenset(("dale", "hill"))
 SIGNED = replace(UNSIGNED, signature=Signer(SECRET, "fleet").sign(UNSIGNED))
 
 
-def test_an_entry_is_signed_by_the_key_that_signed_it() -> None:
+def test_a_signature_verifies_only_with_its_key() -> None:
     assert verify(SIGNED, "fleet", [PUBLIC])
     assert verify(SIGNED, "fleet", [OTHER, PUBLIC]), "while keys are renewed several are valid"
     assert not verify(SIGNED, "fleet", [OTHER])
     assert not verify(SIGNED, "fleet", [])
 
 
-def test_the_signature_stays_the_same_for_ever() -> None:
-    """It lies in the stores of all stations: what is signed must not change from one release to the next."""
+def test_the_signed_bytes_are_stable() -> None:
+    """Signatures are stored at all stations, so the signed bytes must not change between releases."""
     assert SIGNED.signature.hex() == (
         "501e5642e9bc794f25f96e884b45d7bea1db8b1b39705a00b4aac00c778a3af7"
         "fd02bfa70d3328eaf085397ebb889613bd4407f3bd4991b762e84e97503f8e04"
@@ -38,10 +38,14 @@ def test_the_signature_stays_the_same_for_ever() -> None:
     assert Signer(SECRET, "fleet").sign(SIGNED) == SIGNED.signature
 
 
-def test_whatever_is_changed_the_signature_is_gone_with_it() -> None:
+def test_changing_any_signed_field_invalidates_the_signature() -> None:
     changes: dict[str, Any] = {
-        "key": "topics/8", "version": OLD, "value": b"", "after": None, "signature": bytes(64),
-    }  # fmt: skip
+        "key": "topics/8",
+        "version": OLD,
+        "value": b"",
+        "after": None,
+        "signature": bytes(64),
+    }
     assert {*changes, "holders"} == {field.name for field in fields(Entry)}
     for name, value in changes.items():
         assert not verify(replace(SIGNED, **{name: value}), "fleet", [PUBLIC]), name
@@ -52,7 +56,7 @@ def test_whatever_is_changed_the_signature_is_gone_with_it() -> None:
     assert not verify(SIGNED, "float", [PUBLIC]), "an entry of another group with the same station"
 
 
-def test_holders_are_not_signed_for_they_grow_on_the_way() -> None:
+def test_holders_are_not_signed_because_they_grow() -> None:
     assert verify(replace(SIGNED, holders=frozenset(("dale", "hill", "moor"))), "fleet", [PUBLIC])
 
 
@@ -64,18 +68,18 @@ def test_a_flipped_bit_of_a_signature(bit: int) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 63, 65, 10_000])
-def test_what_is_no_signature_or_no_key_is_simply_not_valid(size: int) -> None:
+def test_a_malformed_signature_or_key_is_invalid(size: int) -> None:
     assert not verify(replace(SIGNED, signature=bytes(size)), "fleet", [PUBLIC])
     assert not verify(SIGNED, "fleet", [bytes(size)])
     assert verify(SIGNED, "fleet", [bytes(size), PUBLIC]), "the others still count"
 
 
-def test_a_value_and_its_absence_are_two_things() -> None:
+def test_an_empty_value_differs_from_a_deletion() -> None:
     live = replace(UNSIGNED, value=b"")
     assert Signer(SECRET, "fleet").sign(live) != SIGNED.signature
 
 
-def test_the_key_of_the_directory_signs_and_its_card_tells_who(tmp_path: Path) -> None:
+def test_the_station_key_signs_and_its_public_key_verifies(tmp_path: Path) -> None:
     config = create_station(
         tmp_path, id="hill", slot=3, group="fleet", hosts="tcp://10.0.0.3:1", stations="tcp://10.0.0.3:2"
     )

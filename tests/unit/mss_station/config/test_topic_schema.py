@@ -1,4 +1,4 @@
-"""Keys and values of topics, rights and groups: one form, read strictly, unknown fields kept."""
+"""Keys and values of topics, permissions and groups are decoded strictly, and unknown fields are preserved."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.limits import LAN_KEY_BYTES_MAX, LAN_VALUE_BYTES_MAX, TOPIC_BYTES_MAX
 from roamcast.transport.wire.config_value import decode_map, encode_map
 
-CARD = TopicRecord("weather", (1 << 32) - 1, ("send", "receive"))
+TOPIC = TopicRecord("weather", (1 << 32) - 1, ("send", "receive"))
 
 
-def test_values_come_back() -> None:
-    for card in (CARD, TopicRecord("t", 1), TopicRecord("t", 1, ("receive",))):
-        assert schema.read_topic(schema.topic_key(card.name), schema.topic_value(card)) == card
+def test_values_round_trip() -> None:
+    for record in (TOPIC, TopicRecord("t", 1), TopicRecord("t", 1, ("receive",))):
+        assert schema.read_topic(schema.topic_key(record.name), schema.topic_value(record)) == record
     for key in ("topics/t/send", "groups/crew"):
-        for who in ((), ("ann",), ("ann", "bob.2")):
-            assert schema.read_names(key, schema.names_value(who)) == who
+        for members in ((), ("ann",), ("ann", "bob.2")):
+            assert schema.read_names(key, schema.names_value(members)) == members
 
 
-def test_fields_that_are_not_known_here_survive_a_change_of_the_rest() -> None:
+def test_unknown_fields_are_preserved() -> None:
     before = encode_map(decode_map(schema.topic_value(TopicRecord("weather", 7))) | {"class": "live"})
-    assert decode_map(schema.topic_value(CARD, before)) == {
-        "number": CARD.number,
-        "lists": [*CARD.lists],
+    assert decode_map(schema.topic_value(TOPIC, before)) == {
+        "number": TOPIC.number,
+        "lists": [*TOPIC.lists],
         "class": "live",
     }
 
@@ -35,20 +35,28 @@ def test_fields_that_are_not_known_here_survive_a_change_of_the_rest() -> None:
 @pytest.mark.parametrize(
     "wrong",
     [
-        {"number": 0}, {"number": 1 << 32}, {"number": -1}, {"number": "7"}, {"number": True}, {"number": None},
-        {"lists": "send"}, {"lists": ["see"]}, {"lists": [7]}, {"lists": None},
+        {"number": 0},
+        {"number": 1 << 32},
+        {"number": -1},
+        {"number": "7"},
+        {"number": True},
+        {"number": None},
+        {"lists": "send"},
+        {"lists": ["see"]},
+        {"lists": [7]},
+        {"lists": None},
     ],
     ids=str,
-)  # fmt: skip
+)
 def test_a_wrong_field_of_a_topic_is_named(wrong: dict[str, Any]) -> None:
     with pytest.raises(SchemaError, match=f"topics/weather: {next(iter(wrong))} (must be|may only contain)"):
-        schema.read_topic("topics/weather", encode_map(decode_map(schema.topic_value(CARD)) | wrong))
+        schema.read_topic("topics/weather", encode_map(decode_map(schema.topic_value(TOPIC)) | wrong))
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "$presence", "$x", "x" * 65, "a b", "sch\u00f6n", "-a", ".a", "a\n"])
-def test_a_name_that_no_topic_or_group_can_have(name: str) -> None:
+def test_invalid_topic_and_group_names(name: str) -> None:
     with pytest.raises(SchemaError):
-        schema.read_topic(schema.topic_key(name), schema.topic_value(CARD))
+        schema.read_topic(schema.topic_key(name), schema.topic_value(TOPIC))
     with pytest.raises(SchemaError, match="not a valid topic name"):
         schema.check_topic(name)
     with pytest.raises(SchemaError, match="not a valid group name"):
@@ -56,31 +64,31 @@ def test_a_name_that_no_topic_or_group_can_have(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["a", "A.b_c-9", "9", "x" * 64, "send", "receive", "a.send"])
-def test_a_name_that_a_topic_can_have_and_its_keys(name: str) -> None:
+def test_valid_topic_names_and_their_keys(name: str) -> None:
     schema.check_topic(name)
     assert schema.split_topic(schema.topic_key(name)) == (name, "")
-    for right in schema.PERMISSIONS:
-        key = schema.permission_key(name, right)
-        assert schema.split_topic(key) == (name, right) and schema.topic_of(key) == name
+    for permission in schema.PERMISSIONS:
+        key = schema.permission_key(name, permission)
+        assert schema.split_topic(key) == (name, permission) and schema.topic_of(key) == name
         assert len(key) <= LAN_KEY_BYTES_MAX and len(name) <= TOPIC_BYTES_MAX
 
 
 @pytest.mark.parametrize("key", ["topics/t/see", "topics/t/send/x", "topics/t/", "topics//send"])
-def test_a_key_that_is_none_of_a_topic(key: str) -> None:
+def test_invalid_topic_keys(key: str) -> None:
     with pytest.raises(SchemaError):
         schema.split_topic(key)
 
 
 @pytest.mark.parametrize("key", ["topics/t/send", "groups/crew"])
 @pytest.mark.parametrize(
-    "who", ["ann", None, [7], [b"ann"], [""], ["a b"], ["a/b"], ["@"], ["@a/b"], ["@*"], [["ann"]]]
+    "members", ["ann", None, [7], [b"ann"], [""], ["a b"], ["a/b"], ["@"], ["@a/b"], ["@*"], [["ann"]]]
 )
-def test_a_list_of_anything_else_than_names_is_refused(key: str, who: Any) -> None:
+def test_a_list_of_anything_else_than_names_is_refused(key: str, members: Any) -> None:
     with pytest.raises(SchemaError, match=key):
-        schema.read_names(key, encode_map({"who": who}))
+        schema.read_names(key, encode_map({"who": members}))
 
 
-def test_groups_and_everybody_stand_in_rights_only() -> None:
+def test_groups_and_the_wildcard_are_valid_only_in_permission_lists() -> None:
     assert schema.check_names("topics/t/send", ["bob", "@crew", "bob"]) == ("@crew", "bob")
     assert schema.check_names("topics/t/send", ["bob", "*"]) == ("*",)
     for name in ("@crew", "*"):
@@ -98,9 +106,9 @@ def test_the_longest_list_fits_an_entry_and_a_longer_one_is_refused_with_its_len
         schema.check_names("groups/g", [f"host{i:04}" for i in range(2_000)])
 
 
-def test_lists_as_people_write_and_read_them() -> None:
+def test_lists_are_parsed_and_formatted() -> None:
     assert schema.split_names(" ann,@crew ,, bob ") == ["ann", "@crew", "bob"] and schema.split_names("") == []
-    assert [schema.format_names(who) for who in (None, (), ("*",), ("@crew", "ann"))] == [
+    assert [schema.format_names(members) for members in (None, (), ("*",), ("@crew", "ann"))] == [
         "*",
         "nobody",
         "*",

@@ -1,4 +1,4 @@
-"""A newcomer's directory: keys and generation first, station.toml last, and an old store that is never lost."""
+"""The files of a joining station: keys and generation first, station.toml last, and an old store that is kept."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ HOSTS, STATIONS = "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002"
 
 
 class Stopped(Exception):
-    """The process ends here."""
+    """A simulated crash."""
 
 
 def begin(directory: Path) -> Draft:
@@ -45,16 +45,16 @@ def content(directory: Path) -> dict[str, str]:
 
 
 def store_of(directory: Path) -> Callable[[StationInfo], None]:
-    """What makes a store, or takes up the one that it has made."""
-    return lambda card: [(directory / name).write_text(f"new {card.generation}") for name in STORE_FILES] and None
+    """Return a `fill` function that writes stand-ins for the store's files."""
+    return lambda info: [(directory / name).write_text(f"new {info.generation}") for name in STORE_FILES] and None
 
 
-def test_keys_and_generation_stay_the_same_until_the_join_has_come_to_its_end(tmp_path: Path) -> None:
+def test_keys_and_generation_are_stable_until_the_join_completes(tmp_path: Path) -> None:
     draft = begin(tmp_path)
     assert has_begun(tmp_path) and begin(tmp_path) == draft
     assert draft.key == draft.host_key and not (tmp_path / "station.toml").exists()
     other = prepare(tmp_path, id="glen", hosts=HOSTS, stations=STATIONS)
-    assert replace(other, id="dale") == draft, "the sponsor judges by generation and key"
+    assert replace(other, id="dale") == draft, "the sponsor identifies it by generation and key"
     config = complete(tmp_path, draft, 4, "fleet", store_of(tmp_path))
     assert config == read_station(tmp_path) and not has_begun(tmp_path)
     assert (config.info.slot, config.info.group, config.info.generation) == (4, "fleet", draft.generation)
@@ -73,26 +73,26 @@ def test_secrets_are_only_in_the_key_files(tmp_path: Path) -> None:
             assert [name for name, text in texts.items() if value in text and not name.endswith(".key")] == []
 
 
-def test_a_fall_before_station_toml_is_there_loses_nothing(tmp_path: Path) -> None:
+def test_a_crash_before_station_toml_loses_nothing(tmp_path: Path) -> None:
     draft = begin(tmp_path)
 
-    def fall(card: StationInfo) -> None:
-        store_of(tmp_path)(card)
+    def crash(info: StationInfo) -> None:
+        store_of(tmp_path)(info)
         raise Stopped
 
     with pytest.raises(Stopped):
-        complete(tmp_path, draft, 4, "fleet", fall)
+        complete(tmp_path, draft, 4, "fleet", crash)
     assert begin(tmp_path) == draft
     assert complete(tmp_path, draft, 4, "fleet", store_of(tmp_path)).info.slot == 4
 
 
-# ---- another station of a lost one ----
+# ---- rejoining ----
 
 
 @pytest.fixture
 def station(tmp_path: Path) -> StationConfig:
-    """A station with a store, and with a route, an address and a remark of its operator."""
-    complete(tmp_path, begin(tmp_path), 4, "fleet", lambda card: None)
+    """A station with a store, and with a route, a bind address and a comment in its station.toml."""
+    complete(tmp_path, begin(tmp_path), 4, "fleet", lambda info: None)
     for name in STORE_FILES:
         (tmp_path / name).write_text("old")
     path = tmp_path / "station.toml"
@@ -101,17 +101,15 @@ def station(tmp_path: Path) -> StationConfig:
     return read_station(tmp_path)
 
 
-def again(directory: Path, wall: int = WALL) -> Draft:
+def begin_rejoin(directory: Path, wall: int = WALL) -> Draft:
     return prepare_rejoin(directory, None, wall)
 
 
-def test_another_station_is_made_with_everything_but_store_id_and_link_keys(
-    tmp_path: Path, station: StationConfig
-) -> None:
+def test_a_rejoin_replaces_only_store_identity_and_link_keys(tmp_path: Path, station: StationConfig) -> None:
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "00000001.rclog").write_text("old")
-    draft = again(tmp_path)
-    assert again(tmp_path, WALL + 99 * SECOND) == draft, "the same newcomer, and the same folder"
+    draft = begin_rejoin(tmp_path)
+    assert begin_rejoin(tmp_path, WALL + 99 * SECOND) == draft, "the same identity, and the same folder"
     assert (draft.id, draft.group, draft.aside, draft.host_key) == ("dale.2", "fleet", ASIDE, station.info.key)
     assert read_station(tmp_path) == station, "nothing has changed yet"
     config = complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
@@ -138,7 +136,7 @@ def test_another_station_is_made_with_everything_but_store_id_and_link_keys(
     assert not has_begun(tmp_path) and not (tmp_path / "joining").exists()
 
 
-def test_ids_go_on_and_the_operator_may_give_one(tmp_path: Path, station: StationConfig) -> None:
+def test_the_new_id_is_derived_or_chosen(tmp_path: Path, station: StationConfig) -> None:
     assert [next_id(id) for id in ("s2", "s2.2", "s2.9", "a.b", "7")] == ["s2.2", "s2.3", "s2.10", "a.b.2", "7.2"]
     assert prepare_rejoin(tmp_path, "glen", WALL).id == "glen"
     with pytest.raises(KeyFileError, match="a name of at most"):
@@ -148,14 +146,14 @@ def test_ids_go_on_and_the_operator_may_give_one(tmp_path: Path, station: Statio
 def test_a_store_that_was_destroyed_leaves_nothing_to_move(tmp_path: Path, station: StationConfig) -> None:
     for name in STORE_FILES:
         (tmp_path / name).unlink()
-    complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path))
+    complete(tmp_path, begin_rejoin(tmp_path), 7, "fleet", store_of(tmp_path))
     assert read_station(tmp_path).info.slot == 7 and (tmp_path / STORE_NAME).exists()
 
 
-def test_a_rotation_that_was_under_way_is_over(tmp_path: Path, station: StationConfig) -> None:
+def test_a_rejoin_cancels_a_key_rotation(tmp_path: Path, station: StationConfig) -> None:
     record = StationRecord("dale", 4, 1, HOSTS, STATIONS, (station.info.key,), (station.info.signing_key,))
     keys.begin(tmp_path, record)
-    draft = again(tmp_path)
+    draft = begin_rejoin(tmp_path)
     complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
     assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == draft.key
 
@@ -164,13 +162,13 @@ STEPS = 14
 
 
 @pytest.mark.parametrize("nth", range(1, STEPS + 1))
-def test_wherever_it_falls_the_old_store_is_kept_and_the_command_finishes(
+def test_a_crash_at_any_step_keeps_the_old_store_and_can_be_resumed(
     tmp_path: Path, station: StationConfig, nth: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Every step that changes the directory, one after the other, is the last one of the process."""
+    """The process crashes at each step that changes the directory in turn."""
     steps = iter(range(1, 100))
 
-    def falling(step: Callable[..., object]) -> Callable[..., object]:
+    def crashing(step: Callable[..., object]) -> Callable[..., object]:
         def first(*arguments: object, **named: object) -> object:
             if next(steps) == nth:
                 raise Stopped
@@ -178,12 +176,12 @@ def test_wherever_it_falls_the_old_store_is_kept_and_the_command_finishes(
 
         return first
 
-    draft = again(tmp_path)
+    draft = begin_rejoin(tmp_path)
     with monkeypatch.context() as patch:
-        patch.setattr("os.replace", falling(join_files.os.replace))
+        patch.setattr("os.replace", crashing(join_files.os.replace))
         for name in ("keep_host_keys", "sync_folder", "_forget"):
-            patch.setattr(join_files, name, falling(getattr(join_files, name)))
-        patch.setattr("pathlib.Path.rmdir", falling(Path.rmdir))
+            patch.setattr(join_files, name, crashing(getattr(join_files, name)))
+        patch.setattr("pathlib.Path.rmdir", crashing(Path.rmdir))
         with pytest.raises(Stopped):
             complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
     slot = tomllib.loads((tmp_path / "station.toml").read_text())["slot"]
@@ -192,11 +190,11 @@ def test_wherever_it_falls_the_old_store_is_kept_and_the_command_finishes(
         assert finish(tmp_path) == read_station(tmp_path)
     else:
         assert finish(tmp_path) is None
-        assert again(tmp_path, WALL + 60 * SECOND) == draft
+        assert begin_rejoin(tmp_path, WALL + 60 * SECOND) == draft
         assert complete(tmp_path, draft, 7, "fleet", store_of(tmp_path)).info.slot == 7
     assert not has_begun(tmp_path)
-    card = read_station(tmp_path).info
-    assert (card.key, card.signing_key) == (draft.key, draft.signing_key)
+    info = read_station(tmp_path).info
+    assert (info.key, info.signing_key) == (draft.key, draft.signing_key)
     assert read_signing_key(tmp_path).public_key().public_bytes_raw().hex() == draft.signing_key
     assert keys.read_host_keys(tmp_path) == station.keys
     texts = content(tmp_path)
@@ -204,12 +202,10 @@ def test_wherever_it_falls_the_old_store_is_kept_and_the_command_finishes(
         assert (texts[f"{ASIDE}/{name}"], texts[name]) == ("old", f"new {draft.generation}")
 
 
-def test_what_was_left_from_before_there_was_a_station_does_not_take_part(
-    tmp_path: Path, station: StationConfig
-) -> None:
+def test_a_leftover_joining_toml_is_ignored(tmp_path: Path, station: StationConfig) -> None:
     (tmp_path / "joining.toml").write_text("format = 1\ngeneration = 77\n")
     assert finish(tmp_path) is None
-    draft = again(tmp_path)
+    draft = begin_rejoin(tmp_path)
     assert draft.generation != 77 and draft.aside == ASIDE
 
 
@@ -220,12 +216,12 @@ def test_a_station_toml_that_cannot_be_changed_line_by_line_is_left_as_it_is(
     text = path.read_text().replace("slot=4", '"slot" = 4')
     path.write_text(text)
     with pytest.raises(KeyFileError, match=r"slot = \.\.\. and generation = \.\.\. on lines of their own"):
-        complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path))
+        complete(tmp_path, begin_rejoin(tmp_path), 7, "fleet", store_of(tmp_path))
     assert path.read_text() == text
     path.write_text(text.replace('"slot" = 4', "slot = 4"))
-    assert complete(tmp_path, again(tmp_path), 7, "fleet", store_of(tmp_path)).info.slot == 7
+    assert complete(tmp_path, begin_rejoin(tmp_path), 7, "fleet", store_of(tmp_path)).info.slot == 7
 
 
-def test_a_directory_without_a_station_cannot_come_back(tmp_path: Path) -> None:
+def test_a_directory_without_a_station_cannot_rejoin(tmp_path: Path) -> None:
     with pytest.raises(KeyFileError, match=r"station\.toml cannot be read"):
-        again(tmp_path)
+        begin_rejoin(tmp_path)

@@ -1,4 +1,4 @@
-"""`mss-station logs verify|upload` on a stopped station: what holds, what does not, and copies that are whole."""
+"""`mss-station logs` at a stopped station: verification finds damage, and uploads are complete."""
 
 from __future__ import annotations
 
@@ -31,27 +31,26 @@ def run(home: Path, capsys: pytest.CaptureFixture[str]) -> Run:
 
 def problems(run: Run) -> dict[int, str]:
     code, found, _ = run("verify")
-    told = {one["seq"]: one["problem"] for one in found if one["problem"]}
-    assert code == bool(told)
-    return told
+    result = {item["seq"]: item["problem"] for item in found if item["problem"]}
+    assert code == bool(result)
+    return result
 
 
-def test_a_log_that_holds(run: Run) -> None:
+def test_an_intact_log_passes(run: Run) -> None:
     code, found, _ = run("verify")
-    assert code == 0 and [(one["seq"], one["status"], one["problem"]) for one in found] == [
+    assert code == 0 and [(item["seq"], item["status"], item["problem"]) for item in found] == [
         (seq, "closed", "") for seq in (1, 2, 3)
     ]
 
 
-@pytest.mark.parametrize("gone", [(3,), (2, 3), (1, 2, 3)])
-def test_the_end_cannot_be_hidden(run: Run, home: Path, gone: tuple[int, ...]) -> None:
-    """BL-69"""
-    for seq in gone:
+@pytest.mark.parametrize("removed", [(3,), (2, 3), (1, 2, 3)])
+def test_missing_last_segments_are_detected(run: Run, home: Path, removed: tuple[int, ...]) -> None:
+    for seq in removed:
         segment_path(home, seq).unlink()
-    assert set(problems(run)) >= {3} and all(problems(run)[seq] == "the file is missing" for seq in gone[-1:])
+    assert set(problems(run)) >= {3} and all(problems(run)[seq] == "the file is missing" for seq in removed[-1:])
 
 
-def test_what_is_missing_altered_swapped_or_cut_is_named(run: Run, home: Path) -> None:
+def test_missing_altered_swapped_and_truncated_segments_are_reported(run: Run, home: Path) -> None:
     path = segment_path(home, 2)
     data = path.read_bytes()
     path.unlink()
@@ -66,9 +65,9 @@ def test_what_is_missing_altered_swapped_or_cut_is_named(run: Run, home: Path) -
     assert problems(run) == {3: "its end differs from the head that this station announced"}
 
 
-def test_an_upload_is_whole_and_goes_on_where_it_was(run: Run, home: Path, tmp_path: Path) -> None:
+def test_an_upload_is_complete_and_resumes(run: Run, home: Path, tmp_path: Path) -> None:
     (tmp_path / "to").mkdir()
-    done = [[one["state"] for one in run("upload", tmp_path / "to")[1]] for _ in range(2)]
+    done = [[item["state"] for item in run("upload", tmp_path / "to")[1]] for _ in range(2)]
     assert done == [["copied"] * 3, ["there"] * 3]
     (folder,) = (tmp_path / "to" / "g").iterdir()
     assert folder.name.startswith("s1-")
@@ -76,7 +75,7 @@ def test_an_upload_is_whole_and_goes_on_where_it_was(run: Run, home: Path, tmp_p
     assert [path.name for path in copies] == ["00000001.rclog", "00000002.rclog", "00000003.rclog"]
     assert all(path.read_bytes() == segment_path(home, seq).read_bytes() for seq, path in enumerate(copies, 1))
     copies[1].unlink()
-    assert [one["state"] for one in run("upload", tmp_path / "to")[1]] == ["there", "copied", "there"]
+    assert [item["state"] for item in run("upload", tmp_path / "to")[1]] == ["there", "copied", "there"]
     copies[1].write_bytes(b"something else")
     code, _, err = run("upload", tmp_path / "to")
     assert code == 3 and "closed segments never change" in err
@@ -88,15 +87,19 @@ def test_the_public_keys_go_with_the_segments(run: Run, home: Path, tmp_path: Pa
         run("upload", tmp_path / "to")
     (path,) = (tmp_path / "to").glob("g/s1-*/keys.json")
     assert not [each for each in path.parent.iterdir() if each.name.startswith(".")]
-    told = read_keys(path.read_bytes())
+    result = read_keys(path.read_bytes())
     config = read_station(home)
-    assert (told.group, told.station, told.stations) == ("g", "s1", (StationKeys("s1", 1, (config.info.signing_key,)),))
+    assert (result.group, result.station, result.stations) == (
+        "g",
+        "s1",
+        (StationKeys("s1", 1, (config.info.signing_key,)),),
+    )
     assert main(["logs", "keys", str(home), "--out", str(tmp_path / "pinned.json")]) == 0
-    assert read_keys((tmp_path / "pinned.json").read_bytes()).stations == told.stations
+    assert read_keys((tmp_path / "pinned.json").read_bytes()).stations == result.stations
     assert main(["logs", "keys", str(home), "--out", str(tmp_path / "pinned.json")]) == 2
 
 
-def test_a_destination_that_is_none_is_told(run: Run, tmp_path: Path) -> None:
+def test_an_unusable_destination_is_reported(run: Run, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for dest in (tmp_path / "file", "nowhere://x"):
         code, out, err = run("upload", dest)

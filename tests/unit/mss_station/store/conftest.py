@@ -1,4 +1,4 @@
-"""A station's directory with an empty store, and rows to put into it."""
+"""A station's directory with an empty store, and a factory of log entries."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ import pytest
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.mss_station.store import StationIdentity, Store
 
+IDENTITY = StationIdentity("north", 1, 0xF00D_F00D_F00D_F00D)
+
 
 @pytest.fixture
 def identity() -> StationIdentity:
-    return StationIdentity("north", 1, 0xF00D_F00D_F00D_F00D)
+    return IDENTITY
 
 
 @pytest.fixture

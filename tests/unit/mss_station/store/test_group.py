@@ -1,8 +1,7 @@
-"""What the store holds of the group: records held for a retiring station, and what a flipped bit does to the rest."""
+"""The membership tables: records held for a retiring station, and detection of corruption."""
 
 from __future__ import annotations
 
-import runpy
 import sqlite3
 from dataclasses import replace
 from pathlib import Path
@@ -27,11 +26,9 @@ from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
 from roamcast.transport.wire.host_fast import encode_item
+from tests.unit.mss_station.store import ticks
 
-CHILD = Path(__file__).parent / "children" / "commits.py"
-RECORD: RecordImage = replace(
-    runpy.run_path(str(CHILD))["RECORD"], state="open", arrival_epoch=7, last_number=40, shift=12
-)
+RECORD: RecordImage = replace(ticks.RECORD, state="open", arrival_epoch=7, last_number=40, shift=12)
 VIEW = View((1, 2, 3), {2: (3, (0, 9)), 3: (0, ())}, {2: Ending(3, 9, (4, 0))}, frozenset([3]), frozenset([2]))
 INVITATION = Invitation("k" * 40, 4, 1_000_000, Newcomer((1 << 64) - 1, "s" * 40))
 
@@ -50,7 +47,7 @@ COLUMNS = {
 }
 
 
-def test_every_column_of_the_schema_is_one_of_those_below(directory: Path) -> None:
+def test_the_tests_below_cover_every_column(directory: Path) -> None:
     connection = sqlite3.connect(directory / STORE_NAME)
     for table, columns in COLUMNS.items():
         names = {name for _, name, *_ in connection.execute(f"PRAGMA table_info({table})")}
@@ -60,7 +57,7 @@ def test_every_column_of_the_schema_is_one_of_those_below(directory: Path) -> No
 
 @pytest.mark.parametrize("other", ["CASE typeof({0}) WHEN 'integer' THEN {0} + 1 ELSE {0} || ' ' END", "NULL", "x''"])
 @pytest.mark.parametrize(("table", "column"), [(t, c) for t, columns in COLUMNS.items() for c in columns.split()])
-def test_one_other_value_and_the_store_is_refused(
+def test_a_changed_value_is_detected(
     directory: Path, identity: StationIdentity, table: str, column: str, other: str
 ) -> None:
     with Store.open(directory, identity) as store:
@@ -75,7 +72,7 @@ def test_one_other_value_and_the_store_is_refused(
 
 @pytest.mark.parametrize("part", [b"[[1, 2, 3], [[2", b"k" * 40, b"s" * 40], ids=["view", "key", "newcomer"])
 @pytest.mark.parametrize("bit", range(8))
-def test_a_flipped_bit_is_never_believed(directory: Path, identity: StationIdentity, part: bytes, bit: int) -> None:
+def test_a_flipped_bit_is_detected(directory: Path, identity: StationIdentity, part: bytes, bit: int) -> None:
     with Store.open(directory, identity) as store:
         store.commit([PutView(VIEW), PutInvitation(INVITATION)])
     path = directory / STORE_NAME
@@ -87,7 +84,7 @@ def test_a_flipped_bit_is_never_believed(directory: Path, identity: StationIdent
         store.load()
 
 
-def test_the_last_word_of_a_tick_counts(directory: Path, identity: StationIdentity) -> None:
+def test_the_last_write_of_a_tick_wins(directory: Path, identity: StationIdentity) -> None:
     other = replace(INVITATION, key="o" * 40)
     with Store.open(directory, identity) as store:
         store.commit([PutView(VIEW), PutInvitation(INVITATION), PutInvitation(other), PutReservation(5, 1)])
@@ -107,12 +104,12 @@ def test_the_last_word_of_a_tick_counts(directory: Path, identity: StationIdenti
 
 
 def hold(store: Store) -> None:
-    """The record is held for station 2, with two messages in its spool, one of them at a negative position."""
+    """Hold the record for station 2, with two spooled messages, one of them at a negative position."""
     items = (SpoolItem(2, 5, b"five", 4), SpoolItem(3, 6, b"six", 3))
     store.commit([PutHeld(2, RECORD), SpoolAdd(RECORD.key, ((-3, 2, 5, 0, (0, 0)), (9, 3, 6, 7, (2, 4))), items)])
 
 
-def test_the_spool_of_a_held_record_is_nobody_elses(directory: Path, identity: StationIdentity) -> None:
+def test_a_held_record_keeps_its_spool(directory: Path, identity: StationIdentity) -> None:
     with Store.open(directory, identity) as store:
         hold(store)
         image = store.load()
@@ -125,8 +122,8 @@ def test_the_spool_of_a_held_record_is_nobody_elses(directory: Path, identity: S
         assert store.load_item(2, 5) == b"five"
 
 
-def test_the_heir_takes_the_spool_over_with_the_record(directory: Path, identity: StationIdentity) -> None:
-    """Also under a record whose spool gets longer in the same tick, and if one is held again."""
+def test_the_successor_adopts_the_spool_with_the_record(directory: Path, identity: StationIdentity) -> None:
+    """This also works if the spool grows in the same tick, and if the record is held again afterwards."""
     ours = replace(RECORD, base_cursor=-3)
     with Store.open(directory, identity) as store:
         hold(store)
@@ -139,7 +136,7 @@ def test_the_heir_takes_the_spool_over_with_the_record(directory: Path, identity
         assert store.load().held == {RECORD.key: (3, RECORD)} and store.load().records == {ours.key: ours}
 
 
-def test_what_is_held_no_more_goes_with_its_spool(directory: Path, identity: StationIdentity) -> None:
+def test_dropping_a_held_record_drops_its_spool(directory: Path, identity: StationIdentity) -> None:
     with Store.open(directory, identity) as store:
         hold(store)
         store.commit([DropHeld(RECORD.key, False), DropSpoolItems(((2, 5), (3, 6)))])

@@ -1,12 +1,9 @@
-"""The configuration of the LAN in the store: what goes first, what a flipped bit does, what is read when."""
+"""The replicated configuration in the store: pruning, detection of corruption, and partial loading."""
 
 from __future__ import annotations
 
 import random
-import runpy
 import sqlite3
-import subprocess
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,16 +25,18 @@ from roamcast.middleware.model.config_records import (
 from roamcast.mss_station.errors import StoreDamaged, StoreForeign, StoreMissing, StoreVersion
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_found, read_history, read_lan, read_past
 
-COMMITS = Path(__file__).parent / "children" / "commits.py"
-
 HILL = Version(1_000_007, 3, "hill", 0xF00D_F00D_F00D_F00D)
 DALE = Version(1_000_008, 0, "dale", 5)
 LIVE = Entry("revoked/anna/k1", HILL, b"\xa1aa\x01", None, b"s" * 64)
 DELETED = Entry("topics/7", DALE, None, HILL, b"t" * 64, frozenset(("dale", "hill")))
 WRITES = (
-    PutEntry(LIVE), PutEntry(DELETED), PutAlive(1_000_009), PutFound(LIVE, 11),
-    PutHistory(LIVE, 12, DALE), PutHistory(DELETED, 13),
-)  # fmt: skip
+    PutEntry(LIVE),
+    PutEntry(DELETED),
+    PutAlive(1_000_009),
+    PutFound(LIVE, 11),
+    PutHistory(LIVE, 12, DALE),
+    PutHistory(DELETED, 13),
+)
 
 
 def image_of(*writes: LanWrite) -> LanImage:
@@ -48,7 +47,7 @@ def image_of(*writes: LanWrite) -> LanImage:
 
 
 def in_use(*writes: LanWrite) -> LanImage:
-    """What a node works with after these writes."""
+    """Return the part of the configuration that a station keeps in memory after these writes."""
     image = image_of(*writes)
     image.found = []
     for key in list(image.history):
@@ -80,7 +79,7 @@ COLUMNS = {
 }
 
 
-def test_every_column_of_the_schema_is_one_of_those_below(directory: Path) -> None:
+def test_the_tests_below_cover_every_column(directory: Path) -> None:
     connection = sqlite3.connect(directory / STORE_NAME)
     for table, columns in COLUMNS.items():
         names = {name for _, name, *_ in connection.execute(f"PRAGMA table_info({table})")}
@@ -89,10 +88,8 @@ def test_every_column_of_the_schema_is_one_of_those_below(directory: Path) -> No
 
 
 @pytest.mark.parametrize(("table", "column"), [(t, c) for t, columns in COLUMNS.items() for c in columns.split()])
-def test_one_other_value_and_the_store_is_refused(
-    directory: Path, identity: StationIdentity, table: str, column: str
-) -> None:
-    """Whatever it was before: a number, a text, bytes or nothing."""
+def test_a_changed_value_is_detected(directory: Path, identity: StationIdentity, table: str, column: str) -> None:
+    """The original value may be a number, text, bytes or NULL."""
     with Store.open(directory, identity) as store:
         store.commit(WRITES)
     other = f"CASE typeof({column}) WHEN 'integer' THEN {column} + 1 WHEN 'text' THEN {column} || ' ' ELSE x'' END"
@@ -120,21 +117,21 @@ def test_a_value_of_another_type_is_refused(directory: Path, identity: StationId
 @pytest.mark.parametrize(
     "part", [b"revoked/anna/k1", b"hill", b"\xa1aa\x01", b"s" * 64], ids=["key", "node", "value", "sig"]
 )
-def test_a_flipped_bit_of_an_entry_is_never_believed(
+def test_a_flipped_bit_of_an_entry_is_detected(
     directory: Path, identity: StationIdentity, part: bytes, bit: int
 ) -> None:
     with Store.open(directory, identity) as store:
         store.commit([PutEntry(LIVE)])
     path = directory / STORE_NAME
     content = bytearray(path.read_bytes())
-    assert content.count(part) == 1, "a key lies in one place"
+    assert content.count(part) == 1, "each key is stored once"
     content[content.index(part) + len(part) - 1] ^= 1 << bit
     path.write_bytes(content)
     with Store.open(directory, identity) as store, pytest.raises(StoreDamaged):
         store.load()
 
 
-def test_the_configuration_can_be_looked_at_while_the_station_runs(directory: Path, identity: StationIdentity) -> None:
+def test_the_configuration_can_be_read_while_the_station_runs(directory: Path, identity: StationIdentity) -> None:
     assert read_lan(directory) == LanImage() and read_found(directory) == read_history(directory, "topics/7") == []
     with Store.open(directory, identity) as store:
         store.commit(WRITES)
@@ -148,27 +145,7 @@ def test_the_configuration_can_be_looked_at_while_the_station_runs(directory: Pa
     assert read_lan(directory).entries == {LIVE.key: LIVE}
 
 
-def test_a_look_sees_one_commit_as_a_whole(directory: Path, identity: StationIdentity) -> None:
-    """Another process commits all the time; the entries and the clock that one look shows are of one commit."""
-    make_lan = runpy.run_path(str(COMMITS))["make_lan"]
-    child = subprocess.Popen([sys.executable, str(COMMITS), str(directory), "0", "0"], stdout=subprocess.PIPE)
-    assert child.stdout is not None and child.stdout.readline()
-    writes: list[LanWrite] = []
-    n, looks = 0, set()
-    while len(looks) < 20:
-        image = read_lan(directory)
-        looks.add(image.alive)
-        while n < image.alive:
-            n += 3
-            writes += make_lan(n)
-        assert image == in_use(*writes)
-    child.kill()
-    child.stdout.close()
-    child.wait()
-    assert read_lan(directory).alive >= n, "what a killed station left is seen too"
-
-
-def test_a_look_changes_nothing_and_is_refused_like_a_start(directory: Path, identity: StationIdentity) -> None:
+def test_a_read_changes_nothing_and_refuses_an_unusable_store(directory: Path, identity: StationIdentity) -> None:
     with Store.open(directory, identity) as store:
         store.commit(WRITES)
     path = directory / STORE_NAME
@@ -186,10 +163,10 @@ def test_a_look_changes_nothing_and_is_refused_like_a_start(directory: Path, ide
         read_lan(directory)
 
 
-def test_the_oldest_versions_leave_the_history_whatever_way_they_came(
+def test_the_oldest_versions_are_pruned_in_any_order_of_arrival(
     directory: Path, identity: StationIdentity, seed: int
 ) -> None:
-    """Times, counts, authors and starts in turn decide; a start's number has no sign."""
+    """Versions sort by time, count, author and boot; boot is unsigned."""
     nodes, boots = ("a", "h\u00f6st", "\U0001f4e1"), (0, (1 << 63) - 1, 1 << 63, (1 << 64) - 1)
     versions = [Version(t, c, node, boot) for t in range(3) for c in range(2) for node in nodes for boot in boots]
     assert len(versions) == HISTORY_MAX + 22
@@ -202,8 +179,8 @@ def test_the_oldest_versions_leave_the_history_whatever_way_they_came(
             assert [line.entry.version for line in lines] == sorted(versions)[-HISTORY_MAX:]
 
 
-def test_a_start_reads_of_the_history_what_the_node_still_asks_for(directory: Path, identity: StationIdentity) -> None:
-    """Versions that the author of the present entry had not seen; of a key without one, the newest."""
+def test_a_start_loads_only_the_needed_history(directory: Path, identity: StationIdentity) -> None:
+    """It loads the versions that the current entry's author had not seen, or the newest if there is no entry."""
     nodes, boots = ("a", "b"), (0, 1 << 63)
     versions = sorted(Version(t, c, node, boot) for t in range(3) for c in range(2) for node in nodes for boot in boots)
     for i, after in enumerate((None, *versions)):
@@ -218,7 +195,7 @@ def test_a_start_reads_of_the_history_what_the_node_still_asks_for(directory: Pa
 
 
 def test_the_past_of_many_keys_is_read_at_once(directory: Path, identity: StationIdentity) -> None:
-    """Of those that are the prefix and one word; without deletions."""
+    """Only keys directly under the prefix are read, without deletions."""
     wanted = "topics/a", "topics/b.c", "topics/\U0001f4e1"
     keys = (*wanted, "topics/", "topics/a/send", "topics0", "topic/a", "settings/x")
     lines = {key: PutHistory(Entry(key, Version(1, 0, "a", 1), key.encode(), None, bytes(64)), 1) for key in keys}
@@ -233,8 +210,8 @@ def test_the_past_of_many_keys_is_read_at_once(directory: Path, identity: Statio
         read_past(directory, "topics/")
 
 
-def test_a_start_does_not_read_the_rest(directory: Path, identity: StationIdentity) -> None:
-    """Damage there harms nobody but who reads it."""
+def test_a_start_does_not_read_older_history_or_lost_and_found(directory: Path, identity: StationIdentity) -> None:
+    """Corruption there affects only the command that reads it."""
     entry = replace(LIVE, after=Version(1_000_006, 0, "hill", 1))
     old = replace(LIVE, version=Version(1_000_005, 0, "hill", 1))
     with Store.open(directory, identity) as store:

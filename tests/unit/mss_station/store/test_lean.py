@@ -1,4 +1,4 @@
-"""Rows whose item is elsewhere, in the store: they come back as such, give no item to anybody, and are filled once."""
+"""Header-only log entries in the store: they load without a payload, and can be completed once."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def without_items(state: DurableState) -> dict[tuple[int, int], Row]:
     return {ident: replace(row, item=None) for ident, row in state.rows.items()}
 
 
-def test_a_lean_row_comes_back_lean_and_has_no_item_to_give(store: Store, lean: Row, make_row: MakeRow) -> None:
+def test_a_header_only_entry_loads_without_a_payload(store: Store, lean: Row, make_row: MakeRow) -> None:
     writes = (PutRow(lean), PutRow(make_row(2)), PlaceRow(1, 1, 1, 9))
     store.commit(writes)
     assert without_items(store.load()) == without_items(model(*writes))
@@ -51,7 +51,7 @@ def test_a_lean_row_comes_back_lean_and_has_no_item_to_give(store: Store, lean: 
 
 
 @pytest.mark.parametrize("ticks", [1, 2])
-def test_a_body_makes_it_whole(store: Store, lean: Row, ticks: int) -> None:
+def test_a_body_completes_the_entry(store: Store, lean: Row, ticks: int) -> None:
     writes: tuple[Write, ...] = (PutRow(lean), PutBody(lean, b"body"))
     for part in (writes,) if ticks == 1 else ((writes[0],), (writes[1],)):
         store.commit(part)
@@ -91,7 +91,7 @@ def test_random_rows_and_bodies_are_as_in_the_model(
             assert store.load_item(*ident) == (None if row.lean else bodies[ident])
 
 
-def test_a_body_that_does_not_fit_or_comes_twice_is_a_fault_of_ours(store: Store, lean: Row) -> None:
+def test_a_mismatched_or_repeated_body_is_a_bug(store: Store, lean: Row) -> None:
     store.commit((PutRow(lean),))
     with pytest.raises(InvariantError):
         store.commit((PutBody(lean, b"longer"),))
@@ -101,12 +101,12 @@ def test_a_body_that_does_not_fit_or_comes_twice_is_a_fault_of_ours(store: Store
     assert store.load_item(1, 1) == b"body"
 
 
-def test_only_a_lean_row_is_put_without_its_item(store: Store, make_row: MakeRow) -> None:
+def test_only_a_header_only_entry_may_lack_its_payload(store: Store, make_row: MakeRow) -> None:
     with pytest.raises(InvariantError):
         store.commit((PutRow(replace(make_row(1), item=None)),))
 
 
-def test_no_empty_item_is_copied_from_it_to_the_spools(store: Store, lean: Row) -> None:
+def test_its_empty_payload_is_not_copied_to_a_spool(store: Store, lean: Row) -> None:
     store.commit((PutRow(lean),))
     with pytest.raises(InvariantError):
         store.commit((PutItems((SpoolItem(1, 1, None, 4),)),))
@@ -115,13 +115,13 @@ def test_no_empty_item_is_copied_from_it_to_the_spools(store: Store, lean: Row) 
     assert store.load().rows[1, 1].lean
 
 
-def test_it_is_dropped_like_any_other(store: Store, lean: Row, make_row: MakeRow) -> None:
+def test_it_is_collected_like_any_other_entry(store: Store, lean: Row, make_row: MakeRow) -> None:
     store.commit((PutRow(lean), PutRow(make_row(2)), PlaceRow(1, 1, 1, 9), PlaceRow(1, 2, 2, 9)))
     store.commit((DropRows(1, 1),))
     assert list(store.load().rows) == [(1, 2)]
 
 
-def test_a_row_that_has_an_item_and_says_that_it_is_elsewhere_is_damaged(
+def test_a_header_only_entry_with_a_payload_is_corrupt(
     directory: Path, identity: StationIdentity, make_row: MakeRow
 ) -> None:
     with Store.open(directory, identity) as store:
@@ -133,7 +133,7 @@ def test_a_row_that_has_an_item_and_says_that_it_is_elsewhere_is_damaged(
         store.load()
 
 
-def test_a_body_that_came_counts_in_the_budget_of_items(lean: Row, make_row: MakeRow) -> None:
+def test_a_received_body_counts_towards_the_payload_budget(lean: Row, make_row: MakeRow) -> None:
     budget = ItemBudget(2 * ROW_BYTES + 7)
     budget.committed([PutRow(lean)])
     assert budget.bytes_held == 0

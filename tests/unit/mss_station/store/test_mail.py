@@ -1,4 +1,4 @@
-"""Station mail in the store: the same as `MailImage` after the same writes; what has changed is not given out."""
+"""Station mail in the store equals a `MailImage` after the same writes, and corruption is detected."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ BIG = (1 << 63) - 1
 
 
 def form(image: MailImage) -> dict[str, Any]:
-    """Without what says nothing."""
+    """Return the image's fields without empty entries."""
     outgoing = {peer: mails for peer, mails in image.outgoing.items() if mails}
     return {name: getattr(image, name) for name in image.__slots__} | {"outgoing": outgoing}
 
 
 class Workload:
-    """Random writes as a core could ask for them, and in orders in which it never would; `image` is what they make."""
+    """Random valid writes, also in orders that a core would never produce. `image` is their result."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -110,7 +110,7 @@ def test_same_as_the_image_after_random_writes(
     assert known_seed is None or seen == set(MailImage.__slots__)
 
 
-def test_a_tick_may_take_send_and_drop_one_mail(directory: Path, identity: StationIdentity) -> None:
+def test_one_tick_may_accept_send_and_drop_a_message(directory: Path, identity: StationIdentity) -> None:
     mail, item = Mail(OWN, 2, ((1, 1),), (), b"x"), InboxItem(1, 2, 7, b"y")
     with Store.open(directory, identity) as store:
         store.commit([PutOutgoing(mail), DropOutgoing(2, (1,)), PutInbox(item), DropInbox(1)])
@@ -121,7 +121,7 @@ def test_a_tick_may_take_send_and_drop_one_mail(directory: Path, identity: Stati
         assert store.load_mail(OWN).acknowledged == {2: 1}
 
 
-def test_losses_are_kept_until_they_were_told(directory: Path, identity: StationIdentity) -> None:
+def test_losses_are_kept_until_they_are_reported(directory: Path, identity: StationIdentity) -> None:
     with Store.open(directory, identity) as store:
         store.commit([PutMailLost(2, (1, BIG)), PutMailLost(3, (7,)), PutRetired(2)])
         assert store.load_mail_lost() == {2: (1, BIG), 3: (7,)}
@@ -130,7 +130,7 @@ def test_losses_are_kept_until_they_were_told(directory: Path, identity: Station
         assert store.load_mail_lost() == {3: (7,)}
 
 
-def test_a_newcomers_snapshot_leaves_mail_as_it_is(directory: Path, identity: StationIdentity) -> None:
+def test_a_snapshot_leaves_mail_unchanged(directory: Path, identity: StationIdentity) -> None:
     with Store.open(directory, identity) as store:
         store.commit([PutCount(OWN, 3), PutOutgoing(Mail(OWN, 2, ((1, 3),), (), b"x"))])
         before = store.load_mail(OWN)
@@ -150,7 +150,7 @@ def damaged(directory: Path, identity: StationIdentity) -> str:
 
 @pytest.mark.parametrize("part", [HEADER, CONTENT[:10]])
 @pytest.mark.parametrize("where", ["out", "held", "inbox"])
-def test_a_flipped_bit_of_a_mail_is_never_given_out(
+def test_a_flipped_bit_of_a_message_is_detected(
     directory: Path, identity: StationIdentity, where: str, part: bytes
 ) -> None:
     count = int.from_bytes(HEADER, "little")

@@ -1,9 +1,8 @@
-"""The store holds what `DurableState` holds after the same writes."""
+"""The store equals a `DurableState` after the same writes."""
 
 from __future__ import annotations
 
 import dataclasses
-import runpy
 from pathlib import Path
 from typing import Any
 
@@ -24,13 +23,11 @@ from roamcast.middleware.model.writes import (
     Write,
 )
 from roamcast.mss_station.store import StationIdentity, Store, read_found, read_history, read_lan
-
-WORKLOAD = runpy.run_path(str(Path(__file__).with_name("workload.py")))
-LAN_KEYS: tuple[str, ...] = WORKLOAD["LAN_KEYS"]
+from tests.unit.mss_station.store.workload import LAN_KEYS, Joining, Workload
 
 
 def stored_form(image: DurableState) -> dict[str, Any]:
-    """The image as `load` gives it: items stay in the store, empty spools have no entry."""
+    """Return the image as `load` does: without payloads, and without empty spools."""
     form = {field.name: getattr(image, field.name) for field in dataclasses.fields(DurableState)}
     form["rows"] = {i: dataclasses.replace(row, item=None if row.size else b"") for i, row in image.rows.items()}
     form["items"] = {i: dataclasses.replace(it, item=None if it.size else b"") for i, it in image.items.items()}
@@ -42,7 +39,7 @@ def stored_form(image: DurableState) -> dict[str, Any]:
 
 
 def check(store: Store, directory: Path, workload: Any) -> set[str]:
-    """Compare all; returns the names of what was not empty."""
+    """Compare the store with the model, and return the names of the fields that are not empty."""
     loaded, expected = stored_form(store.load()), stored_form(workload.image)
     for name, value in expected.items():
         assert loaded[name] == value, name
@@ -68,7 +65,7 @@ def test_same_as_the_image_after_random_writes(
     directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
 ) -> None:
     seed = known_seed or seed
-    workload = WORKLOAD["Workload"](seed)
+    workload = Workload(seed)
     seen: set[str] = set()
     store = Store.open(directory, identity, durability="process")
     for step in range(150):
@@ -82,17 +79,17 @@ def test_same_as_the_image_after_random_writes(
     store.close()
     lan = {f"lan.{field.name}" for field in dataclasses.fields(LanImage)}
     if known_seed is None:
-        return  # it has not been seen that these writes come across everything
+        return  # only the pinned seeds are known to reach every field
     assert seen == {field.name for field in dataclasses.fields(DurableState)} | lan
     assert any(len(lines) == HISTORY_MAX for lines in workload.image.lan.history.values())
 
 
 @pytest.mark.parametrize("known_seed", [1, 2, 3, None])
-def test_same_as_the_image_of_a_newcomer(
+def test_same_as_the_image_of_a_joining_station(
     directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
 ) -> None:
     seed = known_seed or seed
-    workload = WORKLOAD["Joining"](seed)
+    workload = Joining(seed)
     seen: set[str] = set()
     store = Store.open(directory, identity, durability="process")
     for step in range(150):
@@ -131,7 +128,7 @@ def test_a_tick_may_accept_spool_and_drop_one_row(directory: Path, identity: Sta
         ),
     ],
 )
-def test_writes_against_the_store_are_a_bug_and_change_nothing(
+def test_writes_that_contradict_the_store_are_a_bug_and_change_nothing(
     directory: Path, identity: StationIdentity, make_row: Any, second: Write
 ) -> None:
     with Store.open(directory, identity) as store:
@@ -142,7 +139,7 @@ def test_writes_against_the_store_are_a_bug_and_change_nothing(
         assert store.load() == before
 
 
-def test_a_position_is_given_once(directory: Path, identity: StationIdentity, make_row: Any) -> None:
+def test_a_position_is_assigned_once(directory: Path, identity: StationIdentity, make_row: Any) -> None:
     with Store.open(directory, identity) as store:
         store.commit([PutRow(make_row(1), 1)])
         with pytest.raises(InvariantError):
@@ -152,7 +149,7 @@ def test_a_position_is_given_once(directory: Path, identity: StationIdentity, ma
         assert store.load().last_position == 1
 
 
-def test_a_row_without_its_item_or_beyond_the_key_is_a_bug(
+def test_an_entry_without_a_payload_or_with_an_oversize_id_is_a_bug(
     directory: Path, identity: StationIdentity, make_row: Any
 ) -> None:
     with Store.open(directory, identity) as store:
@@ -162,7 +159,7 @@ def test_a_row_without_its_item_or_beyond_the_key_is_a_bug(
         assert store.load() == DurableState()
 
 
-def test_many_rows_go_at_once_for_a_reader_and_little_by_little_from_the_file(
+def test_collected_entries_vanish_at_once_and_are_deleted_gradually(
     directory: Path, identity: StationIdentity, make_row: Any
 ) -> None:
     def count(store: Store) -> int:

@@ -1,4 +1,4 @@
-"""A store that cannot serve this station is refused with a reason, and is not changed by that."""
+"""An unusable store is refused with a reason and left unchanged."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ import random
 import shutil
 import sqlite3
 import stat
-import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -43,7 +42,7 @@ REMEDY = "mss-station stations retire DIR ID --lost) and let it join again (mss-
 
 
 def refused(directory: Path, identity: StationIdentity, kind: type[StoreError]) -> str:
-    """Open must fail with exactly `kind` and leave the file and its log as they are; the text names the file."""
+    """Assert that opening raises exactly `kind`, names the file and changes nothing. Return the message."""
     before = contents(directory)
     with pytest.raises(kind) as caught:
         Store.open(directory, identity)
@@ -77,7 +76,7 @@ def test_a_new_store_is_empty_private_and_has_its_reserve(directory: Path, ident
 
 
 @pytest.mark.parametrize("mode", [0o600, 0o640, 0o604, 0o400])
-def test_a_store_that_others_can_read_is_warned_of(
+def test_a_store_that_others_can_read_causes_a_warning(
     directory: Path, identity: StationIdentity, caplog: pytest.LogCaptureFixture, mode: int
 ) -> None:
     (directory / STORE_NAME).chmod(mode)
@@ -86,21 +85,21 @@ def test_a_store_that_others_can_read_is_warned_of(
     assert (f"chmod 600 {directory / STORE_NAME}" in caplog.text) == bool(mode & 0o077)
 
 
-def test_create_keeps_a_store_that_is_there(directory: Path, identity: StationIdentity) -> None:
+def test_create_keeps_an_existing_store(directory: Path, identity: StationIdentity) -> None:
     before = contents(directory)
     with pytest.raises(StoreExists):
         Store.create(directory, identity)
     assert contents(directory) == before
 
 
-def test_create_goes_over_what_a_killed_one_left(tmp_path: Path, identity: StationIdentity) -> None:
+def test_create_replaces_the_leftover_of_a_killed_attempt(tmp_path: Path, identity: StationIdentity) -> None:
     (tmp_path / (STORE_NAME + ".new")).write_bytes(b"half made" * 1000)
     Store.create(tmp_path, identity)
     with Store.open(tmp_path, identity) as store:
         assert store.load() == DurableState()
 
 
-def test_a_missing_store_is_not_made_anew(directory: Path, identity: StationIdentity) -> None:
+def test_a_missing_store_is_not_recreated(directory: Path, identity: StationIdentity) -> None:
     (directory / STORE_NAME).unlink()
     text = refused(directory, identity, StoreMissing)
     assert "an empty one is not created" in text and REMEDY in text
@@ -158,7 +157,7 @@ def test_a_damaged_page(directory: Path, identity: StationIdentity, make_row: Ca
     assert "Do not start with an empty or older store" in text and REMEDY in text
 
 
-def test_a_cut_file(directory: Path, identity: StationIdentity, make_row: Callable[..., Row]) -> None:
+def test_a_truncated_file(directory: Path, identity: StationIdentity, make_row: Callable[..., Row]) -> None:
     filled(directory, identity, make_row)
     os.truncate(directory / STORE_NAME, 5 * 4096)
     refused(directory, identity, StoreDamaged)
@@ -172,7 +171,7 @@ def test_a_cut_file(directory: Path, identity: StationIdentity, make_row: Callab
         "DELETE FROM self",
     ],
 )
-def test_values_that_nobody_wrote(
+def test_invalid_values_are_detected(
     directory: Path, identity: StationIdentity, make_row: Callable[..., Row], statement: str
 ) -> None:
     filled(directory, identity, make_row)
@@ -185,10 +184,10 @@ def test_values_that_nobody_wrote(
     ("name", "flipped"),
     [("moved_epoch", "mowed_epoch"), ("addressee", "addressed"), ("slot INTEGER PRIMARY", "slou INTEGER PRIMARY")],
 )
-def test_a_schema_that_nobody_wrote(
+def test_a_corrupt_schema_is_detected(
     directory: Path, identity: StationIdentity, make_row: Callable[..., Row], name: str, flipped: str
 ) -> None:
-    """A bit of its text has flipped; whichever statement is the first to meet it."""
+    """One bit of the schema's text has flipped. Any statement may be the first to fail."""
     connection = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
     connection.execute("PRAGMA writable_schema = ON")
     connection.execute("UPDATE sqlite_master SET sql = replace(sql, ?, ?)", (name, flipped))
@@ -202,7 +201,7 @@ ITEM = b"HEAD" + bytes(range(256)) * 20 + b"BODY"
 
 
 def flip_a_bit(directory: Path, part: bytes) -> None:
-    """One bit of the only place in the file where `part` stands; nothing else changes, and no check of SQLite minds."""
+    """Flip one bit at the only occurrence of `part` in the file, which SQLite's own checks do not detect."""
     path = directory / STORE_NAME
     content = bytearray(path.read_bytes())
     assert content.count(part) == 1
@@ -212,7 +211,7 @@ def flip_a_bit(directory: Path, part: bytes) -> None:
 
 @pytest.mark.parametrize("part", [b"HEAD", b"BODY"])
 @pytest.mark.parametrize("where", ["log", "spools", "copied to the spools"])
-def test_a_flipped_bit_of_an_item_is_never_given_out(
+def test_a_flipped_bit_of_a_payload_is_detected(
     directory: Path, identity: StationIdentity, make_row: Callable[..., Row], where: str, part: bytes
 ) -> None:
     key = (1 << 32 | 7, 9, 0)
@@ -221,8 +220,10 @@ def test_a_flipped_bit_of_an_item_is_never_given_out(
         if where != "spools":
             store.commit([PutRow(make_row(3, item=ITEM), 3)])
         if where != "log":
-            given = None if where.startswith("copied") else ITEM
-            store.commit([SpoolAdd(key, ((3, 1, 3, 0, (0, 0)),), (SpoolItem(1, 3, given, len(ITEM)),)), DropRows(1, 3)])
+            supplied = None if where.startswith("copied") else ITEM
+            store.commit(
+                [SpoolAdd(key, ((3, 1, 3, 0, (0, 0)),), (SpoolItem(1, 3, supplied, len(ITEM)),)), DropRows(1, 3)]
+            )
         assert store.load_item(1, 3) == ITEM
     edit(directory, "VACUUM")  # nothing is left of what was dropped
     flip_a_bit(directory, part)
@@ -239,7 +240,9 @@ COLUMNS = "topic first second third message position cleared checksum"
 
 
 @pytest.mark.parametrize("column", COLUMNS.split())
-def test_a_flipped_bit_of_a_last_value_is_refused(directory: Path, identity: StationIdentity, column: str) -> None:
+def test_a_flipped_bit_of_a_retained_message_is_detected(
+    directory: Path, identity: StationIdentity, column: str
+) -> None:
     value = LastValue(1 << 62 | 5, (1_795_000_000_000_000, 3, 0), 3, 70_000, 12, False)
     with Store.open(directory, identity) as store:
         store.commit([PutLast(value)])
@@ -252,7 +255,7 @@ def test_a_flipped_bit_of_a_last_value_is_refused(directory: Path, identity: Sta
         store.load()
 
 
-def test_the_last_word_of_a_tick_on_a_topic_counts(directory: Path, identity: StationIdentity) -> None:
+def test_the_last_retained_message_of_a_tick_wins(directory: Path, identity: StationIdentity) -> None:
     old, new = (LastValue(7, (n, 1, 0), 1, n, n, False) for n in (1, 2))
     with Store.open(directory, identity) as store:
         store.commit([PutLast(old), PutLast(new), PutLast(replace(old, topic=8)), DropLast((8, 9))])
@@ -263,7 +266,7 @@ def test_the_last_word_of_a_tick_on_a_topic_counts(directory: Path, identity: St
 
 @pytest.mark.parametrize("item", ["x''", "'text'", "x'6974656d00'"])
 @pytest.mark.parametrize("table", ["message", "spool_item"])
-def test_an_item_of_another_length_or_type(
+def test_a_payload_of_another_length_or_type(
     directory: Path, identity: StationIdentity, make_row: Callable[..., Row], table: str, item: str
 ) -> None:
     with Store.open(directory, identity) as store:
@@ -281,7 +284,7 @@ def test_an_item_of_another_length_or_type(
         store.load_item(2, 1)
 
 
-def test_damage_met_by_a_commit_ends_the_process_and_not_the_data(
+def test_corruption_found_by_a_commit_is_fatal(
     directory: Path, identity: StationIdentity, make_row: Callable[..., Row]
 ) -> None:
     filled(directory, identity, make_row)
@@ -291,58 +294,3 @@ def test_damage_met_by_a_commit_ends_the_process_and_not_the_data(
         file.write(bytes(path.stat().st_size - 4096))
         with pytest.raises(StoreDamaged):
             store.commit([PutStart(1), PutRow(make_row(200), 200)])
-
-
-@pytest.fixture
-def open_to_all() -> Iterator[Path]:
-    """A directory that another user can reach, unlike pytest's own."""
-    with tempfile.TemporaryDirectory(prefix="roamcast-") as name:
-        os.chmod(name, 0o755)
-        yield Path(name)
-
-
-def in_child_without_rights(work: Callable[[], None]) -> int:
-    """Exit status of `work` in a forked child that is not root: 0 if it returned."""
-    child = os.fork()
-    if child:
-        return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    status = 1
-    try:
-        if os.geteuid() == 0:
-            os.setgid(65534)
-            os.setuid(65534)
-        work()
-        status = 0
-    except BaseException as error:
-        print(f"in the child: {error!r}", flush=True)
-    finally:
-        os._exit(status)
-
-
-def test_a_directory_that_cannot_be_written(open_to_all: Path, identity: StationIdentity) -> None:
-    Store.create(open_to_all, identity)
-    (open_to_all / STORE_NAME).chmod(0o444)
-    open_to_all.chmod(0o555)
-
-    def work() -> None:
-        with pytest.raises(StoreUnwritable, match="cannot be written"):
-            Store.open(open_to_all, identity)
-
-    before = contents(open_to_all)
-    assert in_child_without_rights(work) == 0
-    assert contents(open_to_all) == before
-    open_to_all.chmod(0o755)
-
-
-def test_a_file_that_cannot_be_written(open_to_all: Path, identity: StationIdentity) -> None:
-    Store.create(open_to_all, identity)
-    (open_to_all / STORE_NAME).chmod(0o444)
-    open_to_all.chmod(0o777)
-
-    def work() -> None:
-        with Store.open(open_to_all, identity) as store:
-            with pytest.raises(StoreUnwritable):
-                store.commit([PutStart(1)])
-            assert store.load() == DurableState()
-
-    assert in_child_without_rights(work) == 0

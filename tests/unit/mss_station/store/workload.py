@@ -1,4 +1,4 @@
-"""Random writes that a core could ask for, and what they make."""
+"""Generators of random valid writes, with the state that they produce."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ LAN_KEYS = ("hosts/anna", "settings/x", "topics/\u96ea", "nul\x00nul", "nul\x00"
 
 
 def any_value(rng: random.Random, hint: Any) -> Any:
-    """A value of a field's type, so that a field added later is tested too."""
+    """Return a random value of a field's type, so that new fields are covered automatically."""
     if hint is bool:
         return rng.random() < 0.5
     if hint is int:
@@ -74,14 +74,14 @@ def any_value(rng: random.Random, hint: Any) -> Any:
 
 
 def any_instance(rng: random.Random, kind: type, /, **given: Any) -> Any:
-    """An instance of a dataclass with `given` fields, the others at random."""
+    """Return an instance of a dataclass with the `given` fields, and random values in the others."""
     hints = typing.get_type_hints(kind)
     values = {f.name: any_value(rng, hints[f.name]) for f in dataclasses.fields(kind) if f.name not in given}
     return kind(**values, **given)
 
 
 class Workload:
-    """Random writes that a core could ask for; `image` is what they make."""
+    """Random writes that a core could produce. `image` is their result."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -205,12 +205,12 @@ class Workload:
         return SpoolAdd(key, tuple(entries), tuple(items))
 
     def item(self, slot: int, n: int) -> SpoolItem:
-        """Of a row that is there: the bytes are given, or copied from it."""
+        """Return a spool item for a stored entry, whose payload is either supplied or copied from the entry."""
         item = self.bytes_of[slot, n]
         return SpoolItem(slot, n, item if self.rng.random() < 0.5 else None, len(item))
 
     def put_items(self) -> Write | None:
-        """Rows that are the last values of their topics go soon, or at once."""
+        """Retain a message whose log entry is collected soon or at once."""
         lacking = sorted(self.image.rows.keys() - self.image.items.keys())
         chosen = self.rng.sample(lacking, min(len(lacking), self.rng.randint(1, 3)))
         return PutItems(tuple(self.item(*one) for one in chosen)) if chosen else None
@@ -333,7 +333,7 @@ class Workload:
 
 
 class Joining(Workload):
-    """Writes of a newcomer that takes a snapshot, again and again."""
+    """Writes of a joining station that restarts its snapshot repeatedly."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -350,7 +350,7 @@ class Joining(Workload):
         )
 
     def put_streams(self) -> Write:
-        """Counters that fit: no row lies at or below its floor, none above what is stored."""
+        """Write consistent counters: every entry is above its floor and at most at the stored number."""
         rng, streams = self.rng, []
         for slot in self.some((1, 2, 3)):
             known = self.image.streams.get(slot, Stream())
@@ -360,7 +360,7 @@ class Joining(Workload):
         return PutStreams(tuple(streams), self.next_position(), rng.randrange(1 << 50))
 
     def put_kept(self) -> Write:
-        """The item of a last value whose row the sponsor has not any more."""
+        """Supply the payload of a retained message whose entry the sponsor has collected."""
         slot, n, item = self.rng.randrange(SLOTS), (1 << 39) + self.rng.randrange(99), self.rng.randbytes(20)
         self.bytes_of[slot, n] = item
         return PutItems((SpoolItem(slot, n, item, len(item)),))

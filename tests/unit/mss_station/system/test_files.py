@@ -1,8 +1,9 @@
-"""The files of a station's directory: written whole, read strictly, secrets for the owner alone."""
+"""The identity files of a station are written atomically, read strictly, and keep secrets private."""
 
 from __future__ import annotations
 
 import stat
+import tomllib
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from roamcast.transport.identity.credential import Credential, StationAddress, r
 pytest.importorskip("cryptography", reason="stations need the extra [station]")
 
 from roamcast.mss_station.system.files import (
+    STATION_TOML_KEYS,
     LogUpload,
     StationConfig,
     create_station,
@@ -22,6 +24,7 @@ from roamcast.mss_station.system.files import (
     read_signing_key,
     read_station,
     write_credential,
+    write_credential_without_secret,
     write_new,
 )
 
@@ -41,20 +44,20 @@ def edit(path: Path, old: str, new: str) -> None:
 def test_a_new_station_can_be_read(tmp_path: Path) -> None:
     config = create(tmp_path / "a" / "hill")
     assert read_station(tmp_path / "a" / "hill") == config
-    card = config.info
-    assert (card.id, card.slot, card.group, card.hosts, card.stations) == ("hill", 3, "fleet", HOSTS, STATIONS)
-    assert card.key == config.keys.public
-    assert read_signing_key(tmp_path / "a" / "hill").public_key().public_bytes_raw().hex() == card.signing_key
+    info = config.info
+    assert (info.id, info.slot, info.group, info.hosts, info.stations) == ("hill", 3, "fleet", HOSTS, STATIONS)
+    assert info.key == config.keys.public
+    assert read_signing_key(tmp_path / "a" / "hill").public_key().public_bytes_raw().hex() == info.signing_key
     assert (config.bind_hosts, config.bind_stations) == (HOSTS, STATIONS)
     assert (config.durability, config.spacing_us, config.routes) == (None, None, {})
 
 
-def test_every_directory_is_a_generation_of_its_own(tmp_path: Path) -> None:
+def test_every_directory_has_its_own_generation(tmp_path: Path) -> None:
     one, other = create(tmp_path / "one").info, create(tmp_path / "other").info
     assert one.generation != other.generation and one.key != other.key and one.signing_key != other.signing_key
 
 
-def test_secrets_are_in_files_for_the_owner_alone_and_nowhere_else(tmp_path: Path) -> None:
+def test_secrets_are_only_in_private_key_files(tmp_path: Path) -> None:
     config = create(tmp_path)
     signing = read_signing_key(tmp_path).private_bytes_raw().hex()
     for path in sorted(tmp_path.rglob("*")):
@@ -74,7 +77,7 @@ def test_a_secret_that_others_can_read_stops_the_station(tmp_path: Path, file: s
 
 
 @pytest.mark.parametrize(
-    ("endpoint", "said"),
+    ("endpoint", "message"),
     [
         *((f"tcp://{host}:7001", "bind-hosts and bind-stations") for host in ("*", "0.0.0.0", "0", "0x0.0", "[::]")),
         *((f"tcp://{host}:7001", "bind-hosts and bind-stations") for host in ("::0", "[0:0::0]", "[::ffff:0.0.0.0]")),
@@ -82,31 +85,31 @@ def test_a_secret_that_others_can_read_stops_the_station(tmp_path: Path, file: s
         ("tcp://10.0.0.3:*", "PORT from 1 to 65535"),
     ],
 )
-def test_an_endpoint_that_nobody_can_reach_is_refused(tmp_path: Path, endpoint: str, said: str) -> None:
+def test_an_unreachable_endpoint_is_refused(tmp_path: Path, endpoint: str, message: str) -> None:
     for hosts, stations in ((endpoint, STATIONS), (HOSTS, endpoint)):
-        with pytest.raises(KeyFileError, match=said):
+        with pytest.raises(KeyFileError, match=message):
             create_station(tmp_path, id="hill", slot=3, group="fleet", hosts=hosts, stations=stations)
     assert list(tmp_path.iterdir()) == []
     create(tmp_path)
     edit(tmp_path / "station.toml", HOSTS, endpoint)
-    with pytest.raises(KeyFileError, match=f"station.toml: hosts must be .*{said}"):
+    with pytest.raises(KeyFileError, match=f"station.toml: hosts must be .*{message}"):
         read_station(tmp_path)
 
 
-def test_what_only_looks_like_a_wildcard_is_taken(tmp_path: Path) -> None:
+def test_an_address_that_resembles_a_wildcard_is_accepted(tmp_path: Path) -> None:
     for i, host in enumerate(("10.0.0.0", "0.0.0.1", "[::1]", "0.example", "zero")):
         ends = {"hosts": f"tcp://{host}:1", "stations": f"tcp://{host}:2"}
         assert create_station(tmp_path / str(i), id="hill", slot=3, group="fleet", **ends).info.hosts == ends["hosts"]
 
 
-def test_a_station_is_not_made_twice_in_one_place(tmp_path: Path) -> None:
+def test_a_station_is_not_created_twice(tmp_path: Path) -> None:
     config = create(tmp_path)
     with pytest.raises(KeyFileError, match="already contains a station"):
         create(tmp_path)
     assert read_station(tmp_path) == config
 
 
-def test_a_station_that_was_half_made_can_be_made_again(tmp_path: Path) -> None:
+def test_an_interrupted_creation_can_be_repeated(tmp_path: Path) -> None:
     create(tmp_path)
     (tmp_path / "station.toml").unlink()  # it is written last
     assert create(tmp_path) == read_station(tmp_path)
@@ -115,21 +118,32 @@ def test_a_station_that_was_half_made_can_be_made_again(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "wrong",
     [
-        {"id": "a/b"}, {"id": ""}, {"id": ".."}, {"id": "x" * 65}, {"group": "a b"}, {"slot": 0}, {"slot": 1024},
-        {"hosts": "10.0.0.3:7001"}, {"hosts": "tcp://10.0.0.3"}, {"stations": "tcp://a b:1"}, {"stations": "tcp://a/b:1"},
-        {"hosts": "tcp://10.0.0.3:0"}, {"hosts": "tcp://10.0.0.3:65536"}, {"stations": "tcp://10.0.0.3:70000"},
+        {"id": "a/b"},
+        {"id": ""},
+        {"id": ".."},
+        {"id": "x" * 65},
+        {"group": "a b"},
+        {"slot": 0},
+        {"slot": 1024},
+        {"hosts": "10.0.0.3:7001"},
+        {"hosts": "tcp://10.0.0.3"},
+        {"stations": "tcp://a b:1"},
+        {"stations": "tcp://a/b:1"},
+        {"hosts": "tcp://10.0.0.3:0"},
+        {"hosts": "tcp://10.0.0.3:65536"},
+        {"stations": "tcp://10.0.0.3:70000"},
         {"hosts": STATIONS},
     ],
     ids=str,
-)  # fmt: skip
-def test_what_is_no_name_slot_or_endpoint_makes_no_station(tmp_path: Path, wrong: dict[str, str]) -> None:
+)
+def test_an_invalid_name_slot_or_endpoint_creates_nothing(tmp_path: Path, wrong: dict[str, str]) -> None:
     values = {"id": "hill", "slot": 3, "group": "fleet", "hosts": HOSTS, "stations": STATIONS} | wrong
     with pytest.raises(KeyFileError, match=r"a name of at most 64|tcp://ADDRESS:PORT|from 1 to|a port of its own"):
         create_station(tmp_path / "new", **values)  # type: ignore[arg-type]
     assert not (tmp_path / "new").exists()
 
 
-def test_what_the_operator_may_add_to_station_toml(tmp_path: Path) -> None:
+def test_optional_keys_of_station_toml(tmp_path: Path) -> None:
     config = create(tmp_path)
     with (tmp_path / "station.toml").open("a") as file:
         file.write('bind-hosts = "tcp://0.0.0.0:1"\nbind-stations = "tcp://*:2"\npublish-port = 7003\n')
@@ -140,6 +154,9 @@ def test_what_the_operator_may_add_to_station_toml(tmp_path: Path) -> None:
     assert read_station(tmp_path) == StationConfig(
         config.info, config.keys, "tcp://0.0.0.0:1", "tcp://*:2", "process", 0, routes, upload, 7_003
     )
+    values = tomllib.loads((tmp_path / "station.toml").read_text())
+    used = {*values, *(f"log.{key}" for key in values["log"])} - {"log"}
+    assert used == {key.name for key in STATION_TOML_KEYS}, "the documented keys are those that the parser reads"
 
 
 @pytest.mark.parametrize(
@@ -169,7 +186,7 @@ def test_a_wrong_station_toml_is_refused(tmp_path: Path, old: str, new: str, tex
         read_station(tmp_path)
 
 
-def test_a_credential_is_written_for_its_owner_alone_and_not_over_another(tmp_path: Path) -> None:
+def test_a_credential_is_private_and_never_overwritten(tmp_path: Path) -> None:
     address = StationAddress("hill", 3, HOSTS, curve.generate().public)
     credential = Credential("fleet", "ann", curve.generate(), 3, (address, replace(address, id="dale", slot=4)))
     write_credential(tmp_path / "ann", credential)
@@ -177,10 +194,23 @@ def test_a_credential_is_written_for_its_owner_alone_and_not_over_another(tmp_pa
     with pytest.raises(KeyFileError, match="already exists"):
         write_credential(tmp_path / "ann", replace(credential, name="bob"))
     assert read_credential(tmp_path / "ann") == credential
-    assert [path.name for path in tmp_path.iterdir()] == ["ann"], "no draft is left"
+    assert [path.name for path in tmp_path.iterdir()] == ["ann"], "no temporary file is left"
 
 
-def test_a_place_that_cannot_be_written_is_told(tmp_path: Path) -> None:
+@pytest.mark.parametrize("place", ["first", "last"])
+def test_a_host_can_add_its_secret_at_either_end_of_a_credential(tmp_path: Path, place: str) -> None:
+    keys = curve.generate()
+    address = StationAddress("hill", 3, HOSTS, curve.generate().public)
+    stations = (address, replace(address, id="dale", slot=4))
+    path = tmp_path / "ann.toml"
+    write_credential_without_secret(path, "fleet", "ann", keys.public, 3, stations)
+    assert stat.S_IMODE(path.stat().st_mode) == 0o600
+    line = f'secret = "{keys.secret}"\n'
+    path.write_text(line + path.read_text() if place == "first" else path.read_text() + line)
+    assert read_credential(path) == Credential("fleet", "ann", keys, 3, stations)
+
+
+def test_an_unwritable_path_is_reported(tmp_path: Path) -> None:
     with pytest.raises(KeyFileError, match="cannot be written: No such file"):
         write_new(tmp_path / "none" / "file", "")
     (tmp_path / "file").write_text("")
@@ -189,7 +219,5 @@ def test_a_place_that_cannot_be_written_is_told(tmp_path: Path) -> None:
 
 
 def test_every_text_survives_the_toml_writer(tmp_path: Path) -> None:
-    import tomllib
-
     text = "".join(map(chr, range(1, 0x250))) + '"""\'\\\u2028\U0001f4e1'
     assert tomllib.loads(dump_toml({"a": text, "b": -1, "c": True})) == {"format": 1, "a": text, "b": -1, "c": True}

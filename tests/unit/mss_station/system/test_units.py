@@ -1,4 +1,4 @@
-"""Durations and sizes as people write them."""
+"""Parsing and formatting of durations and sizes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_a_duration_is_read(text: str, number: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "d", "1.5h", "-1s", "1 d h", "1D", "1MiB", "1" * 19 + "d", "١d", "0x10", "1_000"])
-def test_what_is_no_duration_is_none(text: str) -> None:
+def test_a_malformed_duration_gives_none(text: str) -> None:
     assert read_number(text, DURATIONS) is None
 
 
@@ -29,7 +29,7 @@ def test_sizes_are_powers_of_two() -> None:
 
 
 @pytest.mark.parametrize("units", [DURATIONS, SIZES], ids=["durations", "sizes"])
-def test_what_is_shown_can_be_read(units: dict[str, int], seed: int) -> None:
+def test_formatted_numbers_can_be_parsed(units: dict[str, int], seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(1_000):
         number = rng.choice([rng.randrange(100), rng.randrange(1 << 40)]) * rng.choice(list(units.values()))
@@ -38,5 +38,9 @@ def test_what_is_shown_can_be_read(units: dict[str, int], seed: int) -> None:
 
 def test_the_largest_whole_unit_is_shown() -> None:
     assert [format_number(number, DURATIONS) for number in (0, 1, 90 * SECOND, 60 * SECOND, DAY)] == [
-        "0us", "1us", "90s", "1min", "1d",
-    ]  # fmt: skip
+        "0us",
+        "1us",
+        "90s",
+        "1min",
+        "1d",
+    ]

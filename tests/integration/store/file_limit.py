@@ -1,4 +1,4 @@
-"""Meets the limit of the size of its files, then has it lifted; prints "fine" if all was as it must be."""
+"""A script that exceeds its file size limit and then lifts it. It prints "fine" if every check passes."""
 
 from __future__ import annotations
 

@@ -1,16 +1,12 @@
-"""Commits ticks for ever and says after each how far it is; kills itself at a given statement of a given tick.
+"""The writes of a repeatable tick that touches every table.
 
-Arguments: directory, tick, statement (0 0: never). A tick accepts three rows, places them, spools one, collects, makes
-the last value of a topic, and takes a change of the configuration, one of the group, and station mail.
+A tick accepts and delivers three log entries, spools one, collects old ones, sets a retained message, and changes the
+configuration, the membership and station mail.
 """
 
 from __future__ import annotations
 
-import os
-import signal
-import sys
 from dataclasses import replace
-from pathlib import Path
 
 from roamcast.middleware.model.config_records import (
     DropEntry,
@@ -50,7 +46,6 @@ from roamcast.middleware.model.writes import (
     PutItems,
     PutLast,
     PutLastSeq,
-    PutRecord,
     PutReservation,
     PutRow,
     PutView,
@@ -59,8 +54,7 @@ from roamcast.middleware.model.writes import (
     SpoolDrop,
     Write,
 )
-from roamcast.mss_station.store import PutMailLost, StationIdentity, Store, StoreWrite
-from roamcast.mss_station.system.datadir import DirectoryLock
+from roamcast.mss_station.store import PutMailLost, StoreWrite
 
 KEY = (1 << 32, 5, 0)
 RECORD = RecordImage(
@@ -92,7 +86,7 @@ RECORD = RecordImage(
 
 
 def make_tick(n: int) -> list[StoreWrite]:
-    """The writes of the tick that ends with row n."""
+    """Return the writes of the tick that ends with entry n."""
     rows = [
         Row(1, i, ((0, i),), i, Kind.BROADCAST, KEY[0], KEY[1], i, (1, 0), 0, bytes(3000), 3000)
         for i in range(n - 2, n + 1)
@@ -107,7 +101,7 @@ def make_tick(n: int) -> list[StoreWrite]:
 
 
 def make_mail(n: int) -> list[MailWrite]:
-    """What the tick that ends with row n changes of station mail: one is sent, one comes and waits, one is taken."""
+    """Return the tick's station mail writes: one message is sent, one is held back, and one is consumed."""
     return [
         PutCount(1, n),
         PutSRecord(1, 2, n),
@@ -124,7 +118,7 @@ def make_mail(n: int) -> list[MailWrite]:
 
 
 def make_last(n: int) -> list[Write]:
-    """What the tick that ends with row n changes of last values: one is new, one goes, an item is kept for one."""
+    """Return the tick's writes of retained messages: one is added with its payload, and one is removed."""
     return [
         PutLast(LastValue(n, (n, 1, 0), 1, n - 1, n - 1, False)),
         DropLast((n - 3,)),
@@ -135,7 +129,7 @@ def make_last(n: int) -> list[Write]:
 
 
 def make_group(n: int) -> list[Write]:
-    """What the tick that ends with row n changes of the group: one record is held, with a spool of one."""
+    """Return the tick's membership writes, including a held record with one spooled message."""
     held, before = replace(RECORD, arrival_epoch=n + 1, away_since=n), (*KEY[:2], n - 2)
     return [
         PutView(View((1, 2), {2: (1, (0, n))}, {2: Ending(1, n, (n, 0))}, frozenset([2]))),
@@ -149,7 +143,7 @@ def make_group(n: int) -> list[Write]:
 
 
 def make_lan(n: int) -> list[LanWrite]:
-    """What the tick that ends with row n changes in the configuration."""
+    """Return the tick's configuration writes."""
     entry = Entry(f"hosts/{n % 2}", Version(n, 0, "north", n), b"%d" % n, None, bytes(64))
     deleted = Entry(f"topics/{n}", Version(n, 0, "north", n), None, None, bytes(64), frozenset(["north"]))
     return [
@@ -160,32 +154,3 @@ def make_lan(n: int) -> list[LanWrite]:
         PutFound(deleted, n),
         PutHistory(entry, n),
     ]
-
-
-def main(directory: Path, kill_tick: int, kill_statement: int) -> None:
-    lock = DirectoryLock(directory)
-    store = Store.open(directory, StationIdentity("north", 1, 0xF00D_F00D_F00D_F00D))
-    image = store.load()
-    if KEY not in image.records:
-        store.commit([PutRecord(RECORD)])
-    n = image.streams[1].stored if 1 in image.streams else 0
-    tick = statements = 0
-
-    def count(_: str) -> None:
-        nonlocal statements
-        statements += 1
-        if (tick, statements) == (kill_tick, kill_statement):
-            os.kill(os.getpid(), signal.SIGKILL)
-
-    store._connection.set_trace_callback(count)
-    while True:
-        tick, statements, n = tick + 1, 0, n + 3
-        store.commit(make_tick(n))
-        os.write(1, b"%d\n" % n)
-        if tick == kill_tick:
-            lock.release()
-            sys.exit("there is no such statement")
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))

@@ -1,4 +1,4 @@
-"""Fills a volume of 24 MiB, its own alone, with a store; prints "fine" if all was as it must be."""
+"""A script that fills a private 24 MiB volume with a store. It prints "fine" if every check passes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def row(n: int) -> Row:
 
 
 def fill(store: Store, n: int) -> int:
-    """Commit rows until the disk is full; the last one committed."""
+    """Commit entries until the disk is full, and return the number of the last one."""
     while True:
         try:
             store.commit([PutRow(row(i), i) for i in range(n + 1, n + 11)])
@@ -54,7 +54,7 @@ assert n > 100
 check(store, 0, n)
 assert fill(store, n) == n
 
-# The reserve carries what frees room; then new rows go into the pages that came free.
+# The reserve's space lets garbage collection commit; new entries then use the freed pages.
 assert store.release_reserve() and not store.has_reserve() and not store.release_reserve()
 assert store.free_space() >= RESERVE_BYTES - (1 << 20)
 store.commit([PutStart(1), DropRows(1, n - 50)])
@@ -63,7 +63,7 @@ assert store.unused_bytes() > 1 << 20
 floor, n = n - 50, fill(store, n)
 check(store, floor, n)
 
-# A start on a full disk: all is there, and it works again as soon as there is room.
+# A start on a full disk loses nothing, and commits work again as soon as there is space.
 store.close()
 store = Store.open(directory, identity)
 check(store, floor, n)
@@ -81,14 +81,14 @@ assert 3 < tries < 20 and store.has_reserve()
 check(store, n, n + 1)
 store.close()
 
-# With not a byte free, not even for the index of the log, the start gives up the reserve by itself ...
+# With no space even for the write-ahead log's index, opening releases the reserve ...
 fill_volume()
 with Store.open(directory, identity) as store:
     check(store, n, n + 1)
     assert not store.has_reserve()
     store.commit([PutStart(2)])
 
-# ... and says so when there is none.
+# ... and raises StoreFull if there is no reserve.
 fill_volume()
 try:
     Store.open(directory, identity)

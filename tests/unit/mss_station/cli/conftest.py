@@ -1,0 +1,17 @@
+"""Fixtures for the tests of commands."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.unit.mss_station.cli.fake_station import FakeStation
+
+
+@pytest.fixture
+def fake_station(tmp_path: Path) -> Iterator[FakeStation]:
+    fake = FakeStation(tmp_path)
+    yield fake
+    fake.close()
