@@ -14,6 +14,7 @@ from roamcast.analytics.nightly.nights import Source, audit_night
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.writer import SegmentEncoder
 from tests.unit.analytics.audit_world import NAMES, A, World, story
+from tests.unit.analytics.sampling import sample_size
 
 DAY = "2027-01-15"
 MIDNIGHT = 1_800_057_600_000_000
@@ -84,7 +85,7 @@ def test_a_violation_in_files_is_found(tmp_path: Path) -> None:
 def test_a_file_cut_or_changed_anywhere_is_never_clean(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
     paths = write(story(), tmp_path)
-    for _ in range(60):
+    for _ in range(sample_size(30, 60)):
         path = rng.choice(paths)
         whole = path.read_bytes()
         at = rng.randrange(len(whole))

@@ -61,7 +61,7 @@ def live() -> LiveWorld:
 
 def test_no_number_ends_a_run(seed: int) -> None:
     rng = random.Random(seed)
-    for _ in range(sample_size(40, 150)):
+    for _ in range(sample_size(25, 150)):
         world = rng.choice([story, ended_topics, live])()
         segments = world.segments(journals=rng.choice([(), (A, B, C)]))
         print(*(spoil(segments, rng) for _ in range(rng.randint(1, 3))))

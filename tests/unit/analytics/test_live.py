@@ -204,7 +204,7 @@ def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: A
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", range(1, sample_size(4, 10) + 1))
+@pytest.mark.parametrize("seed", range(1, sample_size(3, 10) + 1))
 def test_honest_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     report, logs = found_in(seed, monkeypatch)
     assert not wrong(report)

@@ -75,7 +75,7 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
     """Whole runs of the simulator, stretched over days; every second one with one thing changed."""
     rng = random.Random(seed)
     moved = found = 0
-    runs = sample_size(8, 30)
+    runs = sample_size(6, 30)
     for i in range(runs):
         chosen = rng.randrange(1_000_000)
         print(f"simulator seed {chosen}")

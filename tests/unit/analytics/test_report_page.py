@@ -88,6 +88,7 @@ def test_each_verdict_has_its_word_and_its_shape() -> None:
     assert len(icons) == 3
 
 
+@pytest.mark.usefixtures("without_charts")
 def test_a_violation_is_told_with_its_rows() -> None:
     words = "".join(checked(page(told(skipped(story())))).words)
     assert "Host ann never acknowledged 1:5, and session 2 at station 2 counts it as had" in words

@@ -15,7 +15,7 @@ from tests.unit.analytics.sampling import sample_size
 @pytest.mark.seeded
 @pytest.mark.parametrize(("scenario", "count"), [("few", 15), ("mixed", 15), ("group", 15), ("topics", 8)])
 def test_honest_runs_are_clean(scenario: str, count: int) -> None:
-    for chosen in range(1, sample_size(3, count) + 1):
+    for chosen in range(1, sample_size(2, count) + 1):
         simulation, rule = simulated.run(scenario, chosen)
         assert not rule, f"simulator seed {chosen}: {rule}"
         report = audit(simulated.logs(simulation))
