@@ -45,4 +45,4 @@ class LanMeter:
             committed(port)
 
         self._metrics.notice = noticed  # type: ignore[method-assign]
-        ConfigReplicator.committed = sent  # type: ignore[method-assign]
+        ConfigReplicator.committed = sent  # type: ignore[method-assign, assignment]

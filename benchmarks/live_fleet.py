@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.child import Json, serve
+from benchmarks.child import Handler, Json, serve
 from benchmarks.fleet import SETTLE_S_MAX, Fleet
 from benchmarks.light_host import STAMP, Counts, LightHost
 from benchmarks.live_host import LiveBareHost, LiveStationHost, LiveStats, ReaderLag
@@ -169,7 +169,12 @@ def main(arguments: list[str]) -> None:
     """Serve until stdin ends."""
     config = json.loads(Path(arguments[0]).read_text())
     fleet = LiveFleet(config["kind"], config["hosts"])
-    handlers = {"attach": fleet.attach, "live": fleet.live, "listen": fleet.listen, "beside": fleet.beside}
+    handlers: dict[str, Handler] = {
+        "attach": fleet.attach,
+        "live": fleet.live,
+        "listen": fleet.listen,
+        "beside": fleet.beside,
+    }
     serve({"hello": dict, "yield": lower_priority, **handlers})
     fleet.close()
 
