@@ -169,7 +169,7 @@ class Operator:
             lambda: self._report(f"the setting has replicated to {down.id}"),
         )
 
-    def revoke_permission(self, host: str, subscribe: Callable[[], None]) -> None:
+    def revoke_permission(self, host: str, subscribe: Callable[[], object]) -> None:
         """Remove a host from the restricted group, add it again later, and then have it `subscribe` again."""
         states = self._progress.changes.setdefault((host, CREW), [])
         before = len(states)

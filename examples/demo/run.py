@@ -201,7 +201,7 @@ class Run:
         self.operator.make_topics(self.names)
         if options.clusters:
             self.sites = self.operator.split()
-            self.show(self.sites.witness())
+            self.show(self.sites.describe())
         first, *joined = self._stations()
         self.cluster.enrol(self.names)
         if options.network:

@@ -152,10 +152,11 @@ class Example:
             for name in NAMES[: self.options.hosts]
         ]
         self.board = Board(files[VIEWER], self.group.scan, vehicles)
-        for host in (self.board, *vehicles):
+        hosts: list[Board | Vehicle] = [self.board, *vehicles]
+        for host in hosts:
             host.start()
             self.cleanup.callback(host.join)
-        for host in (self.board, *vehicles):
+        for host in hosts:
             self.cleanup.callback(host.close)  # callbacks run in reverse: close all, then join each
         ready_by = time.monotonic() + READY_S_MAX
         while not self.board.ready.wait(STEP_S):

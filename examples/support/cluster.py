@@ -205,6 +205,10 @@ class Station:
         """Return the names in the station's registry of "hosts" (revoked ones included) or "topics"."""
         return {entry["name"] for entry in json.loads(station_command(registry, "list", self.directory, "--json"))}
 
+    def wait_names(self, registry: str, wanted: set[str]) -> None:
+        """Wait until `names` includes `wanted`. Raises CommandFailed on timeout."""
+        wait_for(lambda: wanted <= self.names(registry), f"the {registry} to replicate to {self.id}")
+
     def output(self) -> str:
         """Return everything that the station has printed, over all restarts."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""
@@ -334,17 +338,15 @@ class Cluster:
         if len(running) > 1:
             known = [station.names("hosts") for station in running]
             everyone = set().union(*known)
-            lagging = [station for station, names in zip(running, known, strict=True) if names != everyone]
-            self._wait_names(lagging, "hosts", everyone)
+            for station, names in zip(running, known, strict=True):
+                if names != everyone:
+                    station.wait_names("hosts", everyone)
 
     def wait_topics(self, names: Iterable[str]) -> None:
         """Wait until all stations know these topics. Raises CommandFailed on timeout."""
-        self._wait_names(self.stations, "topics", set(names))
-
-    @staticmethod
-    def _wait_names(stations: Iterable[Station], registry: str, wanted: set[str]) -> None:
-        for station in stations:
-            wait_for(lambda at=station: wanted <= at.names(registry), f"the {registry} to replicate to {station.id}")
+        wanted = set(names)
+        for station in self.stations:
+            station.wait_names("topics", wanted)
 
     def start(self) -> None:
         """Start all members that are not running, and wait until they answer and know each other's hosts."""

@@ -24,5 +24,5 @@ class RoutedAgent(Agent):
 
     def _run(self) -> None:
         connect = self._link.connect
-        self._link.connect = lambda endpoint, key: connect(self._routes.get(endpoint, endpoint), key)
+        self._link.connect = lambda endpoint, key: connect(self._routes.get(endpoint, endpoint), key)  # type: ignore[method-assign]
         super()._run()

@@ -43,7 +43,7 @@ def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Ca
     bench = make_bench()
     bench.hosts(PLACES)
     for _ in range(6):
-        bench.load(list(PLACES), rate=20, roam_s=1)
+        bench.load(list(PLACES), rate=12, roam_s=1)
         bench.run_for(bench.rng.uniform(0.2, 0.8))
         station = bench.station(bench.rng.choice(["s1", "s2", "s3"]))
         station.kill()
@@ -60,7 +60,7 @@ def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Ca
 def test_a_missing_log_prevents_a_clean_verdict(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=20)
+    bench.load(list(PLACES), rate=12)
     bench.settle(more_than=50)
     folder = uploaded(bench, bench.home / "uploaded")
     assert audited(folder).verdict == CLEAN

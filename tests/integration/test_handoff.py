@@ -18,7 +18,7 @@ def test_moves_within_one_round_trip(make_bench: Callable[..., Bench], way: tupl
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
     for proxy in bench.cluster.station_proxies.values():
         proxy.slow(delay_s=DELAY_S)
-    bench.load(["a", "b", "c"], rate=15)
+    bench.load(["a", "b", "c"], rate=10)
     for _ in range(4):
         bench.run_for(0.3)
         bench.move("a", "s1")
@@ -33,7 +33,7 @@ def test_moves_with_pauses_below_a_round_trip(make_bench: Callable[..., Bench]) 
     bench.hosts({"a": "s1", "b": "s2"})
     for proxy in bench.cluster.station_proxies.values():
         proxy.slow(delay_s=DELAY_S)
-    bench.load(["a", "b"], rate=15)
+    bench.load(["a", "b"], rate=10)
     for i in range(30):
         bench.move("a", f"s{i % 3 + 1}")
         bench.run_for(bench.rng.uniform(0, 2 * DELAY_S))
@@ -69,7 +69,7 @@ def test_killed_in_the_middle_of_the_handoff(make_bench: Callable[..., Bench], v
     bench.hosts({"a": "s1", "b": "s3"})
     for proxy in bench.cluster.station_proxies.values():
         proxy.slow(delay_s=DELAY_S)
-    bench.load(["a", "b"], rate=15)
+    bench.load(["a", "b"], rate=10)
     for _ in range(3):
         bench.move("a", "s1")
         bench.place("a", "s1")

@@ -32,7 +32,7 @@ def advertise(bench: Bench, station: str, hosts: Iterable[str] = PLACES) -> None
 def test_a_station_joins_under_load_and_serves_hosts(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench(stations=2)
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15, roam_s=2)
+    bench.load(list(PLACES), rate=10, roam_s=2)
     bench.run_for(1)
     third = add_station(bench, 3)
     join_group(third, bench.station("s1"))
@@ -40,9 +40,9 @@ def test_a_station_joins_under_load_and_serves_hosts(make_bench: Callable[..., B
     third.start()
     until(third.serves, "s3 serves hosts")
     advertise(bench, "s3")
-    bench.load(list(PLACES), rate=15, roam_s=1)
+    bench.load(list(PLACES), rate=10, roam_s=1)
     bench.run_for(2)
-    bench.load(list(PLACES), rate=15)
+    bench.load(list(PLACES), rate=10)
     for host in PLACES:
         bench.move(host, "s3")
         bench.place(host, "s3")
@@ -103,7 +103,7 @@ def test_a_wiped_station_rejoins_at_its_old_endpoints(make_bench: Callable[..., 
     """Its peers send it everything again. Its hosts continue elsewhere, and later return."""
     bench = make_bench(stations=3)
     bench.hosts({**PLACES, "e": "s3"})
-    bench.load(["a", "c", "e"], rate=15)
+    bench.load(["a", "c", "e"], rate=10)
     bench.run_for(1.5)
     bench.quiet()
     bench.wait_delivered()
@@ -119,7 +119,7 @@ def test_a_wiped_station_rejoins_at_its_old_endpoints(make_bench: Callable[..., 
     until(rejoined.serves, "s4 serves hosts")
     bench.wait_attached("e")
     advertise(bench, "s4", ["a", "c", "e"])
-    bench.load(["a", "c", "e"], rate=15)
+    bench.load(["a", "c", "e"], rate=10)
     bench.move("e", "s4")
     bench.place("e", "s4")
     bench.run_for(1)

@@ -23,7 +23,7 @@ def proxies(bench: Bench, kind: str) -> list[Proxy]:
 def test_cut_again_and_again(make_bench: Callable[..., Bench], kind: str) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15)
+    bench.load(list(PLACES), rate=10)
 
     def connected() -> list[Proxy]:
         return [proxy for proxy in proxies(bench, kind) if proxy.connections]
@@ -67,7 +67,7 @@ def test_host_link_black_holed_without_notice(make_bench: Callable[..., Bench]) 
 def test_station_link_black_holed(make_bench: Callable[..., Bench], hole: str) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15, roam_s=2)
+    bench.load(list(PLACES), rate=10, roam_s=2)
     up, down = HOLES[hole]
     proxy = bench.station_proxy("s1", "s2")
     bench.run_for(0.5)

@@ -16,6 +16,8 @@ from tests.support.harness import until
 from tests.support.programs import Example
 
 VEHICLES = 8
+TOWN = 3
+"""A seed with which s1 and s2 each have a vehicle nearby at all times, so that the test need not wait for one."""
 FRESH_MS = 1_000
 
 SNAPSHOT = """() => ({
@@ -117,8 +119,8 @@ def check_loss_and_replacement(page: Page) -> None:
     wait_until(page, lambda seen: attached_at(seen, "s2.2"), "a host at s2.2")
 
 
-def test_the_page_in_a_browser(page: Page, start_example: Callable[..., Example], seed: int) -> None:
-    example = start_example("positions", "--seed", seed, "--rate", 3)
+def test_the_page_in_a_browser(page: Page, start_example: Callable[..., Example]) -> None:
+    example = start_example("positions", "--seed", TOWN, "--rate", 3)
     page.goto(example.wait_for(r"open (http\S+)")[1])
     check_driving(page)
     check_kill_and_restart(page)

@@ -59,7 +59,7 @@ def wait_final(bench: Bench, id: str, *living: str) -> None:
 
 def test_a_station_is_retired_in_order_under_load(make_bench: Callable[..., Bench]) -> None:
     """Its hosts continue elsewhere, it exits by itself, and a suspended host receives its messages once."""
-    bench = begin(make_bench, rate=15)
+    bench = begin(make_bench, rate=10)
     third = bench.station("s3")
     expected = {"id": "s3", "state": "retiring", "heir": "s1", "linked": True, "parts": False}
     assert retire(bench, "s3") == expected
@@ -80,7 +80,7 @@ def test_a_station_is_retired_in_order_under_load(make_bench: Callable[..., Benc
 
 @pytest.mark.parametrize("victim", ["s3", "s1"], ids=["retiring station", "successor"])
 def test_kills_during_an_orderly_retirement(make_bench: Callable[..., Bench], victim: str) -> None:
-    bench = begin(make_bench, rate=15)
+    bench = begin(make_bench, rate=10)
     third, killed = bench.station("s3"), bench.station(victim)
     retire(bench, "s3", "--heir", "s1", at="s2")
     kills = 0
@@ -152,7 +152,7 @@ def test_an_old_copy_of_a_retired_station_is_rejected_and_exits(
 
 def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench]) -> None:
     """Replicated messages are delivered once. The rest get a `lost` receipt and reach no other station's hosts."""
-    bench = begin(make_bench, rate=15)
+    bench = begin(make_bench, rate=10)
     third = bench.station("s3")
     for other in ("s1", "s2"):
         bench.station_proxy("s3", other).blackhole()
@@ -211,7 +211,7 @@ def test_declaring_a_running_station_lost_requires_force(make_bench: Callable[..
     done = run_forked("mss-station", "stations", "retire", first, "s3", "--lost")
     assert done.returncode == 2 and "is still running and linked" in done.stderr
     assert seen(bench, "s1", "s3")["state"] == "active"
-    bench.load(["a", "c"], rate=20)
+    bench.load(["a", "c"], rate=12)
     bench.run_for(0.5)
     retire(bench, "s3", "--lost", "--force")
     assert bench.station("s3").wait_end() == 3

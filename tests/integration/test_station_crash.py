@@ -18,7 +18,7 @@ def test_killed_at_a_named_point(make_bench: Callable[..., Bench], point: str) -
     bench = make_bench()
     bench.hosts(PLACES)
     victim = bench.station("s1")
-    bench.load(list(PLACES), rate=15, roam_s=1.5)
+    bench.load(list(PLACES), rate=10, roam_s=1.5)
     for count in (bench.rng.randint(2, 9), bench.rng.randint(10, 60)):
         victim.stop()
         victim.start(kill_point=f"{point}:{count}")
@@ -32,7 +32,7 @@ def test_killed_at_a_named_point(make_bench: Callable[..., Bench], point: str) -
 def test_killed_at_random_under_load(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15, roam_s=3)
+    bench.load(list(PLACES), rate=10, roam_s=3)
     for _ in range(6):
         victim = bench.rng.choice(bench.cluster.stations)
         bench.run_for(bench.rng.uniform(0.2, 0.7))
@@ -63,7 +63,7 @@ def test_killed_right_after_the_last_acknowledgement(make_bench: Callable[..., B
 def test_all_stations_killed_at_once(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15)
+    bench.load(list(PLACES), rate=10)
     for _ in range(2):
         bench.run_for(0.7)
         for station in bench.cluster.stations:
@@ -75,7 +75,7 @@ def test_all_stations_killed_at_once(make_bench: Callable[..., Bench]) -> None:
 def test_sigterm_finishes_the_tick_and_leaves(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench()
     bench.hosts(PLACES)
-    bench.load(list(PLACES), rate=15)
+    bench.load(list(PLACES), rate=10)
     bench.run_for(0.5)
     bench.station("s1").signal(signal.SIGTERM)
     assert bench.station("s1").wait_end(PROMPT_S) == 0

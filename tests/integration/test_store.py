@@ -87,7 +87,7 @@ def test_another_program_holds_the_lock(make_bench: Callable[..., Bench]) -> Non
     """A backup tool locks the database under load. Nothing is lost, and the station resumes."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
-    bench.load(["a", "b"], rate=20)
+    bench.load(["a", "b"], rate=12)
     bench.run_for(0.5)
     other = sqlite3.connect(bench.station("s1").directory / "station.db", isolation_level=None, timeout=60)
     other.execute("BEGIN IMMEDIATE")

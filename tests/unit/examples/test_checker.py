@@ -137,7 +137,7 @@ A acked b
 """
     )
     assert verdict.out_of_order == 1
-    assert "A sent u, then A sent b, then B was given b, then B sent v" in verdict.witnesses[0]
+    assert "A sent u, then A sent b, then B received b, then B sent v" in verdict.witnesses[0]
 
 
 def test_an_unacknowledged_delivery_still_creates_a_dependency() -> None:
