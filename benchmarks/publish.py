@@ -48,7 +48,7 @@ def _measure(peers: int, plan: Plan) -> Json:
     spawned = multiprocessing.get_context("spawn")
     heard, cpu, done = spawned.Value("q", 0), spawned.Value("d", 0.0), spawned.Event()
     ours, theirs = spawned.Pipe()
-    sender = Rig(1, above=ALONE)
+    sender = Rig(1, threshold=ALONE)
     told = sender.endpoint, sender.keys.public, peers
     child = spawned.Process(target=receive, args=(theirs, *told, heard, cpu, done), daemon=True)
     child.start()
@@ -68,8 +68,8 @@ def _rounds(
     _until(sender, lambda: all(sender.links.is_linked(slot) for slot in peers), "not all are linked")
     found: Json = {DEALERS: [], PUBLISHED: []}
     polls = {DEALERS: _poll_us(sender)}
-    sender.above = 0
-    _until(sender, lambda: len(sender.published.status()[1]) == len(sender.published.status()[2]) == len(peers), "deaf")
+    sender.threshold = 0
+    _until(sender, lambda: len(sender.pubsub.status()[1]) == len(sender.pubsub.status()[2]) == len(peers), "deaf")
     polls[PUBLISHED] = _poll_us(sender)
     item = bytes(BODY_BYTES)
     row = Row(1, 1, ((2, 1),), 1, Kind.BROADCAST, 1, 1, 1, (1, 1), 0, item, len(item))

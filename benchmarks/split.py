@@ -31,9 +31,11 @@ POLL = "poll"
 ENCODE_PEER, DECODE_PEER = "encode_peer", "decode_peer"
 
 PARTS: list[tuple[Any, str, str]] = [
-    (Engine, "_read", LOOP),
     (Engine, "_advance", LOOP),
-    (Engine, "_timeout_ms", LOOP),
+    (Engine, "_decide", LOOP),
+    (Engine, "_commit", LOOP),
+    (Engine, "_send", LOOP),
+    (Engine, "_schedule_timers", LOOP),
     (HostPort, "drain", RECEIVE),
     (HostPort, "deliver", SEND),
     (hosts, "decode_up", CODEC),

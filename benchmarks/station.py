@@ -37,8 +37,8 @@ class Meter:
     def live(self) -> Json:
         """What became of live messages so far: what the status says of them."""
         named = {name: count for name, count in self._metrics.counters.items() if name.startswith("live_")}
-        running = self._station._running
-        return {**(running.core.live.counts if running else {}), **named}
+        engine = self._station._engine
+        return {**(engine.core.live.counts if engine else {}), **named}
 
     def commits(self) -> Json:
         """Durations of the commits since the last call (at most the last 1,024), milliseconds."""

@@ -1,211 +1,212 @@
-"""A station: the composition of its parts. `mss-station run DIR` is this class with signals.
-
-with Station("DIR") as station:
-    station.run()          # in this thread, until station.stop() is called from another one or a signal handler
-"""
+"""`Station`, the public entry point, and the assembly of its parts. See docs/internals/station-runtime.md."""
 
 from __future__ import annotations
 
 import logging
 import secrets
 import threading
-from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self, TypeVar
-
-import zmq
+from typing import Self
 
 from roamcast.middleware.model.effects import Notice
-from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity
-from roamcast.middleware.state.log_events import begin_log
-from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.handlers import CommandHandlers
-from roamcast.mss_station.admin.status import build
-from roamcast.mss_station.config.keys import read_host_keys, recover, rotate_hosts
+from roamcast.mss_station.admin.status import StatusReport
+from roamcast.mss_station.config.keys import read_host_keys, recover
 from roamcast.mss_station.config.own_record import OwnRecord, check_membership
+from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
-from roamcast.mss_station.config.signing import Signer
-from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.errors import StoreError, StoreWentBack
-from roamcast.mss_station.log.heads import OwnHead, read_heads
+from roamcast.mss_station.log.heads import HeadPublisher, read_heads
 from roamcast.mss_station.log.uploader import Uploader
+from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.api import Mailbox, MailLoss, StationMessage
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.mail.service import MailService
-from roamcast.mss_station.net.auth import Authenticator
-from roamcast.mss_station.net.dialer import Dialer
+from roamcast.mss_station.net.dialer import Dialer, PeerSockets
 from roamcast.mss_station.net.hosts import HostPort
+from roamcast.mss_station.net.listeners import Listeners, open_listeners
 from roamcast.mss_station.net.live import LivePort
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
-from roamcast.mss_station.runtime.bootstrap import (
-    Opened,
-    count_start,
-    greet,
-    group_value,
-    make_core,
-    make_log,
-    open_store,
-)
+from roamcast.mss_station.runtime.bootstrap import CurrentCore, LocalConfig, group_setting, open_store, record_start
 from roamcast.mss_station.runtime.commit import Committer
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.services.invitations import Invitations
-from roamcast.mss_station.services.key_rotation import KeyProbes, KeyRotation
+from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.reconciler import Reconciler
 from roamcast.mss_station.services.sponsor import Sponsor
+from roamcast.mss_station.store import Store
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ControlServer
 from roamcast.mss_station.system.datadir import DirectoryLock, PeersSeen, network_filesystem
 from roamcast.mss_station.system.failpoints import KillPoint
-from roamcast.mss_station.system.files import read_signing_key, read_station
+from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
-from roamcast.transport.sockets.common import new_context
-from roamcast.transport.sockets.listener import Listener
-from roamcast.transport.sockets.station import (
-    HOSTS,
-    STATIONS,
-    HandshakeMonitor,
-    bind_hosts,
-    bind_stations,
-    connect_live,
-    connect_peer,
-    raise_limits,
-    rekey_router,
-    seed_ids,
-)
-from roamcast.transport.sockets.zap import ZapResponder
+from roamcast.transport.sockets.station import HOSTS, STATIONS
 
-T = TypeVar("T")
 _log = logging.getLogger("roamcast.station")
 
 
 @dataclass(frozen=True, slots=True)
-class _Sockets:
-    """What others connect to, and who lets them in."""
+class _State:
+    """The parts that are loaded from the station directory. None of them uses a socket."""
 
-    context: zmq.Context[zmq.Socket[bytes]]
-    zap: ZapResponder
-    hosts: Listener
-    stations: Listener
-    handshakes: tuple[tuple[str, HandshakeMonitor], ...]
+    store: Store
+    starts: int
+    registry: ConfigRegistry
+    invitations: Invitations
+    peers_seen: PeersSeen
+    replicator: ConfigReplicator
+    current: CurrentCore
+    uploader: Uploader | None
+    log: DeliveryLog
 
 
-def _each(calls: Sequence[Callable[[], None]]) -> None:
-    for call in calls:
-        call()
+@dataclass(frozen=True, slots=True)
+class _Network:
+    """The listening sockets and the ports that read and write them."""
+
+    listeners: Listeners
+    hosts: HostPort
+    peers: PeerPort
 
 
 class Station:
-    """One station process, or one station in a thread of a program: all of it lives in the thread that calls `run`.
+    """A station that runs in one thread of your program. `mss-station run` is this class plus signal handlers.
+
+    The constructor locks the station directory, `run` serves hosts and peers, and `close` releases the lock. Other
+    threads can exchange station mail through `send` and `receive`.
+
+    Example:
+        ```python
+        with Station("north") as station:
+            thread = threading.Thread(target=station.run)
+            thread.start()
+            station.ready.wait()
+            station.send("south", b"hello")
+            station.stop()
+            thread.join()
+        ```
 
     Args:
-        path: the directory that `mss-station init` made.
-        alone: give numbers although no peer has answered since the start.
-        kill_point: test hook, see `kill_points`.
-        log_level: the group's setting `log-level` decides what is logged, if there is one.
+        path: The station directory, created by `mss-station init` or `mss-station join`.
+        alone: Accept messages even if no peer has answered since the start. By default the station waits for an
+            answer, which would reveal a store restored from an old backup.
+        kill_point: A crash test hook of the form `"<name>:<count>"`; see `mss_station/system/failpoints.py`.
+        log_level: Let the group setting `log-level`, if present, set the level of the `roamcast` logger.
 
     Raises:
-        KeyFileError: a file of the directory is not as it must be.
-        StoreError: another process works on the directory.
+        KeyFileError: A file in the directory is missing or invalid.
+        StoreError: Another process is using the directory.
     """
 
     def __init__(self, path: str | Path, *, alone: bool = False, kill_point: str = "", log_level: bool = False) -> None:
+        self.ready = threading.Event()
+        """An event that is set once hosts and peers can connect."""
         self._path = Path(path)
         self._alone = alone
         self._log_level = log_level
         self._kill = KillPoint(kill_point)
         self._metrics = Metrics()
         self._clock = Clock()
+        self._mailbox = Mailbox()
         self._stopping = False
-        self._running: Engine | None = None
-        self._door = Mailbox()
-        self.ready = threading.Event()
-        """Set once hosts and stations may connect."""
+        self._engine: Engine | None = None
         self._lock = DirectoryLock(self._path)
         try:
             recover(self._path)
-            self._config = read_station(self._path)
+            self._local = LocalConfig(self._path)
             self._host_keys = read_host_keys(self._path)
-            self._signer = Signer(read_signing_key(self._path), self._config.info.group)
         except BaseException:
             self._lock.release()
             raise
 
     def run(self) -> None:
-        """Serve until `stop`.
+        """Serve hosts and peers in the calling thread until `stop` is called.
 
         Raises:
-            CannotBind, ControlError: an endpoint or the control socket cannot be used.
-            StoreError: the store cannot be used, or not any more.
-            StoreWentBack: a peer knows more of this station than its own store; or did so at an earlier start.
-            StationRetired: the group has ended this station's membership.
-            InvariantError: a fault of ours; the process must end.
+            CannotBind: An endpoint cannot be bound.
+            ControlError: The control socket cannot be created.
+            StoreWentBack: The store is an old copy: a peer knows of later state, or did at an earlier start.
+            StoreError: The store cannot be opened, or has become unusable.
+            StationRetired: The group has ended this station's membership.
+            InvariantError: An internal check failed. This is a bug in Roamcast.
         """
         datadir.check_not_rolled_back(self._path)
         with ExitStack() as stack:
-            stack.callback(lambda: self._door.close("this station has ended"))
-            server = self._compose(stack)
-            self._running = server
-            self._door.open(server.wake_up.ring)
-            card = self._config.info
-            _log.info("running: station %s, slot %d, start %d", card.id, card.slot, self._starts)
+            stack.callback(self._mailbox.close, "this station has stopped")
+            engine = self._engine = self._assemble(stack)
+            self._mailbox.open(engine.loop.wake)
             self.ready.set()
             if self._stopping:
                 return
             try:
-                server.run()
+                engine.run()
             except StoreWentBack as error:
                 datadir.mark_rolled_back(self._path, str(error))
                 raise
 
     def stop(self) -> None:
-        """Let `run` finish its tick and return; from a signal handler or another thread, at any time."""
+        """Make `run` finish its current tick and return. Safe at any time, from any thread or a signal handler."""
         self._stopping = True
-        if self._running is not None:
-            self._running.stop()
+        if self._engine is not None:
+            self._engine.loop.stop()
 
     def send(self, station: str, body: bytes, timeout: float | None = None) -> int:
-        """Mail to the program at another station of the group, or to that at this one. For other threads than `run`'s.
+        """Send station mail to the program at another station of the group, or at this one.
 
-        It is durable here when this returns; the number counts what this station has sent, to anybody. It is given
-        there once, after all mail that it may follow; while that station is down it waits here.
+        The message is durable at this station when the call returns. It is delivered exactly once and in causal
+        order; while the destination is down, it waits here. Do not call this from the thread that calls `run`.
 
         Args:
-            station: its id.
-            timeout: seconds to wait until numbers may be given after a start (a peer has answered); None: for ever.
+            station: The id of the destination station.
+            body: The message.
+            timeout: Seconds to wait for the station to accept the message, or None to wait without limit. After a
+                start, the station accepts mail only once a peer has answered.
+
+        Returns:
+            The message's number. Numbers count all mail that this station has sent, to any destination.
 
         Raises:
-            MailRefused: it is not taken; `code`: unknown-station, retired, too-large, mailbox-full, inbox-full, store,
-                not-now, or another one.
-            StationStopped: the station does not run; MailUnknown, one of these: it has ended in the midst of it.
+            MailRefused: The message was not accepted. `code` gives the reason, such as `unknown-station`,
+                `retired`, `too-large`, `mailbox-full`, `inbox-full`, `store` or `not-now` (the timeout expired).
+            StationStopped: The station is not running.
+            MailUnknown: The station stopped during the call, and the message may have been accepted. This is a
+                subclass of `StationStopped`.
         """
-        return self._door.send(station, body, timeout)
+        return self._mailbox.send(station, body, timeout)
 
     def receive(self, timeout: float | None = None) -> StationMessage | MailLoss | None:
-        """The next mail to this station, or the news that own mail was lost; None: there is none within `timeout`.
+        """Return the next station mail for this station, or a report that sent mail was lost.
 
-        Taking the next acknowledges the one before, and so does its `ack`; what is not acknowledged comes again after
-        a start. One thread reads; from the first call on no `mss-station messages` does.
+        Each call acknowledges the previous result, as does the result's `ack()`. Unacknowledged results are delivered
+        again after a restart. Call this from one thread only. The first call makes the program the station's only
+        mail reader, which excludes `mss-station messages`.
+
+        Args:
+            timeout: Seconds to wait, or None to wait without limit.
+
+        Returns:
+            A `StationMessage`, a `MailLoss`, or None if the timeout expired.
 
         Raises:
-            MailReaderBusy: a command reads.
-            StationStopped: the station does not run.
+            MailReaderBusy: `mss-station messages` is reading this station's mail.
+            StationStopped: The station is not running.
         """
-        return self._door.receive(timeout)
+        return self._mailbox.receive(timeout)
 
     def close(self) -> None:
-        """Give the directory back. Call it after `run` has returned."""
+        """Release the lock on the station directory. Call this after `run` has returned."""
         self._lock.release()
 
     def __enter__(self) -> Self:
@@ -216,204 +217,255 @@ class Station:
     ) -> None:
         self.close()
 
-    # ---- composition ----
+    # ---- assembly ----
 
-    def _compose(self, stack: ExitStack) -> Engine:
+    def _assemble(self, stack: ExitStack) -> Engine:
+        """Build the station bottom-up. `stack` closes the parts in reverse order."""
+        self._warn_about_directory()
+        own = self._local.config.info
+        state = self._load_state(stack)
+        loop = stack.enter_context(closing(EventLoop(self._clock)))
+        mail = MailService(
+            own=own,
+            registry=state.registry,
+            store=state.store,
+            current=state.current,
+            loop=loop,
+            mailbox=self._mailbox,
+            metrics=self._metrics,
+        )
+        network = self._open_network(stack, state, loop, mail)
+        engine = self._build_engine(state, loop, network, mail)
+        commands = self._start_services(stack, state, network, engine, mail)
+        stack.enter_context(closing(ControlServer(self._path, loop, commands.handle)))
+        _log.info("running: station %s, slot %d, start %d", own.id, own.slot, state.starts)
+        return engine
+
+    def _warn_about_directory(self) -> None:
         if (kind := network_filesystem(self._path)) is not None:
-            _log.warning("network_filesystem: %s is on %s; its locks are not safe there", self._path, kind)
-        self._warn_of_bad_addresses()
-        opened = stack.enter_context(open_store(self._path, self._config))
-        self._store, self._directory = opened.store, opened.directory
-        check_membership(self._config.info, self._directory.own_record(), opened.image.view)
-        minor = frozenset(self._directory.early_faults())
-        for text in self._directory.faults:
-            level = "warning" if text in minor else "alarm"
-            self._metrics.notice(Notice(level, "configuration_fault", {"text": text}))
-        self._invitations = Invitations(opened.image.invitations)
-        self._starts = count_start(opened, self._config.info.slot)
-        self._log = make_log(self._path, self._config.info, self._signer, opened, self._clock, self._metrics)
-        stack.callback(self._end_log)
-        server = self._make_server(opened.image)
-        self._log.name_of = lambda number: server.core.ledger.names.get(number)
-        self._log.keep = lambda: int(group_value(self._directory, "logs-keep"))
-        stack.callback(server.wake_up.close)
-        self._upload = self._make_uploader(stack)
-        self._connect(stack, server, opened)
-        return server
-
-    def _warn_of_bad_addresses(self) -> None:
-        """station.toml may hold addresses that `init` would refuse."""
-        card = self._config.info
-        for key, endpoint in ((HOSTS, card.hosts), (STATIONS, card.stations)):
+            _log.warning("network_filesystem: %s is on %s, where file locks are not reliable", self._path, kind)
+        own = self._local.config.info
+        for key, endpoint in ((HOSTS, own.hosts), (STATIONS, own.stations)):
             try:
                 normalise(endpoint)
-            except BadEndpoint as error:
+            except BadEndpoint as error:  # an edited station.toml may hold addresses that `init` rejects
                 _log.warning("bad_address: %s = %r in station.toml should be %s", key, endpoint, error)
 
-    def _make_uploader(self, stack: ExitStack) -> Uploader | None:
-        if self._config.log_upload is None:
-            return None
-        log = self._log
-        uploader = Uploader(
-            self._path, self._config.log_upload, lambda: log.head and log.head[0], self._clock, self._metrics
+    def _load_state(self, stack: ExitStack) -> _State:
+        """Open the store, the replicated configuration, the core and the delivery log."""
+        config, signer, metrics = self._local.config, self._local.signer, self._metrics
+        own = config.info
+        opened = stack.enter_context(open_store(self._path, config))
+        store, image, registry = opened.store, opened.image, opened.directory
+        check_membership(own, registry.own_record(), image.view)
+        _report_faults(registry, metrics)
+        starts = record_start(opened, own.slot)
+        replicator = ConfigReplicator(own=own, image=image.lan, signer=signer, registry=registry, metrics=metrics)
+        uploader = None if config.log_upload is None else Uploader(self._path, config.log_upload, self._clock, metrics)
+        log = DeliveryLog(
+            directory=self._path,
+            own=own,
+            signer=signer,
+            tail=store.load_tail(),
+            heads=lambda: read_heads(replicator.entries),
+            clock=self._clock,
+            metrics=metrics,
+            keep=lambda: int(group_setting(registry, "logs-keep")),
+            is_uploaded=None if uploader is None else uploader.has,
         )
-        log.is_safe = uploader.has
-        stack.callback(uploader.stop)
-        uploader.start()
-        return uploader
+        stack.callback(_close_log, log, store)
+        if uploader is not None:
+            uploader.start()
+            stack.callback(uploader.stop)
+        return _State(
+            store=store,
+            starts=starts,
+            registry=registry,
+            invitations=Invitations(image.invitations),
+            peers_seen=PeersSeen(self._path),
+            replicator=replicator,
+            current=CurrentCore(registry, own.slot, image),
+            uploader=uploader,
+            log=log,
+        )
 
-    def _end_log(self) -> None:
-        """The log is closed, and the store holds how far it has come."""
-        if writes := self._log.close():
-            with suppress(StoreError):
-                self._store.commit(writes)
+    def _open_network(self, stack: ExitStack, state: _State, loop: EventLoop, mail: MailService) -> _Network:
+        """Bind the listening sockets and build the ports for hosts and peers."""
+        local, clock, metrics, registry = self._local, self._clock, self._metrics, state.registry
+        own = local.config.info
+        listeners = stack.enter_context(
+            open_listeners(
+                config=local.config,
+                host_keys=self._host_keys,
+                registry=registry,
+                is_invited=lambda key: state.invitations.admits(key, clock.wall()),
+                loop=loop,
+                metrics=metrics,
+            )
+        )
+        auth = listeners.authenticator
+        links = Links(
+            Identity(own.group, own.id, own.slot, own.generation, secrets.randbits(64), state.starts),
+            members=[],  # the dialer adds them
+            seen=state.peers_seen.seen,
+            highest=lambda slot: state.current.core.highest_known(slot),
+            alone=self._alone,
+            mail=mail,
+        )
+        live = LivePort(links, metrics, clock)
+        pubsub = PublishPort(
+            links=links,
+            metrics=metrics,
+            clock=clock,
+            sockets=PublishSockets(listeners.context, lambda: local.config, listeners.stations.addresses),
+            own=own.slot,
+            threshold=lambda: int(group_setting(registry, "publish-peers")),
+            peer_keys=registry.peer_keys,
+        )
+        stack.callback(pubsub.close)
+        peers = PeerPort(
+            socket=listeners.stations,
+            links=links,
+            metrics=metrics,
+            slot_of=auth.slot_of,
+            dismissal_of=auth.dismissal_of,
+            remember=state.peers_seen.remember,
+            live=live,
+            pubsub=pubsub,
+        )
+        hosts = HostPort(
+            socket=listeners.hosts,
+            settings=registry.settings(),
+            metrics=metrics,
+            number_of=auth.number_of,
+            ban=auth.ban,
+            share=live.share,
+        )
+        loop.every_second(peers.maintain)
+        return _Network(listeners, hosts, peers)
 
-    def _make_server(self, image: DurableState) -> Engine:
+    def _build_engine(self, state: _State, loop: EventLoop, network: _Network, mail: MailService) -> Engine:
+        spacing = self._local.config.spacing_us
         return Engine(
             path=self._path,
-            settings=self._directory.settings(),
-            slot=self._config.info.slot,
-            clock=self._clock,
-            image=image,
-            store=self._store,
-            guard=Committer(self._store, self._starts, self._metrics, self._kill, self._clock.wall),
-            log=self._log,
-            make_core=self._make_core,
-            greet=self._greet,
-            spacing_per_host=int(group_value(self._directory, "spacing-us"))
-            if self._config.spacing_us is None
-            else self._config.spacing_us,
+            loop=loop,
+            store=state.store,
+            committer=Committer(state.store, state.starts, self._metrics, self._kill, self._clock.wall),
+            log=state.log,
+            registry=state.registry,
+            current=state.current,
+            replicator=state.replicator,
+            participants=[mail],
+            hosts=network.hosts,
+            peers=network.peers,
+            dispatcher=Dispatcher(network.hosts, network.peers, self._metrics, self._kill, state.store.load_item),
+            spacing_per_host=int(group_setting(state.registry, "spacing-us")) if spacing is None else spacing,
         )
 
-    def _make_core(self, image: DurableState) -> StationCore:
-        self._invitations.start_again(image.invitations)
-        core = make_core(self._directory, self._config.info.slot, image)
-        if self._log.is_new and core.newcomer is None:
-            begin_log(core.ledger)
-        return core
+    def _start_services(
+        self, stack: ExitStack, state: _State, network: _Network, engine: Engine, mail: MailService
+    ) -> CommandHandlers:
+        """Build the services, and return the handlers of the control socket.
 
-    def _greet(self, core: StationCore) -> None:
-        greet(self._directory, core)
-        self._group.greet()
+        A service that takes the engine registers its own timers and handlers. The others are scheduled here.
+        """
+        local, metrics, loop = self._local, self._metrics, engine.loop
+        registry, log, uploader, listeners = state.registry, state.log, state.uploader, network.listeners
+        own = local.config.info
 
-    def _bind(self, stack: ExitStack, clock: Clock) -> tuple[_Sockets, Authenticator]:
-        seed_ids()
-        context = new_context()
-        stack.callback(context.destroy, 0)
-        files_max = raise_limits(context)
-        access = Authenticator(
-            self._directory,
-            files_max,
-            self._metrics,
-            clock.now,
-            lambda key: self._invitations.admits(key, clock.wall()),
+        dialer = Dialer(
+            loop=loop,
+            peers=network.peers,
+            feed=engine.feed_peer,
+            sockets=PeerSockets(listeners.context, lambda: local.config.keys),
+            routes=local.config.routes,
+            seen=state.peers_seen.seen,
+            keys_of=registry.keys,
+            metrics=metrics,
         )
-        zap = ZapResponder(context, access.allow, access.report)
-        stack.callback(zap.close)
-        hosts = stack.enter_context(bind_hosts(context, self._config.bind_hosts, self._host_keys))
-        stations = stack.enter_context(bind_stations(context, self._config.bind_stations, self._config.keys))
-        handshakes = ((HOSTS, HandshakeMonitor(hosts)), (STATIONS, HandshakeMonitor(stations)))
-        for _, watching in handshakes:
-            stack.callback(watching.close)
-        return _Sockets(context, zap, hosts, stations, handshakes), access
+        stack.callback(dialer.close)
+        dialer.set_peers(registry.stations())
 
-    def _connect(self, stack: ExitStack, server: Engine, opened: Opened) -> None:
-        card, metrics, directory = self._config.info, self._metrics, self._directory
-        control = stack.enter_context(closing(ControlServer(self._path, server.poller)))
-        sockets, access = self._bind(stack, server.clock)
-        seen = PeersSeen(self._path)
-        mail = MailService(card, directory, server, self._store, self._door, metrics)
-        desk = MailRequestHandler(mail, server, self._door)
-        links = self._make_links(server, seen, mail)
-        live = LivePort(links, metrics, server.clock)
-        making = PublishSockets(sockets.context, lambda: self._config, sockets.stations.addresses)
-        own = card.slot
-        most_alone = partial(group_value, directory, "publish-peers")
-        published = PublishPort(links, metrics, server, making, own, lambda: int(most_alone()), directory.peer_keys)
-        hosts = HostPort(sockets.hosts, server.settings, metrics, access.number_of, access.ban, live.share)
-        sponsor = Sponsor(card, directory, server, self._invitations)
-        known = access.slot_of, access.retired, seen.remember
-        peers = PeerPort(sockets.stations, links, metrics, *known, sponsor.join, live, published)
-        calls = self._call(connect_peer, sockets.context), self._call(connect_live, sockets.context)
-        connections = Dialer(server, peers, *calls, self._config.routes, seen.seen, directory.keys, metrics)
-        stack.callback(connections.close)
-        lan = ConfigReplicator(
-            card, opened.image.lan, self._signer, directory, metrics, peers.send_lan, peers.is_lan_in_transit
+        own_record = OwnRecord(
+            path=self._path,
+            own=lambda: local.config.info,
+            read=registry.own_value,
+            put=engine.put_config,
+            metrics=metrics,
         )
-        self._log.heads = lambda: read_heads(lan.entries)
-        own_head = OwnHead(card, self._log, server.open_tick, lan.put, metrics)
-        own_record = OwnRecord(self._path, card, directory.own_value, server.open_tick, lan.put, metrics)
-        self._group = MembershipService(card, directory, server, sponsor.slot_given, metrics)
-        live.compared = self._group.compare_clock
-        follower = Reconciler(card, directory, server, connections, self._group, own_record, metrics, self._log_level)
-        outputs = Dispatcher(hosts, peers, metrics, self._kill, self._store.load_item, self._group.perform)
-        status = partial(build, card, self._starts, server, self._store, metrics, sockets.zap, sockets.handshakes)
-        clusters = ClusterMonitor(directory, server, metrics)
+        engine.every_second(own_record.publish)
+        engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
+        if uploader is not None:
+            loop.every_second(lambda: uploader.poll(log.head and log.head[0]))
+
+        membership = MembershipService(own=own, registry=registry, engine=engine, metrics=metrics)
+        clusters = ClusterMonitor(registry=registry, engine=engine, metrics=metrics)
+        sponsor = Sponsor(local=local, registry=registry, engine=engine, invitations=state.invitations)
+        mail_requests = MailRequestHandler(mail=mail, engine=engine, mailbox=self._mailbox)
+        Reconciler(
+            own=own,
+            registry=registry,
+            engine=engine,
+            dialer=dialer,
+            membership=membership,
+            mail=mail,
+            own_record=own_record,
+            metrics=metrics,
+            sets_log_level=self._log_level,
+        )
+
+        keys = KeyInstaller(local=local, listeners=listeners, dialer=dialer, log=log, own_record=own_record)
         rotation = KeyRotation(
-            self._path,
-            directory,
-            lambda keys: KeyProbes(sockets.context, keys),
-            connections.addresses,
-            own_record.announce,
-            lambda: self._take_over(sockets.stations, connections, own_record, sponsor),
-            metrics,
+            path=self._path,
+            registry=registry,
+            make_probes=lambda new_keys: KeyProbes(listeners.context, new_keys),
+            addresses=dialer.addresses,
+            announce=own_record.invalidate,
+            install=keys.install_station_keys,
+            metrics=metrics,
         )
         stack.callback(rotation.close)
-        requests = CommandHandlers(
-            card.slot,
-            directory,
-            server,
-            sponsor,
-            rotation,
-            lambda: self._rotate_hosts(sockets.hosts, own_record),
-            lambda: past_topics(self._path),
-            lambda: {
-                **status(),
-                "group": self._group.status(),
-                "clusters": clusters.status(),
-                **sponsor.status(),
-                "mail": mail.status(),
-                "log": {**self._log.status(), "upload": self._upload and self._upload.status()},
-                "rotation_waits_for": rotation.waits_for(),
+        loop.every_second(lambda: rotation.poll(loop.clock.now()))
+
+        status = StatusReport(
+            own=own,
+            starts=state.starts,
+            engine=engine,
+            store=state.store,
+            listeners=listeners,
+            metrics=metrics,
+            sections={
+                "group": membership.status,
+                "clusters": clusters.status,
+                "invitations": state.invitations.status,
+                "newcomers": sponsor.status,
+                "mail": mail.status,
+                "log": lambda: {**log.status(), "upload": uploader and uploader.status()},
+                "rotation_waits_for": rotation.waits_for,
             },
-            desk.commands,
         )
-        published.feed = server.feed_peer
-        parts = [live.look, published.look, follower.look, clusters.look, own_head.publish, sponsor.look, mail.look]
-        parts.append(lambda: rotation.look(server.clock.now()))
-        house = partial(_each, parts if self._upload is None else [*parts, self._upload.look])
-        parts_of_ticks = hosts, peers, lan, mail, desk, outputs
-        server.connect(*parts_of_ticks, control, requests.handle, self._group.ended, follower.follow, house)
-        server.watch(sockets.zap.socket, sockets.zap.answer)
-        connections.follow(directory.stations())
-        for _, watched in sockets.handshakes:
-            server.watch(watched.socket, watched.count)
-        server.watch(sockets.stations, server.drain_peers)
-        server.watch(sockets.hosts, server.drain_hosts)
+        return CommandHandlers(
+            path=self._path,
+            slot=own.slot,
+            registry=registry,
+            engine=engine,
+            sponsor=sponsor,
+            rotation=rotation,
+            keys=keys,
+            mail=mail_requests,
+            status=status,
+        )
 
-    def _call(self, connect: Callable[..., T], context: zmq.Context[Any]) -> Callable[[str, str], T]:
-        """With the keys that this station has when it calls."""
-        return lambda endpoint, key: connect(context, endpoint, self._config.keys, key)
 
-    def _take_over(self, router: Listener, connections: Dialer, own_record: OwnRecord, sponsor: Sponsor) -> None:
-        """Use the keys for the links and for signatures that are in the directory now."""
-        self._log.cut()
-        self._config = read_station(self._path)
-        self._signer.renew(read_signing_key(self._path))
-        own_record.info = sponsor.own = self._config.info
-        rekey_router(router, self._config.keys)
-        connections.reconnect()
-        _log.info("keys_rotated: stations know %s by its new keys", self._config.info.id)
+def _report_faults(registry: ConfigRegistry, metrics: Metrics) -> None:
+    """Log the faults of the stored configuration. Faults that later entries may resolve are only warnings."""
+    transient = frozenset(registry.early_faults())
+    for text in registry.faults:
+        metrics.notice(Notice("warning" if text in transient else "alarm", "configuration_fault", {"text": text}))
 
-    def _rotate_hosts(self, router: Listener, own_record: OwnRecord) -> None:
-        rekey_router(router, rotate_hosts(self._path))
-        own_record.announce()
 
-    def _make_links(self, server: Engine, seen: PeersSeen, mail: MailService) -> Links:
-        def highest(slot: int) -> int:
-            known = server.core.ledger.fifo.known
-            return known[slot] if slot < len(known) else 0
-
-        card = self._config.info
-        me = Identity(card.group, card.id, card.slot, card.generation, secrets.randbits(64), self._starts)
-        return Links(me, [], seen.seen, highest, self._alone, mail)
+def _close_log(log: DeliveryLog, store: Store) -> None:
+    """Close the delivery log and record its final position in the store."""
+    if writes := log.close():
+        with suppress(StoreError):
+            store.commit(writes)

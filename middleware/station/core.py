@@ -1,12 +1,17 @@
-"""The station's core: FIFO broadcast, causal delivery and custody over one message table.
+"""The station's sans-IO core: FIFO broadcast, causal delivery and custody over one message table.
 
-The driver works in ticks: `begin`, any inputs, `expire`, `flush`. The effects of `flush` are ordered; every Persist
-must be durable before anything behind it leaves the process. Source: overview sections 5-8, composition.md part 1.
+`StationCore` composes the protocol parts and routes input to them. Its driver works in ticks: `begin`, any inputs,
+`expire`, `flush`. The effects that `flush` returns are ordered, and each `Persist` must be durable before any later
+effect leaves the process.
+
+A core is in one of three phases. A joining station only fetches its sponsor's snapshot, and is then rebuilt from its
+store. A member runs every part. A retiring station that is handing over (`view.handing`) redirects hosts and freezes
+its custody records until its successor has adopted them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from roamcast.middleware.custody.expiry import Expiry
@@ -34,20 +39,37 @@ from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import LiveCast
 from roamcast.middleware.model.topics import Topics
-from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow
+from roamcast.middleware.model.view import GroupView, View
+from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Write
 from roamcast.middleware.state.backpressure import Gate
 from roamcast.middleware.state.locations import Placement
-from roamcast.middleware.state.log_events import log_enrolled
+from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.station.delivery import Delivery
-from roamcast.middleware.station.status import status
+from roamcast.middleware.station.status import core_status
+from roamcast.middleware.station.topology import Topology
 
 WALL_JUMP = 300 * SECOND
+"""A change of the UTC clock against the monotonic clock by more than this counts as a clock jump."""
 
 
 class StationCore:
-    """One station, sans-IO. Every method but `status` and `next_deadline` belongs between `begin` and `flush`."""
+    """The protocol state machine of one station. Times are in microseconds.
+
+    Call inputs and commands between `begin` and `flush`. Queries, `configure`, `next_deadline` and `status` may be
+    used at any time. Drivers use these methods only; the part attributes are for the simulator and tests.
+
+    Args:
+        slot: This station's slot.
+        founders: The slots of the members, used if `image` has no membership view.
+        settings: The initial settings.
+        image: The contents of the store. The core takes ownership of it.
+        encode_item: The encoder of a message into the payload that hosts receive.
+        layout: The initial cluster layout.
+        placement: The policy that picks the station for the body of a large direct message. By default this is the
+            addressee's probable station.
+    """
 
     def __init__(
         self,
@@ -60,9 +82,6 @@ class StationCore:
         layout: Layout = FLAT,
         placement: Placement | None = None,
     ) -> None:
-        """Args: slot: own slot. image: what the store holds; taken over. founders: members, if it holds no view.
-        placement: policy for the bodies of large direct messages; by default, the probable station of the addressee.
-        """
         self.ledger = StationState(slot, founders, settings, image, encode_item, layout, placement)
         self.asking = Asking(self.ledger)
         self.subscriptions = Subscriptions(self.ledger)
@@ -78,7 +97,8 @@ class StationCore:
         self.handoff = Handoff(self.ledger, self.sessions, self.asking, self.expiry, self.gate)
         self.retention = Retention(*shared, self.expiry, self.bodies)
         self.admission = Admission(self.ledger, self.sessions, self.asking, self.gate, self.bodies)
-        self.sessions.ask_host, self.sessions.opened = self.admission.request, self.admission.opened
+        self.sessions.ask_host = self.admission.request
+        self.sessions.opened = self.admission.opened
         self.sessions.live = self.live
         self.heir = Heir(self.ledger, self.sessions, self.asking, self.retention, self.presence, self.bodies)
         self.group = Group(self.ledger)
@@ -90,23 +110,26 @@ class StationCore:
         self._closed_by_driver: str | None = None
         self._started = False
 
-    # ---- a tick ----
+    # ---- ticks ----
 
     def begin(self, now: int, wall: int) -> None:
-        """Open a tick. now: monotonic, wall: UTC; microseconds."""
+        """Open a tick at the monotonic time `now` and the UTC time `wall`."""
         ledger = self.ledger
         if not self._started:
             self._start(now, wall)
         elif abs((wall - now) - (ledger.wall - ledger.now)) > WALL_JUMP:
             ledger.clock_jumped_at = now
-        ledger.now, ledger.wall = now, wall
+        ledger.now = now
+        ledger.wall = wall
         self.live.follow()
 
     def _start(self, now: int, wall: int) -> None:
-        """First tick of a life: finish what the last one accepted; every record is away from now on at the latest."""
+        """Recover in the first tick: mark every host as absent, and finish the work that the store shows as begun."""
         ledger = self.ledger
         self._started = True
-        ledger.now, ledger.wall, ledger.clock_jumped_at = now, wall, now
+        ledger.now = now
+        ledger.wall = wall
+        ledger.clock_jumped_at = now
         self.live.start()
         for record in ledger.all_records():
             record.away_from = now
@@ -118,12 +141,12 @@ class StationCore:
         if writes := ledger.last.catch_up():
             ledger.persist(*writes)
         for slot in ledger.view.final:
-            self._ended(slot)  # a crash may have cut it short
+            self._ended(slot)  # a crash may have interrupted this
         for slot in ledger.fifo.origins:
             self._delivery.run(slot)
 
     def flush(self) -> list[Effect]:
-        """Close the tick: the ordered effects of everything since `begin`."""
+        """Close the tick, and return its effects in order."""
         ledger = self.ledger
         if self.newcomer is None:
             self._advance_group()
@@ -139,7 +162,7 @@ class StationCore:
     # ---- inputs ----
 
     def receive_host(self, channel: Channel, host: int, frame: UpFrame) -> None:
-        """A host's frame; `host` is the number of the name that the driver authenticated."""
+        """Handle a frame from a host. `host` is the number of the host that the driver has authenticated."""
         if self.newcomer is not None or self.ledger.view.handing:
             self.ledger.tell(channel, Move(self.ledger.stations))
             return
@@ -150,7 +173,7 @@ class StationCore:
         self._delivery.run(self.ledger.own)
 
     def receive_peer(self, slot: int, frame: sf.PeerFrame) -> None:
-        """A frame of the linked station `slot`."""
+        """Handle a frame from the linked station `slot`."""
         ledger = self.ledger
         if self.newcomer is not None:
             if isinstance(frame, sf.Snapshot):
@@ -199,7 +222,7 @@ class StationCore:
             self.handoff.peer_is_back(slot)
 
     def _receive_group(self, slot: int, frame: sf.CustodyFrame | sf.GroupFrame) -> None:
-        """What stations say to each other about hosts and about the group."""
+        """Route a frame about custody or membership."""
         match frame:
             case sf.Adopt():
                 self.heir.adopt(slot, frame)
@@ -214,9 +237,9 @@ class StationCore:
             case sf.SnapshotReq():
                 self.sponsor.receive(slot, frame)
             case sf.Snapshot():
-                return  # a late copy: it is here
+                return  # a late duplicate: the snapshot is complete
             case _ if self.ledger.view.handing or self.heir.holds(frame.host_id):
-                return  # the heir answers, once the station that had the custody has ended
+                return  # the successor answers, once the station that had custody has ended
             case sf.Claimed() | sf.Noted() | sf.GroupQuery():
                 self.admission.receive(slot, frame)
             case _:
@@ -224,24 +247,33 @@ class StationCore:
         self._delivery.run(self.ledger.own)
 
     def channel_lost(self, channel: Channel) -> None:
-        """A connection of a host ended, or could not be sent to."""
+        """Handle the end of a host's connection."""
         self.sessions.channel_lost(channel)
 
     def channel_full(self, channel: Channel, prev: int | None = None) -> None:
-        """A connection took no more; prev: that of the first Deliver it did not take in the last tick."""
+        """Pause delivery to a channel whose send queue is full.
+
+        Args:
+            prev: The `prev` field of the first `Deliver` that the channel did not accept in the last tick, if any.
+        """
         self.downlink.full(channel, prev)
 
+    def channel_writable(self, channel: Channel) -> None:
+        """Resume delivery to a channel whose send queue may have drained."""
+        if (record := self.ledger.channels.get(channel)) is not None:
+            self.downlink.window_opened(record)
+
     def learn_host(self, number: int, name: str) -> None:
-        """The directory names a host."""
+        """Record the name of a host in the configuration."""
         self.ledger.names[number] = name
         self.ledger.numbers[name] = number
 
     def enrol(self, number: int, name: str) -> None:
-        """Enrol a host here: its custody record (no incarnation yet) and its ENROL row in one write (overview 8)."""
+        """Enrol a host here. Its custody record, without an incarnation yet, and its ENROL entry are one write."""
         self.learn_host(number, name)
         ledger = self.ledger
         if self.newcomer is not None or ledger.view.retiring or not ledger.view.serving:
-            return  # the driver has seen that it may not: enrol it at another one
+            return  # drivers check this first, and refuse the command
         base = ledger.vector()
         record = Record((number, 0), 0, base=base, arrival_vector=base, away_since=ledger.wall, away_from=ledger.now)
         ledger.add(record)
@@ -250,48 +282,60 @@ class StationCore:
         self._delivery.run(ledger.own)
 
     def revoke(self, number: int) -> None:
-        """The host may not come any more."""
+        """Revoke a host, and end its custody if this station has it."""
         if self.newcomer is None and not self.ledger.view.handing:
             self.expiry.revoke(number)
-        self.ledger.revoked.add(number)  # a record that is being handed over is the heir's to end
+        self.ledger.revoked.add(number)  # the successor ends a record that is being handed over
         self._delivery.run(self.ledger.own)
 
     def set_topics(self, topics: Topics) -> None:
-        """The topics and the rights on them, from now on; also before the first host is heard."""
+        """Replace the topics and their permissions. Also call this before the first frame from a host."""
         if self.newcomer is None and not self.ledger.view.handing:
             self.subscriptions.configure(topics)
             self.presence.configured()
             self._delivery.run(self.ledger.own)
 
     def configure(self, settings: Settings) -> None:
-        """New settings, from now on."""
+        """Replace the settings."""
         self.ledger.settings = self.ledger.fifo.settings = settings
         self.live.configure()
 
     def set_layout(self, layout: Layout) -> None:
-        """Other clusters of stations from now on; the layout has no fault."""
+        """Replace the cluster layout. The caller has validated `layout`."""
         self.ledger.fifo.set_layout(layout)
 
     def peer_clock(self, slot: int, ahead: int) -> None:
-        """The clock of station `slot` is `ahead` of the own one, microseconds, as its LINK has just said."""
+        """Record a measurement: the clock of station `slot` is `ahead` microseconds ahead of the local one."""
         self.live.gate.compare(slot, ahead)
 
-    # ---- commands on the group ----
+    def persist(self, *writes: Write) -> None:
+        """Add the driver's own writes, such as invitations, to the effects of this tick."""
+        self.ledger.persist(*writes)
+
+    def begin_log(self) -> None:
+        """Emit the first events of a new delivery log: the entries ordered so far and each host's position."""
+        begin_log(self.ledger)
+
+    # ---- membership commands ----
 
     def reserve(self, id: str, generation: int) -> None:
-        """A newcomer asks for a slot; SlotGiven follows when all stations have confirmed one."""
+        """Start reserving a slot for a joining station. `SlotGiven` follows once all members have confirmed it."""
         self.reservation.propose(id, generation)
 
     def add_station(self, slot: int) -> None:
-        """The newcomer of `slot` is a member from now on, and may take the snapshot of this station."""
+        """Make the joining station in `slot` a member, which may then fetch this station's snapshot."""
         self.group.add(slot)
 
     def retire(self, heir: int) -> None:
-        """This station is to end in order: its hosts move, `heir` takes the place for those that sleep."""
+        """Start retiring this station. Attached hosts move; the successor in slot `heir` adopts absent ones."""
         self.heir.retire(heir)
 
+    def set_external_obstacles(self, obstacles: tuple[str, ...]) -> None:
+        """Set the driver's own reasons to delay a retirement. The handover starts only when there are none."""
+        self.heir.set_elsewhere(obstacles)
+
     def close_station(self, slot: int, heir: int) -> None:
-        """Station `slot` has ended; heir 0: it is lost for good."""
+        """End the membership of `slot`. `heir` is its successor's slot, or 0 if the station is lost."""
         ledger = self.ledger
         if slot == ledger.own:
             ledger.out.append(Halt("this station has been retired; its slot is never used again"))
@@ -301,11 +345,11 @@ class StationCore:
             self.group.close(slot, heir)
 
     def release_station(self, slot: int) -> None:
-        """The hosts of the lost station `slot` are not waited for any more: those that come are told of a gap."""
+        """Stop retaining messages for the hosts of the lost station `slot`. Hosts that return are notified of a gap."""
         self.group.release(slot)
 
     def _advance_group(self) -> None:
-        """Settle what can be settled of the group, and what this station asks of itself."""
+        """Finalize the ended stations that can be finalized, and handle the frames that this station sent itself."""
         ledger, group = self.ledger, self.group
         if len(ledger.view.members) > 1:
             for slot in group.advance():
@@ -322,7 +366,7 @@ class StationCore:
                 self._receive_group(ledger.own, frame)
 
     def _ended(self, slot: int) -> None:
-        """What the end of a station changes for hosts here."""
+        """Apply the end of a station to the hosts that this station holds or is waiting for."""
         if heir := self.ledger.view.heir_of(slot):
             self.heir.take_place(slot, heir)
             if heir == self.ledger.own:
@@ -333,41 +377,43 @@ class StationCore:
         self.admission.settle()
         self.sessions.call_again(slot)
 
-    # ---- settings and gates ----
+    # ---- admission of messages ----
 
     def set_stations(self, stations: tuple[tuple[str, int, str, bytes], ...]) -> None:
-        """(id, slot, endpoint, key) of the stations that serve hosts: what a WELCOME says."""
+        """Set the stations that WELCOME advertises to hosts, as (id, slot, endpoint, key)."""
         self.ledger.stations = stations
 
     def set_linked(self) -> None:
-        """A configured peer has answered LINK since the start: new numbers may be given."""
+        """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""
         self.gate.linked = True
         self._release()
 
     def set_uplinks(self, reason: str | None) -> None:
-        """Text: hosts' messages are not taken and hosts are told why. None: taken (unless the log is full)."""
+        """Make hosts wait, with `reason` as the explanation. None accepts their messages unless the log is full."""
         self._closed_by_driver = reason
         self._check_uplinks()
 
     def _check_uplinks(self) -> None:
-        reason, by = self._closed_by_driver, 0
+        reason = self._closed_by_driver
+        by = 0
         if reason is None and self.retention.full():
             by = self.retention.holder()
             reason = "the log is full; a station holds back its collection"
-        self.gate.reason, self.gate.by = reason, by
+        self.gate.reason = reason
+        self.gate.by = by
         if reason is None:
             self._release()
 
     def _release(self) -> None:
-        """If nothing keeps the gate shut any more: those who waited for it go on."""
+        """Resume the waiting hosts, unless another cause of backpressure remains."""
         if self.gate.closed() is None:
             self.sessions.release_held()
             self.uplink.gate_opened()
 
-    # ---- time ----
+    # ---- timers ----
 
     def expire(self) -> None:
-        """Every timer that is due."""
+        """Run every timer that is due."""
         ledger = self.ledger
         if self.newcomer is not None:
             self.newcomer.expire()
@@ -390,7 +436,7 @@ class StationCore:
         self._delivery.run(ledger.own)
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next; None: nothing to wait for."""
+        """Return the monotonic time at which `expire` has work next, or None."""
         ledger = self.ledger
         if self.newcomer is not None:
             return self.newcomer.next_deadline()
@@ -410,6 +456,121 @@ class StationCore:
         parts = self.asking, self.handoff, self.presence, self.bodies
         return [*(part.next_deadline() for part in parts), self.retention.due()]
 
+    # ---- queries: membership ----
+
+    @property
+    def view(self) -> View:
+        """This station's membership view. It is immutable, and replaced on every change."""
+        return self.ledger.view
+
+    @property
+    def peer_slots(self) -> Sequence[int]:
+        """The slots of the other members that have not ended."""
+        return self.ledger.fifo.peers
+
+    @property
+    def peer_views(self) -> Mapping[int, GroupView]:
+        """The latest view received from each peer, by slot."""
+        return self.ledger.fifo.words.views
+
+    @property
+    def advertised_stations(self) -> tuple[tuple[str, int, str, bytes], ...]:
+        """The stations last passed to `set_stations`."""
+        return self.ledger.stations
+
+    @property
+    def is_joining(self) -> bool:
+        """Whether this core is fetching its sponsor's snapshot. It stays true until the core is rebuilt."""
+        return self.newcomer is not None
+
+    @property
+    def snapshot_rows(self) -> int:
+        """The number of log entries that a joining station has fetched; 0 for a member."""
+        return 0 if self.newcomer is None else self.newcomer.rows
+
+    @property
+    def reserved_slots(self) -> Mapping[int, int]:
+        """The generation of the joining station that each reserved slot is promised to."""
+        return self.reservation.reserved
+
+    def unconfirmed_peers(self, generation: int) -> list[int]:
+        """Return the slots of the members that have yet to confirm the reservation for `generation`."""
+        return self.reservation.waits_for(generation)
+
+    def retirement_obstacles(self) -> list[str]:
+        """Return descriptions of everything known to delay this station's retirement."""
+        return self.heir.obstacles()
+
+    def held_record_origins(self) -> list[int]:
+        """Return, for each custody record received as a successor and not yet in force, its retiring station's slot."""
+        return [origin for origin, _ in self.ledger.held.values()]
+
+    def topology(self, now: int) -> Topology:
+        """Return the clusters, and the liveness and lag of the members at the monotonic time `now`."""
+        return Topology(self.ledger.fifo, now)
+
+    # ---- queries: hosts and messages ----
+
+    @property
+    def attached_channels(self) -> Collection[Channel]:
+        """The channels that have a session."""
+        return self.ledger.channels.keys()
+
+    def host_name(self, number: int) -> str | None:
+        """Return the name of a host, or None if it is unknown."""
+        return self.ledger.names.get(number)
+
+    def host_numbers(self) -> list[int]:
+        """Return every host number that this station knows to be in use, possibly with duplicates."""
+        ledger = self.ledger
+        return [*ledger.hosts, *ledger.names, *(number for number, _ in ledger.records)]
+
+    def backpressure_reason(self) -> str | None:
+        """Return why messages from hosts are not accepted, or None if they are."""
+        return self.gate.closed()
+
+    def highest_known(self, slot: int) -> int:
+        """Return the highest number known to exist in the stream of station `slot`."""
+        known = self.ledger.fifo.known
+        return known[slot] if slot < len(known) else 0
+
+    @property
+    def stored_bytes(self) -> int:
+        """The total payload size of the message table."""
+        return self.ledger.table.bytes_total
+
+    @property
+    def clock_jumped_at(self) -> int:
+        """The monotonic time of the last jump of the UTC clock, or of the first tick."""
+        return self.ledger.clock_jumped_at
+
+    def retained_at(self, topic: int) -> int | None:
+        """Return the UTC timestamp of a topic's retained message, or None if it has none."""
+        value = self.ledger.last.get(topic)
+        return None if value is None or value.cleared else value.order[0]
+
+    def subscriber_count(self, topic: int) -> int:
+        """Return the number of attached hosts that subscribe to `topic`."""
+        return len(self.subscriptions.subscribers(topic))
+
+    def topic_totals(self) -> dict[str, int]:
+        """Return the `topics` section of the station status."""
+        ledger = self.ledger
+        return {
+            "topics": len(ledger.topics),
+            "last_values": len(ledger.last.topics()),
+            "subscriptions": sum(map(self.subscriptions.count, ledger.channels)),
+            "presence": ledger.topics.presence,
+        }
+
     def status(self) -> dict[str, Any]:
-        """What an operator wants to know; plain data."""
-        return status(self)
+        """Return the core's part of the station status as plain data."""
+        return core_status(
+            self.ledger,
+            backpressure_reason=self.backpressure_reason(),
+            sessions=self.sessions,
+            downlink=self.downlink,
+            bodies=self.bodies,
+            retention=self.retention,
+            live=self.live,
+        )

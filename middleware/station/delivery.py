@@ -1,4 +1,4 @@
-"""Delivery at a station: rows take their places in the log, and what each changes there changes in the same write."""
+"""Delivery at a station: log entries get their positions, and each entry's consequences join the same write."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from roamcast.middleware.state.station import StationState
 
 
 class Delivery:
-    """From the head of a stream as far as it goes."""
+    """The step that takes causally ready entries from the message table and applies them to the other parts."""
 
     def __init__(
         self, ledger: StationState, expiry: Expiry, downlink: Downlink, subscriptions: Subscriptions, live: Live
@@ -26,7 +26,7 @@ class Delivery:
         self._live = live
 
     def run(self, origin: int) -> None:
-        """Place what can be placed from the head of `origin` on."""
+        """Deliver the next entries of the stream `origin` that are ready, and all entries that they unblock."""
         ledger = self.ledger
         if ledger.table.origins[origin].delivered == ledger.table.origins[origin].stored:
             return

@@ -1,19 +1,23 @@
-"""What the commands may ask of a running station: status, hosts, topics, the configuration, stations, other keys."""
+"""The handlers of the requests that `mss-station` commands send to a running station over the control socket."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from dataclasses import asdict
+from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.admin.retirement import Retirement
-from roamcast.mss_station.admin.status import seen
+from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates, check_serving
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.key_rotation import KeyRotation
+from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
+from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.system.control import Client, Json
 from roamcast.transport.errors import KeyFileError
@@ -21,130 +25,119 @@ from roamcast.transport.wire.invitation import utc
 
 
 class CommandHandlers:
-    """Answers requests: at once, or when the tick that they change is committed.
+    """The table of control requests. A query is answered at once, and a change when its tick is durable.
 
     Args:
-        status: everything that `mss-station status` shows.
-        rotate_hosts: gives this station another key for hosts.
-        past_numbers: topic numbers in the history of the configuration.
-        more: commands of other parts.
+        path: The station directory.
+        slot: This station's slot.
     """
 
     def __init__(
         self,
+        *,
+        path: Path,
         slot: int,
-        directory: ConfigRegistry,
-        server: Engine,
+        registry: ConfigRegistry,
+        engine: Engine,
         sponsor: Sponsor,
         rotation: KeyRotation,
-        rotate_hosts: Callable[[], None],
-        past_numbers: Callable[[], Iterable[int]],
-        status: Callable[[], Json],
-        more: Mapping[str, Callable[[Client, Json], None]],
+        keys: KeyInstaller,
+        mail: MailRequestHandler,
+        status: StatusReport,
     ) -> None:
         self._slot = slot
-        self._server = server
+        self._registry = registry
+        self._engine = engine
         self._sponsor = sponsor
         self._rotation = rotation
-        self._rotate_hosts = rotate_hosts
-        self._updates = Updates(directory, lambda: server.lan.entries, self._put, past_numbers)
-        self._retirement = Retirement(slot, directory, server, self._put)
+        self._keys = keys
+        self._status = status
+        self._updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
+        self._retirement = Retirement(slot, registry, engine, self._put)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
-            "status": lambda client, _: client.answer({"ok": True, "status": status()}),
+            "status": self._report_status,
+            "topics": self._report_topics,
             "hosts enrol": self._enrol,
             "hosts revoke": self._revoke,
             "config set": self._set,
             "config delete": self._delete,
             "declare-fresh": self._declare_fresh,
-            **dict.fromkeys(self._updates.topics.commands, self._change_topics),
-            "topics": lambda client, _: client.answer(
-                {"ok": True, "topics": seen(directory.topic_registry, server.core)}
-            ),
             "stations retire": self._retire,
             "invite": self._invite,
             "keys rotate": self._rotate,
-            **more,
+            **dict.fromkeys(self._updates.topics.commands, self._change_topics),
+            **mail.commands,
         }
 
     def handle(self, client: Client, request: Json) -> None:
-        """Answer one request, now or when its tick is committed."""
+        """Run one request. Any error in it becomes an error answer."""
         command = self._commands.get(str(request.get("command")))
         try:
             if command is None:
                 raise Error(f"this station does not know the command {request.get('command')!r}")
             command(client, request)
         except Error as error:
-            wrong_use = isinstance(error, KeyFileError | UsageError)
-            client.answer({"ok": False, "error": str(error), "wrong_use": wrong_use})
+            is_usage_error = isinstance(error, KeyFileError | UsageError)
+            client.answer({"ok": False, "error": str(error), "wrong_use": is_usage_error})
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
-            client.answer({"ok": False, "error": f"the request is not as it must be ({type(error).__name__})"})
+            client.answer({"ok": False, "error": f"the request is malformed ({type(error).__name__})"})
 
     def _put(self, key: str, value: bytes | None) -> Version:
-        if self._server.guard.state == "closed":
-            raise Error(f"nothing can be changed now: {self._server.guard.reason}")
-        self._server.open_tick()
-        return self._server.lan.put(key, value)
+        check_writable(self._engine)
+        return self._engine.put_config(key, value)
+
+    def _report_status(self, client: Client, request: Json) -> None:
+        client.answer({"ok": True, "status": self._status.collect()})
+
+    def _report_topics(self, client: Client, request: Json) -> None:
+        client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
     def _enrol(self, client: Client, request: Json) -> None:
-        server = self._server
-        reason = server.core.gate.closed() or server.guard.reason
+        core = self._engine.core
+        reason = core.backpressure_reason() or self._engine.committer.reason
         if reason is not None:
             raise Error(f"no host can be enrolled now: {reason}")
-        books = server.core.ledger
-        check_serving(books.view)
-        numbers = [*books.hosts, *books.names, *(number for number, _ in books.records)]
-        card = self._updates.new_host(self._slot, str(request["name"]), str(request["key"]), numbers)
-        self._updates.publish(card)
-        server.core.enrol(card.number, card.name)
-        self._answer_when_durable(client, {"host": asdict(card)})
+        check_serving(core.view)
+        host = self._updates.new_host(self._slot, str(request["name"]), str(request["key"]), core.host_numbers())
+        self._updates.publish(host)
+        core.enrol(host.number, host.name)
+        answer_when_durable(self._engine, client, {"host": asdict(host)})
 
     def _revoke(self, client: Client, request: Json) -> None:
         self._updates.revoke(str(request["name"]))
-        self._answer_when_durable(client, {})
+        answer_when_durable(self._engine, client, {})
 
     def _set(self, client: Client, request: Json) -> None:
         version = self._updates.set(str(request["key"]), str(request["text"]))
-        self._answer_when_durable(client, {"version": list(version)})
+        answer_when_durable(self._engine, client, {"version": list(version)})
 
     def _delete(self, client: Client, request: Json) -> None:
         version = self._updates.delete(str(request["key"]))
-        self._answer_when_durable(client, {"version": list(version)})
+        answer_when_durable(self._engine, client, {"version": list(version)})
 
     def _declare_fresh(self, client: Client, request: Json) -> None:
-        if self._server.guard.state == "closed":
-            raise Error(f"nothing can be changed now: {self._server.guard.reason}")
-        self._server.open_tick()
-        self._answer_when_durable(client, {"was_stale": self._server.lan.declare_fresh()})
+        check_writable(self._engine)
+        self._engine.open_tick()
+        answer_when_durable(self._engine, client, {"was_stale": self._engine.replicator.declare_fresh()})
 
     def _change_topics(self, client: Client, request: Json) -> None:
-        self._answer_when_durable(client, self._updates.topics.perform(request))
+        answer_when_durable(self._engine, client, self._updates.topics.perform(request))
 
     def _retire(self, client: Client, request: Json) -> None:
         if request["lost"]:
             done = self._retirement.declare_lost(str(request["id"]), bool(request["release"]), bool(request["force"]))
         else:
-            heir = request["heir"]
-            done = self._retirement.retire(str(request["id"]), None if heir is None else str(heir))
-        self._answer_when_durable(client, {"done": done})
+            successor = request["heir"]
+            done = self._retirement.retire(str(request["id"]), None if successor is None else str(successor))
+        answer_when_durable(self._engine, client, {"done": done})
 
     def _invite(self, client: Client, request: Json) -> None:
         token = self._sponsor.invite(int(request["valid"]))
-        self._answer_when_durable(client, {"token": token.secret_text(), "until": utc(token.expires_s)})
+        answer_when_durable(self._engine, client, {"token": token.secret_text(), "until": utc(token.expires_s)})
 
     def _rotate(self, client: Client, request: Json) -> None:
         if request["hosts"]:
-            self._rotate_hosts()
+            self._keys.rotate_host_key()
         else:
             self._rotation.begin()
         client.answer({"ok": True, "waits_for": self._rotation.waits_for() or []})
-
-    def _answer_when_durable(self, client: Client, answer: Json) -> None:
-        server = self._server
-
-        def committed(done: bool) -> None:
-            if done:
-                client.answer({"ok": True, **answer})
-            else:
-                client.answer({"ok": False, "error": f"the store did not take it: {server.guard.reason}"})
-
-        server.then(committed)

@@ -1,4 +1,4 @@
-"""What the group's record of this station must say, and that it does, after a start at another address or new keys."""
+"""This station's record in the replicated configuration, kept in step with its local addresses and keys."""
 
 from __future__ import annotations
 
@@ -18,91 +18,91 @@ from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 
 Put = Callable[[str, bytes], Version]
-"""Writes an entry in an open tick; raises LanRefused."""
+"""A function that writes a configuration entry in a tick, or raises LanRefused."""
 
 
-def check_membership(card: StationInfo, record: StationRecord | None, view: View | None = None) -> None:
-    """Raise StationRetired if the station `card` must not run, as its record and what it knows of the group say.
+def check_membership(own: StationInfo, record: StationRecord | None, view: View | None = None) -> None:
+    """Raise StationRetired if the station's record or its stored view forbids it to run.
 
-    One that was retired in order runs, and serves nobody, until it was heard by another one.
+    A station that has retired itself may run, without serving hosts, until a peer has confirmed the retirement.
     """
-    if view is not None and card.slot in view.closed:
-        state = record.state if record is not None and record.state in schema.ENDED else "no member any more"
-        raise StationRetired(_over(card, state))
+    if view is not None and own.slot in view.closed:
+        state = record.state if record is not None and record.state in schema.ENDED else "no longer a member"
+        raise StationRetired(_ended_text(own, state))
     if record is None:
         return
-    if (record.slot, record.generation) != (card.slot, card.generation):
+    if (record.slot, record.generation) != (own.slot, own.generation):
         raise StationRetired(
-            f"the group knows {card.id} in slot {record.slot} under another generation than this directory has: two "
-            "stations have joined under one id, and the other one has it. This one can join under another id: "
+            f"the group knows {own.id} in slot {record.slot} with a different generation than this directory: two "
+            "stations have joined under one id, and the other station holds it. Join under another id: "
             "mss-station join DIR TOKEN --rejoin"
         )
-    unheard = record.state == schema.RETIRED and view is not None and view.handing
-    if record.state in schema.ENDED and not unheard:
-        raise StationRetired(_over(card, record.state))
+    unconfirmed = record.state == schema.RETIRED and view is not None and view.handing
+    if record.state in schema.ENDED and not unconfirmed:
+        raise StationRetired(_ended_text(own, record.state))
 
 
-def _over(card: StationInfo, state: str) -> str:
+def _ended_text(own: StationInfo, state: str) -> str:
     return (
-        f"the group has ended the membership of {card.id}: it is {state}. It can join under another id, without what "
-        "it has stored: mss-station join DIR TOKEN --rejoin"
+        f"the group has ended the membership of {own.id}: it is {state}. To join under another id, without the "
+        "stored data, run: mss-station join DIR TOKEN --rejoin"
     )
 
 
-def wanted_record(path: Path, card: StationInfo, record: StationRecord | None) -> StationRecord:
-    """What the record of the station in `path` must be, where it is `record` now. Raises KeyFileError."""
+def wanted_record(path: Path, own: StationInfo, record: StationRecord | None) -> StationRecord:
+    """Return `record` updated with the addresses and keys in the station directory `path`.
+
+    Raises:
+        KeyFileError: A key file cannot be read.
+    """
     host_key = rotation.read_host_keys(path).public
     if record is None:
-        keys, signing = (card.key,), (card.signing_key,)
-        record = StationRecord(card.id, card.slot, card.generation, card.hosts, card.stations, keys, signing)
-    moved = replace(record, hosts=card.hosts, stations=card.stations, host_key=host_key)
-    return rotation.announced(moved, card, rotation.pending(path))
+        keys, signing = (own.key,), (own.signing_key,)
+        record = StationRecord(own.id, own.slot, own.generation, own.hosts, own.stations, keys, signing)
+    moved = replace(record, hosts=own.hosts, stations=own.stations, host_key=host_key)
+    return rotation.announced(moved, own, rotation.pending(path))
 
 
 class OwnRecord:
-    """Puts the record of this station whenever it is not what it must be.
+    """The publisher of this station's record.
 
     Args:
-        path: the station's directory.
-        card: this station, with the keys in use.
-        read: the present value, and what it says; (None, None): there is none.
-        open_tick: to be called before `put`.
+        path: The station directory.
+        own: Returns this station's addresses and current keys.
+        read: Returns the stored value and the record parsed from it, or (None, None).
     """
 
     def __init__(
         self,
+        *,
         path: Path,
-        card: StationInfo,
+        own: Callable[[], StationInfo],
         read: Callable[[], tuple[bytes | None, StationRecord | None]],
-        open_tick: Callable[[], None],
         put: Put,
         metrics: Metrics,
     ) -> None:
         self._path = path
-        self.info = card
-        """Its keys may change."""
+        self._own = own
         self._read = read
-        self._open_tick = open_tick
         self._put = put
         self._metrics = metrics
-        self.due = True
-        """It may differ: `publish` looks."""
+        self._may_differ = True
 
-    def announce(self) -> None:
-        """Something that it says has changed."""
-        self.due = True
+    def invalidate(self) -> None:
+        """Make the next `publish` compare the record again."""
+        self._may_differ = True
 
     def publish(self) -> None:
-        """If it is due: compare, and put what must be. Where that is refused now, it is due again."""
-        if not self.due:
+        """Write the record if it is out of date. After a refusal, the next call tries again."""
+        if not self._may_differ:
             return
+        own = self._own()
         value, record = self._read()
-        wanted = wanted_record(self._path, self.info, record)
+        wanted = wanted_record(self._path, own, record)
         if wanted != record:
-            self._open_tick()
             try:
-                self._put(schema.station_key(self.info.id), schema.station_value(wanted, value))
+                self._put(schema.station_key(own.id), schema.station_value(wanted, value))
             except LanRefused as error:
                 self._metrics.notice(Notice("warning", "own_record_not_published", {"reason": str(error)}))
                 return
-        self.due = False
+        self._may_differ = False

@@ -1,16 +1,15 @@
-"""The LAN update layer at this station: its node, fed and emptied with the station's ticks.
+"""Configuration replication: the driver of the LAN update protocol (Saitoh et al.) in the station's ticks.
 
-What a tick changes of the configuration is in the same transaction as what it changes of the messages; packets and
-acknowledgements go out after the commit. A packet for a peer that is not linked waits for the link, as long as the node
-waits for its acknowledgement; a start would else begin with packets that fail. The answer to a peer that only its own
-connection reaches (it has moved, and its new endpoint is just what it wants to tell) goes back on that connection.
+A tick's configuration changes share its transaction, and packets and acknowledgements leave after the commit. A packet
+for an unlinked peer waits for the link for as long as the node waits for its acknowledgement; otherwise every start
+would begin with failed packets.
 """
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, Protocol
 
 from roamcast.middleware.lan_update.effects import Acknowledge, Changed, Dropped, LanPersist, SendLan
 from roamcast.middleware.lan_update.node import LanNode
@@ -25,7 +24,9 @@ from roamcast.middleware.model.config_records import (
     PutHistory,
     Version,
 )
+from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Notice, Reject
+from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
 from roamcast.mss_station.config.signing import Signer, verify
@@ -33,12 +34,22 @@ from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.peer import encode_peer
 
-Send = Callable[[int, bytes], bool | None]
-"""(slot of the peer, frame) -> whether it went out; None: the peer is not linked."""
+Subscriber = Callable[[list[Change], bool], None]
+"""A consumer of configuration changes. The flag is true if they undo a rolled-back tick."""
+
+
+class PeerSender(Protocol):
+    """The part of `PeerPort` that replication uses."""
+
+    def send_lan(self, slot: int, data: bytes) -> bool | None:
+        """Send a frame. Return whether it was accepted, or None if there is no connection to the peer."""
+
+    def is_lan_in_transit(self, slot: int) -> bool:
+        """Return whether the last packet to `slot` is still queued on its connection."""
 
 
 def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
-    """A node over what a store holds, in a new life."""
+    """Build a protocol node from the stored configuration, with a new boot number."""
 
     def is_signed(entry: Entry, entries: Mapping[str, Entry]) -> bool:
         return verify(entry, own.group, schema.author_keys(entry, entries))
@@ -47,57 +58,70 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
 
 
 class ConfigReplicator:
-    """The node, and what its effects become.
+    """The `Participant` (see `mss_station/runtime/participant.py`) that runs a `LanNode` and updates the registry.
 
     Args:
-        own: this station.
-        image: what the store holds of the configuration; taken over.
-        directory: fed with every change.
-        send: sends one frame to a peer.
-        in_transit: whether the last packet to this slot is still queued on its connection.
+        image: The stored configuration. The node takes ownership of it.
+        registry: The registry to keep up to date.
     """
 
+    frame_types = (LanPacket, LanAck)
+
     def __init__(
-        self,
-        own: StationInfo,
-        image: LanImage,
-        signer: Signer,
-        directory: ConfigRegistry,
-        metrics: Metrics,
-        send: Send,
-        in_transit: Callable[[int], bool],
+        self, *, own: StationInfo, image: LanImage, signer: Signer, registry: ConfigRegistry, metrics: Metrics
     ) -> None:
         self._own = own
         self._signer = signer
-        self._directory = directory
+        self._registry = registry
         self._metrics = metrics
-        self._send = send
-        self._in_transit = in_transit
-        self._sent_to: dict[str, int] = {}
-        """Slots, by id, of the peers to which a packet may be in transit."""
-        self._started = False
-        self._failed: list[tuple[str, int]] = []
-        self._sends: list[SendLan | Acknowledge] = []
-        self._waiting: dict[str, LanPacket] = {}
-        """By peer: the packet that waits for the link."""
+        self._subscribers: list[Subscriber] = []
         self._node = make_node(own, image, signer)
-
-    def start_again(self, image: LanImage) -> list[Change]:
-        """The tick was rolled back: a new node from what is durable; returns what the directory unlearns by that."""
-        self._node = make_node(self._own, image, self._signer)
         self._started = False
-        self._failed, self._sends, self._waiting = [], [], {}
-        return self._directory.reload(image.entries)
+        self._writes: list[LanWrite] = []
+        self._sends: list[SendLan | Acknowledge] = []
+        self._failed: list[tuple[str, int]] = []
+        """(peer id, packet number) of the failed sends that the node has yet to learn of."""
+        self._waiting: dict[str, LanPacket] = {}
+        """By peer id: the packet that waits for the link."""
+        self._sent_to: dict[str, int] = {}
+        """By peer id: the slots to which a packet may be in transit."""
+
+    def subscribe(self, subscriber: Subscriber) -> None:
+        """Call `subscriber` with the registry's changes in each tick, before the core is flushed."""
+        self._subscribers.append(subscriber)
 
     @property
     def entries(self) -> Mapping[str, Entry]:
-        """What is held, by key; tombstones have value None."""
+        """All entries by key. A tombstone has the value None."""
         return self._node.entries
 
-    # ---- a tick ----
+    def put(self, key: str, value: bytes | None) -> Version:
+        """Write an entry in the open tick. None deletes it.
+
+        Raises:
+            LanRefused: The node accepts no local updates at present. Nothing has changed.
+        """
+        return self._node.put(key, value)
+
+    def declare_fresh(self) -> bool:
+        """Accept local updates without waiting for a fresh peer. Return whether this station was stale."""
+        was_stale = bool(self._node.status()["stale"])
+        self._node.declare_fresh()
+        return was_stale
+
+    def lapsed(self) -> list[int]:
+        """Return the slots of the peers that missed a packet and have not responded since."""
+        peers = [self._registry.peer(id) for id in self._node.status()["lapsed"]]
+        return [info.slot for info in peers if info is not None]
+
+    def status(self) -> dict[str, Any]:
+        """Return the `configuration` section of the station status."""
+        return {**self._node.status(), "faults": self._registry.faults}
+
+    # ---- Participant ----
 
     def begin(self, now: int, wall: int) -> None:
-        """Open a tick. now: monotonic, wall: UTC; microseconds."""
+        """Open a tick, and report the previous tick's failed sends to the node."""
         self._node.begin(now, wall)
         if not self._started:
             self._started = True
@@ -107,65 +131,59 @@ class ConfigReplicator:
             self._node.failed(peer, number)
 
     def receive(self, slot: int, frame: LanFrame) -> None:
-        """A frame of the linked peer `slot`."""
+        """Handle a packet or an acknowledgement from the linked peer `slot`."""
         peer = self._id_of(slot)
         if isinstance(frame, LanPacket):
             self._node.receive(peer, frame)
         else:
             self._node.acked(peer, frame.number)
 
-    def heard(self, slot: int, ahead: int | None = None) -> None:
-        """The peer `slot` has come to be linked, or is linked and was said to have lapsed."""
+    def peer_linked(self, slot: int, clock_offset: int | None = None) -> None:
+        """Start or resume replication with the linked peer `slot`."""
         peer = self._id_of(slot)
-        self._node.heard(peer, ahead)
+        self._node.heard(peer, clock_offset)
         if peer in self._waiting:
             self._sends.append(SendLan(peer, self._waiting.pop(peer)))
 
-    def _id_of(self, slot: int) -> str:
-        return next(card.id for card in self._directory.stations() if card.slot == slot)
+    def before_timers(self) -> None:
+        """Do nothing: the core's timers run under the configuration that the tick began with."""
 
-    def put(self, key: str, value: bytes | None) -> Version:
-        """Write an entry here; None deletes. Raises LanRefused: not taken, nothing has changed."""
-        return self._node.put(key, value)
-
-    def declare_fresh(self) -> bool:
-        """Accept local updates without waiting for a fresh peer. Return whether this station was stale."""
-        was_stale = bool(self._node.status()["stale"])
-        self._node.declare_fresh()
-        return was_stale
-
-    def flush(self) -> tuple[list[LanWrite], list[Change]]:
-        """Close the tick: what is to be made durable, and what the directory has learned. `sent` after the commit."""
-        self._sent_to = {peer: slot for peer, slot in self._sent_to.items() if self._in_transit(slot)}
+    def after_timers(self, peers: PeerSender) -> None:
+        """Run the node's timers, apply the tick's changes to the registry, and notify the subscribers."""
+        self._sent_to = {peer: slot for peer, slot in self._sent_to.items() if peers.is_lan_in_transit(slot)}
         for peer in self._sent_to:
             self._node.in_transit(peer)
         self._node.expire()
-        writes: list[LanWrite] = []
         changes: list[Change] = []
         for effect in self._node.flush():
             match effect:
                 case LanPersist(batch):
-                    writes += batch
-                    self._tell_losers(batch)
+                    self._writes += batch
+                    self._report_lost_writes(batch)
                 case Changed(entry):
-                    changes += self._directory.apply(entry)
+                    changes += self._registry.apply(entry)
                 case Dropped(key):
-                    changes += self._directory.drop(key)
+                    changes += self._registry.drop(key)
                 case SendLan() | Acknowledge():
                     self._sends.append(effect)
                 case Notice():
                     self._metrics.notice(effect)
                 case Reject():
                     self._metrics.reject(effect)
-        return writes, changes
+        self._notify(changes, rolled_back=False)
 
-    def committed(self) -> None:
-        """What the tick wanted to make durable is: send what stands behind it."""
+    def flush(self) -> tuple[list[LanWrite], tuple[Logged, ...]]:
+        """Return the tick's writes. Configuration changes have no delivery log events."""
+        writes, self._writes = self._writes, []
+        return writes, ()
+
+    def committed(self, peers: PeerSender) -> None:
+        """Send the tick's packets and acknowledgements."""
         sends, self._sends = self._sends, []
         for effect in sends:
             frame: LanFrame = effect.packet if isinstance(effect, SendLan) else LanAck(effect.number)
-            peer = self._directory.peer(effect.peer)
-            sent = None if peer is None else self._send(peer.slot, encode_peer(frame))
+            peer = self._registry.peer(effect.peer)
+            sent = None if peer is None else peers.send_lan(peer.slot, encode_peer(frame))
             if not isinstance(effect, SendLan):
                 continue
             if sent is None and peer is not None:
@@ -175,20 +193,30 @@ class ConfigReplicator:
             else:
                 self._failed.append((effect.peer, effect.packet.number))
 
+    def reload(self, image: DurableState, *, rolled_back: bool) -> None:
+        """After a rollback, rebuild the node and the registry from the store, and notify the subscribers."""
+        if not rolled_back:
+            return
+        self._node = make_node(self._own, image.lan, self._signer)
+        self._started = False
+        self._failed.clear()
+        self._sends.clear()
+        self._waiting.clear()
+        self._notify(self._registry.reload(image.lan.entries), rolled_back=True)
+
     def next_deadline(self) -> int | None:
-        """When the node has something to do next; 0: at once; None: nothing to wait for."""
+        """Return the time of the node's next timer: 0 for at once, None for none."""
         return 0 if self._failed or not self._started else self._node.next_deadline()
 
-    def lapsed(self) -> list[int]:
-        """Slots of the peers to which packets have failed, and which were not heard since."""
-        peers = [self._directory.peer(id) for id in self._node.status()["lapsed"]]
-        return [card.slot for card in peers if card is not None]
+    def _notify(self, changes: list[Change], *, rolled_back: bool) -> None:
+        if changes:
+            for subscriber in self._subscribers:
+                subscriber(changes, rolled_back)
 
-    def status(self) -> dict[str, Any]:
-        """What an operator wants to know of the configuration; plain data."""
-        return {**self._node.status(), "faults": self._directory.faults}
+    def _id_of(self, slot: int) -> str:
+        return next(info.id for info in self._registry.stations() if info.slot == slot)
 
-    def _tell_losers(self, writes: tuple[LanWrite, ...]) -> None:
+    def _report_lost_writes(self, writes: tuple[LanWrite, ...]) -> None:
         for write in writes:
             if isinstance(write, PutHistory) and write.lost_to is not None:
                 fields = {"key": write.entry.key, "by": write.entry.version.node, "to": write.lost_to.node}

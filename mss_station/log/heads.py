@@ -1,11 +1,11 @@
-"""The newest closed segment of every station, in the configuration that all share: no station can hide its own end.
+"""Log heads: each station's newest closed segment, recorded in the replicated configuration.
 
-Source: audit.md R4 and 2.4.
+Because every station holds every head, no station can truncate its delivery log unnoticed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.config_records import Entry
@@ -19,7 +19,7 @@ from roamcast.mss_station.system.metrics import Metrics
 
 
 def read_heads(entries: Mapping[str, Entry]) -> dict[int, LogHead]:
-    """By slot. What cannot be read is left out."""
+    """Return the log heads in the configuration, by slot. Malformed entries are skipped."""
     heads: dict[int, LogHead] = {}
     for key, entry in entries.items():
         if key.startswith(LOGS) and entry.value is not None:
@@ -31,38 +31,27 @@ def read_heads(entries: Mapping[str, Entry]) -> dict[int, LogHead]:
     return heads
 
 
-class OwnHead:
-    """Puts the head of this station's log after each segment that was closed.
+class HeadPublisher:
+    """The publisher of this station's log head."""
 
-    Args:
-        open_tick: to be called before `put`.
-    """
-
-    def __init__(
-        self,
-        card: StationInfo,
-        log: DeliveryLog,
-        open_tick: Callable[[], None],
-        put: Put,
-        metrics: Metrics,
-    ) -> None:
-        self._card = card
+    def __init__(self, *, own: StationInfo, log: DeliveryLog, put: Put, metrics: Metrics) -> None:
+        self._own = own
         self._log = log
-        self._open_tick = open_tick
         self._put = put
         self._metrics = metrics
-        self._told = 0
+        self._published = 0
 
     def publish(self) -> None:
-        """If there is a new one: put it. Where that is refused now, it is tried again."""
-        head = self._log.head
-        if head is None or head[0] == self._told:
+        """Write the head if another segment has been closed. After a refusal, the next call tries again."""
+        if self._log.head is None:
             return
-        card = self._card
-        self._open_tick()
+        seq, chain_end = self._log.head
+        if seq == self._published:
+            return
+        own = self._own
         try:
-            self._put(log_key(card.id), log_value(LogHead(card.slot, card.generation, *head)))
+            self._put(log_key(own.id), log_value(LogHead(own.slot, own.generation, seq, chain_end)))
         except LanRefused as error:
             self._metrics.notice(Notice("warning", "log_head_not_published", {"reason": str(error)}))
             return
-        self._told = head[0]
+        self._published = seq

@@ -1,13 +1,12 @@
-"""Uploads by the running station: what `mss-station logs upload` does, on schedule, in a thread of its own.
+"""Scheduled uploads of the delivery log by a running station: `mss-station logs upload` in a background thread.
 
-The thread touches closed segments, the store (a look at it) and the destination, nothing else; whether the destination
-answers slowly or never, messages do not wait for it, nor does the end of the process.
+The thread uses only closed segments, a read-only view of the store, and the destination. A slow or dead destination
+delays neither messages nor the station's shutdown.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -24,89 +23,85 @@ from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.url_secrets import shown
 
 FIRST_S: Final = 1.0
-"""After the start."""
+"""The delay of the first upload after the start."""
 RETRY_S: Final = 60.0
-"""At most, after one that failed."""
+"""The longest delay after a failed upload."""
 SILENT: Final = 900 * SECOND
-"""A destination that takes a segment for so long counts as not answering."""
+"""An upload that makes no progress for this long is reported as a problem."""
 STOP_S: Final = 1.0
-"""So long the end of the station waits for a running upload."""
+"""The longest time that `stop` waits for a running upload."""
 
 
 class Uploader:
-    """What the station has of its uploads. All but the thread's own methods belong to the thread of the station.
+    """The upload thread and its state. The public methods are for the station's thread."""
 
-    Args:
-        newest: number of the last segment that was closed; None: none in this life.
-    """
-
-    def __init__(
-        self, path: Path, wanted: LogUpload, newest: Callable[[], int | None], clock: Clock, metrics: Metrics
-    ) -> None:
+    def __init__(self, path: Path, settings: LogUpload, clock: Clock, metrics: Metrics) -> None:
         self._path = path
-        self._wanted = wanted
-        self._newest = newest
+        self._settings = settings
         self._clock = clock
         self._metrics = metrics
-        self._seen: int | None = None
-        self._told: str | None = None
-        self._failures_told = 0
+        self._newest: int | None = None
+        self._reported: str | None = None
+        self._failures_counted = 0
         self._wake = threading.Event()
         self._stopping = False
-        # Written by the thread:
-        self._there: frozenset[int] = frozenset()
+        self._thread = threading.Thread(target=self._run, name="log upload", daemon=True)
+        # Written by the upload thread:
+        self._uploaded: frozenset[int] = frozenset()
         self._last = 0
         self._failure: str | None = None
         self._failures = 0
-        self._heard: int | None = None
-        """When the upload that runs has last come on, monotonic."""
-        self._thread = threading.Thread(target=self._run, name="log upload", daemon=True)
+        self._progress_at: int | None = None
+        """The monotonic time at which the running upload last made progress."""
 
     def start(self) -> None:
-        """Begin; the first upload is soon."""
+        """Start the thread."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Begin no other upload. One that runs is waited for a moment, and then left behind."""
+        """Start no further upload. Wait briefly for a running one, then abandon it."""
         self._stopping = True
         self._wake.set()
         self._thread.join(STOP_S)
 
-    def look(self) -> None:
-        """Once a second: wake the thread when a segment was closed, tell the operator what has changed."""
-        newest = self._newest()
-        if newest != self._seen:
-            self._seen = newest
+    def poll(self, newest: int | None) -> None:
+        """Trigger an upload if a segment has been closed, and log changes of `problem`. Call this once a second.
+
+        Args:
+            newest: The number of the last segment closed since the start, or None.
+        """
+        if newest != self._newest:
+            self._newest = newest
             self._wake.set()
         failures = self._failures
-        if failures > self._failures_told:
-            self._metrics.count("uploads_failed", failures - self._failures_told)
-            self._failures_told = failures
+        if failures > self._failures_counted:
+            self._metrics.count("uploads_failed", failures - self._failures_counted)
+            self._failures_counted = failures
         problem = self.problem
-        if problem is not None and self._told is None:
+        if problem is not None and self._reported is None:
             self._metrics.notice(Notice("alarm", "upload_failed", {"text": problem}))
-        elif problem is None and self._told is not None:
+        elif problem is None and self._reported is not None:
             self._metrics.notice(Notice("warning", "upload_works_again", {}))
-        self._told = problem
+        self._reported = problem
 
     @property
     def problem(self) -> str | None:
-        """Why the last upload failed, or what the present one waits for; None: all is well."""
-        heard = self._heard
-        if heard is not None and self._clock.now() - heard > SILENT:
-            return f"{shown(self._wanted.destination)}: no answer for {(self._clock.now() - heard) // SECOND} s"
+        """The reason why the running upload is stalled or the last one failed; otherwise None."""
+        progress_at = self._progress_at
+        if progress_at is not None and (stalled := self._clock.now() - progress_at) > SILENT:
+            return f"{shown(self._settings.destination)}: no answer for {stalled // SECOND} s"
         return self._failure
 
     def has(self, seq: int) -> bool:
-        """Whether segment `seq` was seen at the destination."""
-        return seq in self._there
+        """Return whether segment `seq` is known to be at the destination."""
+        return seq in self._uploaded
 
     def waiting(self) -> list[int]:
-        """Segments that are here and were not seen at the destination; the one that is written among them."""
-        return [seq for seq in segments(self._path) if seq not in self._there]
+        """Return the local segments that are not known to be at the destination, including the open one."""
+        return [seq for seq in segments(self._path) if seq not in self._uploaded]
 
     def status(self) -> dict[str, Any]:
-        """For `mss-station status`."""
+        """Return the `log.upload` section of the station status."""
         last = datetime.fromtimestamp(self._last / SECOND, UTC).isoformat() if self._last else None
         return {"last": last, "waiting": len(self.waiting()), "failures": self._failures, "problem": self.problem}
 
@@ -119,27 +114,27 @@ class Uploader:
             self._wake.clear()
             if self._stopping:
                 return
-            self._heard = self._clock.now()
+            self._progress_at = self._clock.now()
             try:
                 self._upload()
-            except Exception as error:  # file systems of others raise what they like
+            except Exception as error:  # third-party file systems may raise anything
                 self._failure = shown(f"{error}") or type(error).__name__
                 self._failures += 1
-                wait = min(RETRY_S, self._wanted.every / SECOND)
+                wait = min(RETRY_S, self._settings.every / SECOND)
             else:
                 self._failure = None
-                wait = self._wanted.every / SECOND
-            self._heard = None
+                wait = self._settings.every / SECOND
+            self._progress_at = None
 
     def _upload(self) -> None:
-        config, _, directory = read_configuration(self._path)
-        keys = known_keys(config.info, directory, self._clock.wall())
-        for one in upload(self._path, config.info, self._wanted.destination, keys, self._say):
-            if one.state != NOT_CLOSED:
-                self._there = self._there | {one.seq}
+        config, _, registry = read_configuration(self._path)
+        keys = known_keys(config.info, registry, self._clock.wall())
+        for result in upload(self._path, config.info, self._settings.destination, keys, self._note_progress):
+            if result.state != NOT_CLOSED:
+                self._uploaded = self._uploaded | {result.seq}
             if self._stopping:
                 return
         self._last = self._clock.wall()
 
-    def _say(self, _text: str) -> None:
-        self._heard = self._clock.now()
+    def _note_progress(self, _text: str) -> None:
+        self._progress_at = self._clock.now()

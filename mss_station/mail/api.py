@@ -1,8 +1,8 @@
-"""Station mail for the program that runs a station in one of its threads: `Station.send` and `Station.receive`.
+"""Station mail for a program that embeds a station: the implementation of `Station.send` and `Station.receive`.
 
-The door stands between the program's threads and the thread of the station. What the program wants goes through a
-queue, and the station is woken; what has come in is offered, once it is durable. One reader at a time takes it: the
-program from its first `receive` on, or a command.
+The mailbox connects the program's threads to the station's thread. Requests go through a queue and wake the station.
+Delivered mail is offered once it is durable. There is one reader at a time: either the program, from its first
+`receive` on, or a command.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from roamcast.middleware.causal_unicast.errors import MailRefused
 from roamcast.mss_station.errors import MailReaderBusy, MailUnknown, StationStopped
 
 PROGRAM: Final = "the program in which this station runs"
-NOT_STARTED: Final = "this station does not run yet"
+NOT_STARTED: Final = "this station is not running yet"
 FORKED: Final = (
-    "forked: this station belongs to the process that runs it; call it there, or send by `mss-station message`"
+    "forked: this station belongs to the process that runs it; call it there, or send with `mss-station message`"
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Sending:
-    """A mail that the program wants to be taken; the number is the result."""
+class SendRequest:
+    """A request to send a mail. The result is its number."""
 
     to: str
     body: bytes
@@ -39,30 +39,40 @@ class Sending:
 
 
 @dataclass(frozen=True, slots=True)
-class Taking:
-    """The program needs this no more: all mail up to a position, or the news of a loss. Durable: the result."""
+class AckRequest:
+    """An acknowledgement of all mail up to the position `upto`, or of a loss report. It completes when durable."""
 
     upto: int
     lost: int
-    """Slot of the former addressee; 0: `upto` is meant."""
+    """The destination slot of the loss report; 0 if `upto` applies."""
     result: Future[None]
 
 
 @dataclass(slots=True, frozen=True)
-class _Given:
+class _Received:
     _acknowledge: Callable[[], None] = field(repr=False, compare=False)
 
     def ack(self) -> None:
-        """The program has this, and all mail given before it; it never comes again, once this returns.
+        """Acknowledge this result, and wait until the acknowledgement is durable.
 
-        Raises StationStopped: the station has ended, and it is not known whether it comes again.
+        It is then never delivered again. Acknowledging a message also acknowledges all earlier messages.
+
+        Raises:
+            StationStopped: The station has stopped, and the result may be delivered again after a restart.
         """
         self._acknowledge()
 
 
 @dataclass(slots=True, frozen=True)
-class StationMessage(_Given):
-    """A mail of another station's program, or of this one's own. `number` counts what `sender` has sent to anybody."""
+class StationMessage(_Received):
+    """A message from the program at another station or at this one, returned by `Station.receive`.
+
+    Attributes:
+        sender: The id of the sending station.
+        body: The message.
+        number: The number that `Station.send` returned to the sender. Numbers count all mail from that station to
+            any destination, so one receiver may see gaps.
+    """
 
     sender: str
     body: bytes
@@ -70,8 +80,15 @@ class StationMessage(_Given):
 
 
 @dataclass(slots=True, frozen=True)
-class MailLoss(_Given):
-    """Mails of this station, by their numbers, that `station` had not acknowledged when it ended: they are given up."""
+class MailLoss(_Received):
+    """A report that mail sent from this station was discarded, returned by `Station.receive`.
+
+    The destination's membership ended before it had acknowledged these messages.
+
+    Attributes:
+        station: The id of the destination station.
+        numbers: The numbers of the messages, as returned by `Station.send`.
+    """
 
     station: str
     numbers: tuple[int, ...]
@@ -79,56 +96,60 @@ class MailLoss(_Given):
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """What the station has for its reader: a mail at a position, or a loss (position 0)."""
+    """A result that waits for the reader: a mail at an inbox position, or a loss report (position 0)."""
 
     station: str
     position: int
     number: int = 0
     body: bytes = b""
     lost: int = 0
-    """Slot of the station that has ended; 0: it is a mail."""
+    """The destination slot of a loss report; 0 for a mail."""
     numbers: tuple[int, ...] = ()
 
 
 class Mailbox:
-    """Every method may be called from any thread."""
+    """The thread-safe boundary between the program and the station. It outlives `Station.run`."""
 
     def __init__(self) -> None:
-        self.requests: deque[Sending | Taking] = deque()
-        """What the program wants; the station takes it out."""
-        self.hindrance: str | None = None
-        """Why mails wait for being taken."""
+        self.requests: deque[SendRequest | AckRequest] = deque()
+        """The program's requests. The station's thread removes them."""
+        self.delay_reason: str | None = None
+        """The reason why sends are waiting, for the text of a timeout."""
+        self.reader: str | None = None
+        """A description of the current reader."""
         self._changed = threading.Condition()
         self._wake: Callable[[], None] = lambda: None
-        self._shut: str | None = NOT_STARTED
+        self._closed_reason: str | None = NOT_STARTED
+        """The reason why the station is not running; None while it runs."""
         self._thread: int | None = None
         self._process: int | None = None
         self._offers: deque[Offer] = deque()
-        self._open: set[Future[Any]] = set()
-        self._given: Offer | None = None
+        self._unfinished: set[Future[Any]] = set()
+        """The results of all unfinished requests."""
+        self._unacknowledged: Offer | None = None
+        """The last result of `receive`, until it is acknowledged."""
         self._reader: object = None
-        self.reader: str | None = None
-        """Who takes the mail, for a person."""
 
-    # ---- the program ----
+    # ---- called by the program ----
 
     def send(self, station: str, body: bytes, timeout: float | None) -> int:
         """See `Station.send`."""
         if not isinstance(station, str):
-            raise TypeError(f"a mail is for one station, by its id: a str, not {_type(station)}")
+            raise TypeError(f"station must be the id of one station, a str, not {_type(station)}")
         try:
             data = bytes(memoryview(body))
         except TypeError:
-            raise TypeError(f"the body of a mail is bytes, not {_type(body)}") from None
+            raise TypeError(f"body must be bytes, not {_type(body)}") from None
         limit = _limit(timeout)
-        sending = Sending(str.__str__(station), data, Future())
-        self._ask(sending)
+        sending = SendRequest(str.__str__(station), data, Future())
+        self._submit(sending)
         try:
             return sending.result.result(limit)
         except FutureTimeout:
-            if not sending.result.cancel():  # the station is about to commit it, or to end
+            if not sending.result.cancel():  # the station is about to commit the mail, or to stop
                 return sending.result.result()
-        raise MailRefused("not-now", f"not taken within {timeout:g} s: {self.hindrance or 'the station is busy'}")
+        reason = self.delay_reason or "the station is busy"
+        raise MailRefused("not-now", f"not accepted within {timeout:g} s: {reason}")
 
     def receive(self, timeout: float | None) -> StationMessage | MailLoss | None:
         """See `Station.receive`."""
@@ -136,21 +157,21 @@ class Mailbox:
         end = None if limit is None else time.monotonic() + limit
         self._check_process()
         with self._changed:
-            if self._shut is not None:
-                raise StationStopped(self._shut)
-            before, self._given = self._given, None
+            if self._closed_reason is not None:
+                raise StationStopped(self._closed_reason)
+            before, self._unacknowledged = self._unacknowledged, None
         self.become_reader(self, PROGRAM)
         if before is not None:
-            self._ask(self._taking(before))
+            self._submit(self._ack_request(before))
         with self._changed:
-            while self._shut is None and not self._offers:
+            while self._closed_reason is None and not self._offers:
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
                     return None
                 self._changed.wait(left)
-            if self._shut is not None:
-                raise StationStopped(self._shut)
-            offer = self._given = self._offers.popleft()
+            if self._closed_reason is not None:
+                raise StationStopped(self._closed_reason)
+            offer = self._unacknowledged = self._offers.popleft()
         if offer.lost:
             return MailLoss(lambda: self._acknowledge(offer), offer.station, offer.numbers)
         return StationMessage(lambda: self._acknowledge(offer), offer.station, offer.body, offer.number)
@@ -158,37 +179,37 @@ class Mailbox:
     def _acknowledge(self, offer: Offer) -> None:
         self._check_process()
         with self._changed:
-            if self._given is offer:
-                self._given = None
-        taking = self._taking(offer)
-        self._ask(taking)
+            if self._unacknowledged is offer:
+                self._unacknowledged = None
+        taking = self._ack_request(offer)
+        self._submit(taking)
         taking.result.result()
 
-    def _taking(self, offer: Offer) -> Taking:
-        return Taking(offer.position, offer.lost, Future())
+    def _ack_request(self, offer: Offer) -> AckRequest:
+        return AckRequest(offer.position, offer.lost, Future())
 
     def _settled(self, result: Future[Any]) -> None:
         with self._changed:
-            self._open.discard(result)
+            self._unfinished.discard(result)
 
     def _check_process(self) -> None:
-        if self._process not in (None, os.getpid()):  # here nobody serves, and the lock may be held for ever
+        if self._process not in (None, os.getpid()):  # a forked child has no station thread, and the lock may be stuck
             raise StationStopped(FORKED)
 
-    def _ask(self, request: Sending | Taking) -> None:
+    def _submit(self, request: SendRequest | AckRequest) -> None:
         self._check_process()
         with self._changed:
-            if self._shut is not None:
-                raise StationStopped(self._shut)
+            if self._closed_reason is not None:
+                raise StationStopped(self._closed_reason)
             if threading.get_ident() == self._thread:
-                raise RuntimeError("the station's own thread cannot wait for itself: call from another one")
-            self._open.add(request.result)
+                raise RuntimeError("the station's own thread cannot wait for itself; call from another thread")
+            self._unfinished.add(request.result)
             self.requests.append(request)
         request.result.add_done_callback(self._settled)
         self._wake()
 
     def become_reader(self, key: object, who: str) -> None:
-        """From now on `key`, called `who`, takes the mail. Raises MailReaderBusy: somebody else does."""
+        """Make `key` the reader, described as `who`. Raise MailReaderBusy if there is another reader."""
         with self._changed:
             if self._reader not in (None, key):
                 raise MailReaderBusy(
@@ -196,58 +217,61 @@ class Mailbox:
                 )
             self._reader, self.reader = key, who
 
-    # ---- the station ----
+    # ---- called by the station ----
 
     def open(self, wake: Callable[[], None]) -> None:
-        """The station runs, in this thread. wake: makes it look at `requests`."""
+        """Accept requests; the station runs in the calling thread. `wake` makes it serve `requests`."""
         with self._changed:
-            self._wake, self._thread, self._shut = wake, threading.get_ident(), None
+            self._wake = wake
+            self._thread = threading.get_ident()
+            self._closed_reason = None
             self._process = os.getpid()
 
     def offer(self, offers: list[Offer]) -> None:
-        """These are durable here, and come behind all that was offered."""
+        """Append durable results for `receive`."""
         with self._changed:
             self._offers += offers
             self._changed.notify_all()
 
-    def taken(self, upto: int, lost: int) -> None:
-        """Somebody has taken these: whatever the program was not given yet of them it is not given any more."""
+    def withdraw(self, upto: int, lost: int) -> None:
+        """Remove the offers that an acknowledgement covers, which may come from another reader."""
         with self._changed:
             self._offers = deque(
                 each for each in self._offers if (each.lost != lost if lost else each.lost or each.position > upto)
             )
 
     def end_reading(self, key: object) -> None:
-        """`key` takes no mail any more."""
+        """Release the reader role if `key` holds it."""
         with self._changed:
             if self._reader is key:
                 self._reader = self.reader = None
 
     def close(self, text: str) -> None:
-        """The station has ended: whoever waits is told so."""
+        """Fail all current and future calls with the reason `text`, because the station has stopped."""
         with self._changed:
-            self._shut, self._thread = text, None
-            left, self._open = self._open, set()
+            self._closed_reason = text
+            self._thread = None
+            left, self._unfinished = self._unfinished, set()
             self.requests.clear()
             self._offers.clear()
-            self._given = self._reader = self.reader = None
+            self._unacknowledged = self._reader = self.reader = None
             self._changed.notify_all()
         for result in left:
-            error = MailUnknown(f"{text}; it is not known what has become of this") if result.running() else None
+            error = MailUnknown(f"{text}; the outcome of this call is unknown") if result.running() else None
             with suppress(InvalidStateError):  # it was cancelled meanwhile
                 result.set_exception(error or StationStopped(text))
 
 
 def _limit(timeout: float | None) -> float | None:
-    """Seconds to wait; None: without limit. Raises TypeError, ValueError."""
+    """Validate `timeout` and return it in seconds, or None for no limit."""
     if timeout is None:
         return None
     if not isinstance(timeout, int | float):
-        raise TypeError(f"timeout is a number of seconds or None, not {_type(timeout)}")
+        raise TypeError(f"timeout must be a number of seconds or None, not {_type(timeout)}")
     if timeout > threading.TIMEOUT_MAX:
         return None
     if math.isnan(timeout):
-        raise ValueError("timeout is a number of seconds or None, not nan")
+        raise ValueError("timeout must be a number of seconds or None, not nan")
     return timeout
 
 

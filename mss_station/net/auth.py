@@ -1,12 +1,10 @@
-"""Who may come in: the answers to ZAP, and the names and numbers behind a connection's User-Id.
+"""Authentication of connections: the answers to ZeroMQ's ZAP requests, and the identity behind a connection.
 
-A User-Id is "host:NAME", "station:ID", or "join:KEY" of a connection under the one-time key of an invitation.
+ZAP gives each connection a User-Id: "host:NAME", "station:ID", or "join:KEY" for an invitation's one-time key.
 
-Who a connection belongs to: the User-Id that ZAP gave it (see `access`); and whose choice its id was.
-
-The id of a connection is the first part of what a ROUTER receives. ZAP gives a random one (`transport/zap.py`); where
-the reply came too early for that, it is the ROUTER's own (0, then four bytes), or one that the client brought. An id is
-therefore never proof of anything: the User-Id is.
+A connection also has a routing id, the first part of each message on a ROUTER. ZAP assigns a random one
+(`transport/sockets/zap.py`). If its reply came too early for that, the id is the ROUTER's own (a zero and four bytes)
+or one that the client chose. Only the User-Id proves an identity; a routing id never does.
 """
 
 from __future__ import annotations
@@ -28,21 +26,33 @@ from roamcast.transport.sockets.pubsub import PUBLISH
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.sockets.zap import TRY_LATER
 
-OWN_ID_BYTES = 5
+ROUTER_ID_BYTES: Final = 5
+
+FILES_SPARE: Final = 64
+"""File descriptors kept for the store, peers and commands. Hosts are refused before these are used up."""
+COUNT_INTERVAL: Final = 100 * MS
+"""The minimum time between two counts of the open files."""
+
+HANDSHAKES_BURST: Final = 20
+HANDSHAKE_INTERVAL: Final = SECOND
+"""The rate limit per key, raised to the attach rate if that is higher.
+
+Without it, a client could exhaust the file descriptors, or advance libzmq's routing ids to a value that it wants.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """The host of a channel."""
+    """The host that a channel belongs to."""
 
     number: int
     name: str
     user: str
-    """User-Id of its connection."""
+    """The connection's User-Id."""
 
 
 def user_id(part: zmq.Frame) -> str | None:
-    """The User-Id of the connection that `part` came on; None if it was not authenticated."""
+    """Return the User-Id of the connection that `part` arrived on, or None if it is not authenticated."""
     try:
         return str(part.get("User-Id"))
     except zmq.ZMQError:
@@ -50,20 +60,20 @@ def user_id(part: zmq.Frame) -> str | None:
 
 
 def kind_and_name(part: zmq.Frame) -> tuple[str, str]:
-    """What stands before and behind the colon in the User-Id of the connection that `part` came on; empty: nothing."""
+    """Return the two halves of the User-Id of the connection that `part` arrived on; empty strings if it has none."""
     kind, _, name = (user_id(part) or "").partition(":")
     return kind, name
 
 
 def user_of(part: zmq.Frame, kind: str) -> str | None:
-    """The name behind `kind` in the User-Id of the connection that `part` came on; None if it has none of that kind."""
+    """Return the name in the connection's User-Id, or None if the User-Id is not of this `kind`."""
     found, name = kind_and_name(part)
     return name if found == kind and name else None
 
 
-def brought_id(channel: bytes, part: zmq.Frame) -> bool:
-    """Whether the id of the connection that `part` came on is neither the one that ZAP gave it nor the ROUTER's own."""
-    if len(channel) == OWN_ID_BYTES and channel[0] == 0:
+def has_chosen_id(channel: bytes, part: zmq.Frame) -> bool:
+    """Return whether the client chose the routing id `channel`, so that neither ZAP nor the ROUTER assigned it."""
+    if len(channel) == ROUTER_ID_BYTES and channel[0] == 0:
         return False
     try:
         return channel != str(part.get("Identity")).encode()
@@ -71,34 +81,24 @@ def brought_id(channel: bytes, part: zmq.Frame) -> bool:
         return True
 
 
-FILES_SPARE: Final = 64
-"""Files kept for the store, the peers and commands: hosts are refused before none is left (field case BL-34)."""
-
-COUNT_INTERVAL: Final = 100 * MS
-
-HANDSHAKES_BURST: Final = 20
-HANDSHAKE_INTERVAL: Final = SECOND
-"""Of each key, or as often as a host may attach. One that opens thousands wants libzmq's next id or all the files."""
-
-
 class Authenticator:
-    """Decides by keys, which come from the directory.
+    """The admission of connections by their CURVE keys, which are looked up in the configuration registry.
 
     Args:
-        files_max: files that this process may have open, connections among them.
-        now: monotonic microseconds.
-        invited: whether a key is that of an open invitation.
+        files_max: The process's limit on open files, which includes connections.
+        now: The monotonic clock, in microseconds.
+        invited: Returns whether a key belongs to an open invitation.
     """
 
     def __init__(
         self,
-        directory: Directory,
+        registry: Directory,
         files_max: int,
         metrics: Metrics,
         now: Callable[[], int],
         invited: Callable[[str], bool],
     ) -> None:
-        self._directory = directory
+        self._registry = registry
         self._invited = invited
         self._files_max = files_max
         self._metrics = metrics
@@ -109,37 +109,37 @@ class Authenticator:
         self._counted_at = -COUNT_INTERVAL
 
     def number_of(self, name: str) -> int | None:
-        """Number of the host `name`; None if it is not enrolled or was revoked."""
-        card = self._directory.named(name)
-        return None if card is None else card.number
+        """Return the number of the host `name`, or None if it is not enrolled or is revoked."""
+        record = self._registry.named(name)
+        return None if record is None else record.number
 
     def slot_of(self, station: str) -> int | None:
-        """Slot of an active peer by its id."""
-        card = self._directory.peer(station)
-        return None if card is None else card.slot
+        """Return the slot of the active peer with the id `station`, or None."""
+        record = self._registry.peer(station)
+        return None if record is None else record.slot
 
-    def retired(self, station: str) -> str | None:
-        """What to tell a station that is no active member any more; None: it is one, or never was."""
-        over = [record for record in self._directory.members() if record.id == station and record.state in ENDED]
-        return f"the group has ended the membership of {station}: it is {over[0].state}" if over else None
+    def dismissal_of(self, station: str) -> str | None:
+        """Return the refusal text for a station whose membership has ended, or None for any other id."""
+        ended = [record for record in self._registry.members() if record.id == station and record.state in ENDED]
+        return f"the group has ended the membership of {station}: it is {ended[0].state}" if ended else None
 
     def ban(self, name: str, until: int) -> None:
-        """Refuse the handshakes of host `name` until a time: it has sent what is no frame."""
-        if self._directory.named(name) is not None:
+        """Refuse the handshakes of the host `name` until the monotonic time `until`, for a protocol violation."""
+        if self._registry.named(name) is not None:
             self._bans[name] = until
 
     def allow(self, domain: str, key: str, address: str) -> str | None:
-        """The User-Id for a key that asks to come in at `domain`; TRY_LATER: not now; None: an unknown key.
+        """Return the User-Id for `key` in the ZAP `domain`, TRY_LATER for a temporary refusal, or None if unknown.
 
-        A station whose membership has ended comes in to be told so.
+        A station whose membership has ended is admitted, so that it can be informed.
         """
-        former = self._directory.former(key) if domain == STATIONS else None
-        station = former or (self._directory.station(key) if domain in (STATIONS, PUBLISH) else None)
-        host = self._directory.host(key) if domain == HOSTS else None
+        former = self._registry.former(key) if domain == STATIONS else None
+        station = former or (self._registry.station(key) if domain in (STATIONS, PUBLISH) else None)
+        host = self._registry.host(key) if domain == HOSTS else None
         joins = station is None and domain == STATIONS and self._invited(key)
         if station is None and host is None and not joins:
             return None
-        settings = self._directory.settings()
+        settings = self._registry.settings()
         burst = max(HANDSHAKES_BURST, settings.attach_burst)
         interval = min(HANDSHAKE_INTERVAL, settings.attach_interval)
         if not self._handshakes.take((domain, key), self._now(), burst, interval):
@@ -167,7 +167,7 @@ class Authenticator:
         return f"host:{host.name}"
 
     def report(self, domain: str, count: int, key: str, address: str) -> None:
-        """Log refusals; ZAP calls it now and then. A public key is no secret, and tells whose it is."""
+        """Log refused handshakes; ZAP calls this periodically. The public key is no secret and identifies its owner."""
         text = f"{count} connections to {domain}, the last from {address} with key {key or 'none'}"
         self._metrics.line(logging.WARNING, "keys_refused", text, domain)
 
@@ -177,7 +177,7 @@ class Authenticator:
             self._counted_at = now
             try:
                 self._files = len(os.listdir("/dev/fd"))
-            except OSError:  # no such view of the process here, or no file left to look at it
+            except OSError:  # the platform has no /dev/fd, or no descriptor is left to list it
                 self._files = self._files_max if os.path.isdir("/dev/fd") else 0
         else:
             self._files += 1

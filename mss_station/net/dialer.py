@@ -1,4 +1,4 @@
-"""The DEALERs to the active peers: made, replaced and given up while the station runs, as the group's records say."""
+"""Outgoing connections to the active peers, which are opened, replaced and closed as the configuration changes."""
 
 from __future__ import annotations
 
@@ -12,23 +12,42 @@ import zmq
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.peer_link.effects import Member, Seen
-from roamcast.mss_station.net.peers import PeerPort
-from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.key_rotation import PeerAddress
+from roamcast.mss_station.net.peers import Feed, PeerPort
 from roamcast.mss_station.system.files import StationInfo
+from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
+from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.address_cycle import AddressCycle
 from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY, WRONG_KEY, LinkMonitor
-
-Connect = Callable[[str, str], tuple[zmq.Socket[bytes], LinkMonitor]]
-"""(numeric address, CURVE public key of the peer) -> a DEALER on its way, and its monitor."""
-ConnectLive = Callable[[str, str], zmq.Socket[bytes]]
-"""The same -> a DEALER on its way, for live messages."""
+from roamcast.transport.sockets.station import connect_live, connect_peer
 
 REFUSED: Final = (UNKNOWN_KEY, WRONG_KEY, NOT_NOW)
 PAUSE: Final = 2 * SECOND
-"""Until a peer that refused the connection is called again: libzmq does not do so by itself."""
+"""The delay before redialling a peer that refused the handshake. libzmq does not reconnect in that case."""
 RESOLVING: Final = "waiting for the name lookup"
+
+PeerAddress = tuple[str | None, str]
+"""A peer's numeric address (None if unknown) and its CURVE public key in Z85."""
+
+
+class PeerSockets:
+    """The factory of DEALER sockets. `address` is numeric, and `key` is the peer's CURVE public key.
+
+    Args:
+        own_keys: Returns the station's current key pair, which a rotation may change.
+    """
+
+    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], own_keys: Callable[[], CurveKeys]) -> None:
+        self._context = context
+        self._own_keys = own_keys
+
+    def connect(self, address: str, key: str) -> tuple[zmq.Socket[bytes], LinkMonitor]:
+        """Start the main connection to a peer. Return its socket and monitor."""
+        return connect_peer(self._context, address, self._own_keys(), key)
+
+    def connect_live(self, address: str, key: str) -> zmq.Socket[bytes]:
+        """Start the connection for live messages to a peer."""
+        return connect_live(self._context, address, self._own_keys(), key)
 
 
 @dataclass(slots=True)
@@ -50,59 +69,62 @@ class _Peer:
     connection: _Connection | None = None
     """None while no usable address is known."""
     refusals: int = 0
-    """Refused handshakes at the current address."""
+    """The number of refused handshakes at the current address."""
     lookup_error: str | None = None
-    """The failure that was logged last."""
+    """The last name lookup error that was logged."""
 
 
 class Dialer:
-    """Connections by slot.
+    """The owner of the DEALER sockets. It hands them to the peer port, and retries failed connections once a second.
 
     Args:
-        routes: endpoints that this station uses in the place of those in the records, by station id.
-        seen: newest life seen of each slot.
-        keys_of: CURVE public keys of a peer, newest first.
+        feed: The consumer of the frames that arrive on a DEALER.
+        routes: Endpoints, by station id, that override those in the peers' records.
+        seen: The newest boot seen of each slot.
+        keys_of: Returns a peer's CURVE public keys, newest first.
     """
 
     def __init__(
         self,
-        server: Engine,
+        *,
+        loop: EventLoop,
         peers: PeerPort,
-        connect: Connect,
-        connect_live: ConnectLive,
+        feed: Feed,
+        sockets: PeerSockets,
         routes: Mapping[str, str],
         seen: Mapping[int, Seen],
         keys_of: Callable[[str], tuple[str, ...]],
         metrics: Metrics,
     ) -> None:
-        self._server = server
+        self._loop = loop
         self._peers = peers
-        self._connect = connect
-        self._connect_live = connect_live
+        self._feed = feed
+        self._sockets = sockets
         self._routes = routes
         self._seen = seen
         self._keys_of = keys_of
         self._metrics = metrics
         self._known: dict[int, _Peer] = {}
+        loop.every_second(self.retry)
 
-    def follow(self, cards: Sequence[StationInfo]) -> None:
-        """The active peers are these: connect to new ones, and anew to those that have moved or lost their key."""
-        wanted = {card.slot: card for card in cards}
-        for slot in [slot for slot, peer in self._known.items() if not self._holds(peer, wanted.get(slot))]:
+    def set_peers(self, stations: Sequence[StationInfo]) -> None:
+        """Connect to exactly these peers. Reconnect to any whose endpoint has changed or whose key was withdrawn."""
+        wanted = {info.slot: info for info in stations}
+        for slot in [slot for slot, peer in self._known.items() if not self._is_current(peer, wanted.get(slot))]:
             self._disconnect(self._known.pop(slot))
             self._peers.reasons.pop(slot, None)
-        self._peers.links.set_members([Member(card.slot, card.id, card.generation) for card in cards], self._seen)
-        for slot, card in wanted.items():
+        self._peers.links.set_members([Member(info.slot, info.id, info.generation) for info in stations], self._seen)
+        for slot, info in wanted.items():
             if slot not in self._known:
-                endpoint = self._endpoint(card)
-                addresses = AddressCycle(endpoint, self._server.maintain_soon)
-                self._known[slot] = _Peer(slot, card.id, endpoint, card.key, addresses)
+                endpoint = self._endpoint(info)
+                addresses = AddressCycle(endpoint, self._loop.run_timers_soon)
+                self._known[slot] = _Peer(slot, info.id, endpoint, info.key, addresses)
                 self._try_next_address(self._known[slot])
-        self._peers.published.check()
+        self._peers.pubsub.update_publisher()
 
-    def look(self) -> None:
-        """Retry the peers that are unreachable, refuse the connection or do not answer. Call it about once a second."""
-        now = self._server.clock.now()
+    def retry(self) -> None:
+        """Redial the peers that are unreachable, refuse the connection or have stopped answering."""
+        now = self._loop.clock.now()
         for slot, peer in self._known.items():
             failure = self._peers.failures.get(slot)
             if peer.connection is None or self._peers.links.is_mute(slot):
@@ -116,34 +138,33 @@ class Dialer:
                 self._try_next_address(peer)
 
     def reconnect(self) -> None:
-        """This station has other keys: call everybody again."""
-        self._peers.published.close_publisher()
+        """Replace all connections, after this station's keys have changed."""
+        self._peers.pubsub.close_publisher()
         for peer in self._known.values():
             if peer.connection is not None:
                 self._connect_to(peer, peer.connection.address)
 
     def addresses(self) -> dict[str, PeerAddress]:
-        """Return, by id, the numeric address and the key with which each peer is called now."""
+        """Return the address and key in use for each peer, by id."""
         return {
             peer.id: (None if peer.connection is None else peer.connection.address, peer.key)
             for peer in self._known.values()
         }
 
     def close(self) -> None:
-        """Give all connections up."""
+        """Close all connections."""
         for peer in self._known.values():
             self._disconnect(peer)
         self._known.clear()
-        self._peers.published.close()
 
-    def _endpoint(self, card: StationInfo) -> str:
-        return self._routes.get(card.id, card.stations)
+    def _endpoint(self, info: StationInfo) -> str:
+        return self._routes.get(info.id, info.stations)
 
-    def _holds(self, peer: _Peer, card: StationInfo | None) -> bool:
-        """Whether the connection is still one to the peer in its slot."""
-        if card is None or card.id != peer.id:
+    def _is_current(self, peer: _Peer, info: StationInfo | None) -> bool:
+        """Return whether the connection still matches `info`, the station in its slot."""
+        if info is None or info.id != peer.id:
             return False
-        return peer.endpoint == self._endpoint(card) and peer.key in self._keys_of(card.id)
+        return peer.endpoint == self._endpoint(info) and peer.key in self._keys_of(info.id)
 
     def _try_next_key(self, peer: _Peer, address: str) -> None:
         """Try each key at one address before the next address: a peer announces a new key before it uses it."""
@@ -158,7 +179,7 @@ class Dialer:
             self._try_next_address(peer)
 
     def _try_next_address(self, peer: _Peer) -> None:
-        """Move on to the next address. If it is the current one, libzmq's own retries go on."""
+        """Move on to the next address. If that is the current address, libzmq's own retries continue."""
         peer.refusals = 0
         address = peer.addresses.next()
         error = peer.addresses.error
@@ -177,23 +198,23 @@ class Dialer:
         slot = peer.slot
         with ExitStack() as on_error:
             try:
-                dealer, monitor = self._connect(address, peer.key)
+                dealer, monitor = self._sockets.connect(address, peer.key)
                 on_error.callback(dealer.close, 0)
                 on_error.callback(monitor.close)
-                live = self._connect_live(address, peer.key)
+                live = self._sockets.connect_live(address, peer.key)
             except zmq.ZMQError as error:
                 self._peers.report(slot, f"cannot connect to {address!r}: {zmq.strerror(error.errno or 0)}")
                 return
             on_error.pop_all()
-        server = self._server
-        peer.connection = _Connection(address, dealer, monitor, live, server.clock.now())
+        clock = self._loop.clock
+        peer.connection = _Connection(address, dealer, monitor, live, clock.now())
         if self._peers.reasons.get(slot) == RESOLVING:
             del self._peers.reasons[slot]
         self._peers.add(slot, dealer, monitor)
         self._peers.live.add(slot, live)
-        self._peers.published.add(slot, address, peer.key)
-        server.watch(monitor.socket, lambda: server.watch_dealer(slot))
-        server.watch(dealer, lambda: server.drain_dealer(slot))
+        self._peers.pubsub.add(slot, address, peer.key)
+        self._loop.add_reader(monitor.socket, lambda: self._peers.watch_dealer(slot, clock.now()))
+        self._loop.add_reader(dealer, lambda: self._peers.drain_dealer(slot, clock.now(), clock.wall(), self._feed))
 
     def _disconnect(self, peer: _Peer) -> None:
         closed = peer.connection
@@ -203,9 +224,9 @@ class Dialer:
         self._peers.links.disconnected(peer.slot)
         self._peers.remove(peer.slot)
         self._peers.live.remove(peer.slot)
-        self._peers.published.remove(peer.slot)
-        for polled in (closed.monitor.socket, closed.dealer):
-            self._server.unwatch(polled)
+        self._peers.pubsub.remove(peer.slot)
+        self._loop.remove(closed.monitor.socket)
+        self._loop.remove(closed.dealer)
         closed.monitor.close()
         closed.dealer.close(0)
         closed.live.close(0)

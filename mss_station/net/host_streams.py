@@ -20,11 +20,11 @@ from roamcast.middleware.model.settings import MS, SECOND
 
 SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
 BACKLOG_FRAMES_MAX: Final = 1_024
-"""Bounds the answers to a host that keeps sending and never reads."""
+"""The longest backlog. It bounds the replies queued for a host that keeps sending and never reads."""
 CHANNELS_PER_HOST: Final = 4
 """A ROUTER does not report closed connections, so only the newest of each host are remembered."""
 PROGRESS_INTERVAL: Final = 100 * MS
-"""Fragments that arrive faster are not each reported to the core, which would cost a tick and an answer."""
+"""The minimum time between two fragments reported to the core; each report costs a tick and a reply."""
 RETRY_FIRST: Final = MS
 RETRY_MAX: Final = 2 * SECOND
 
@@ -42,15 +42,15 @@ class HostStreams:
     """The connections of agents that accept fragments.
 
     Args:
-        socket: the ROUTER for hosts.
-        on_closed: called with a channel whose connection turns out to be closed.
+        socket: The ROUTER for hosts.
+        on_closed: Called with a channel whose connection turns out to be closed.
     """
 
     def __init__(self, socket: zmq.Socket[bytes], on_closed: Callable[[bytes], None]) -> None:
         self.channels: dict[bytes, Reassembly] = {}
         self.backlogs: dict[bytes, Backlog] = {}
         self.live_paused: set[bytes] = set()
-        """Channels whose agents asked for no live messages for now."""
+        """The channels whose agents have paused live messages."""
         self._socket = socket
         self._on_closed = on_closed
         self._by_host: dict[int, list[bytes]] = {}
@@ -69,7 +69,7 @@ class HostStreams:
             self._lose(recent[0])
 
     def close(self, channel: bytes) -> None:
-        """Forget a channel and discard what waits for it."""
+        """Forget a channel and discard its backlog."""
         self.channels.pop(channel, None)
         self.backlogs.pop(channel, None)
         self._progress_at.pop(channel, None)
@@ -115,7 +115,7 @@ class HostStreams:
             del self.backlogs[channel]
 
     def retry(self, now: int) -> None:
-        """Flush the backlogs that are due. One that does not move is retried less and less often."""
+        """Flush the backlogs that are due, with exponential backoff for those that make no progress."""
         while self._retries and self._retries[0][0] <= now:
             due, channel = heappop(self._retries)
             backlog = self.backlogs.get(channel)

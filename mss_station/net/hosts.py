@@ -1,21 +1,20 @@
-"""The ROUTER for hosts: who speaks on which channel, strict frames in, shared frames out.
+"""The ROUTER socket for hosts: attributing frames to hosts, strict decoding, and fan-out of shared frames.
 
-A channel is the routing id of one connection. Its host is that of the connection's User-Id (set by ZAP from the key),
-never what a frame says: HELLO is compared with it. The User-Id is looked at with every frame, for a client may bring a
-routing id of its own, such as that of another host's former connection. The second part of a message is received as a
-frame object, not as bytes: it carries the User-Id and tells whether more parts follow. Without that, a host could send
-three parts of which the second is another host's channel. (Measured: 0.58 us a message, 0.5 for the User-Id; 0.21 with
-bytes, 0.8 with bytes and asking RCVMORE; decoding the frame takes 2.)
+A channel is the routing id of one connection. Its host is named by the connection's User-Id, which ZAP derives from
+the CURVE key, and never by the contents of a frame; the name in HELLO must match it. The User-Id is checked on every
+frame, because a client can choose its routing id, including that of another host's earlier connection.
 
-Hosts whose queues were full: when to try again what is durable, if they give no sign of life before.
+The second part of each message is received as a `zmq.Frame`, which carries the User-Id and shows whether more parts
+follow. Otherwise a host could send three parts, with another host's channel as the second. This costs about 1 us per
+message, against 0.2 us for plain bytes and 2 us for decoding.
 
-A flood of live messages fills the queue of a host that reads all the time; it is empty again after some milliseconds,
-in which the host is given nothing live. A host that sleeps is tried again ever less often, and then not any more.
+Times are monotonic microseconds.
 """
 
 from __future__ import annotations
 
 import errno
+import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from heapq import heappop, heappush
@@ -43,96 +42,97 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.net.auth import Owner, brought_id, user_id, user_of
+from roamcast.mss_station.net.auth import Owner, has_chosen_id, user_id, user_of
 from roamcast.mss_station.net.host_streams import SNDMORE_NOBLOCK, HostStreams
-from roamcast.mss_station.net.live_admission import TAKEN_MAX, LiveQueue, LiveShare, Waiting
+from roamcast.mss_station.net.live_admission import PER_TICK_MAX, LiveQueue, LiveShare, Waiting
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.wire.host import UP, encode_down
 from roamcast.transport.wire.host_fast import decode_up
 
-FIRST_US: Final = 2_000
-LAST_US: Final = 500_000
-FORGOTTEN_US: Final = 2_000_000
-"""After so long without a full queue the first wait is short again."""
+RETRY_FIRST_US: Final = 2_000
+RETRY_MAX_US: Final = 500_000
+RETRY_RESET_US: Final = 2_000_000
+"""After this long without a full queue, a channel's backoff starts from the beginning."""
+RETRY_CHANNELS_MAX: Final = 4_096
 
-KNOWN_MAX: Final = 4_096
+BAD_FRAMES_MAX: Final = 16
+"""The number of invalid frames after which a channel is closed and its host is banned for `BAN_US`."""
+BAN_US: Final = 60 * SECOND
+
+LIVE_DATA: Final = UP.mark(LiveData)
+ACKNOWLEDGING: Final = (UP.mark(Ack), UP.mark(Ping))
+"""Frames that may overtake their host's queued live messages. Those then only depend on more than they need to."""
+LINK_FRAMES: Final = frozenset((Hello, Fragment, LiveFlow, Detach))
+"""Frames that change the state of their connection."""
+
+LIVE_BEFORE_DURABLE_MAX: Final = 4
+"""The most queued live messages of a host that are fed ahead of its durable frame. This bounds that frame's delay."""
+SHED_MAX: Final = 24
+"""The most live messages shed in one `drain`. This bounds the delay of durable frames during a flood."""
+
+BUSY: Final = LiveRefused("busy", "the station has no time for more live messages; send fewer")
+CHANNELS_KNOWN_MAX: Final = 65_536
+NOBLOCK: Final = int(zmq.NOBLOCK)
+
+Feed = Callable[[bytes, int, UpFrame], None]
+"""A consumer of (channel, host number, frame) from authenticated hosts."""
 
 
 class FullQueues:
-    """Of one station. Times are monotonic microseconds."""
+    """Exponential backoff for resuming delivery to channels whose send queue was full.
+
+    A burst of live messages can fill the queue of a host that reads continuously. That queue drains within
+    milliseconds, and the host may send nothing that would resume delivery. A sleeping host is retried less and less
+    often, and finally not at all.
+    """
 
     def __init__(self) -> None:
         self._due: list[tuple[int, bytes]] = []
         self._waits: dict[bytes, tuple[int, int]] = {}
-        """Channel -> (the last wait, since when)."""
+        """By channel: the last delay, and when it began."""
 
     def add(self, channel: bytes, now: int) -> None:
-        """The channel did not take a frame."""
+        """Schedule a retry for a channel whose queue was full."""
         wait, since = self._waits.pop(channel, (0, 0))
-        wait = 2 * wait if wait and now < since + wait + FORGOTTEN_US else FIRST_US
-        if wait <= LAST_US:
-            if len(self._waits) >= KNOWN_MAX:
+        wait = 2 * wait if wait and now < since + wait + RETRY_RESET_US else RETRY_FIRST_US
+        if wait <= RETRY_MAX_US:
+            if len(self._waits) >= RETRY_CHANNELS_MAX:
                 self._waits.clear()
             self._waits[channel] = wait, now
             heappush(self._due, (now + wait, channel))
 
-    def take(self, now: int) -> list[bytes]:
-        """Channels that are to be tried again now."""
+    def pop_due(self, now: int) -> list[bytes]:
+        """Remove and return the channels whose retry is due."""
         found = []
         while self._due and self._due[0][0] <= now:
             found.append(heappop(self._due)[1])
         return found
 
     def next_deadline(self) -> int | None:
-        """When `take` has something to return; None: never."""
+        """Return the time of the next retry, or None."""
         return self._due[0][0] if self._due else None
-
-
-BAD_FRAMES_MAX: Final = 16
-"""Frames that cannot be read, until the channel is closed and its host is refused for a while."""
-
-LIVE_DATA: Final = UP.mark(LiveData)
-SAY_RECEIVED: Final = (UP.mark(Ack), UP.mark(Ping))
-"""Live messages that came before these may be taken later: they only follow more than they have to."""
-
-LINK_FRAMES: Final = frozenset((Hello, Fragment, LiveFlow, Detach))
-"""Frames that change the state of their connection."""
-
-TAKEN_BEFORE_MAX: Final = 4
-"""Live messages of a host that are taken at once when something durable of it comes: it waits no longer than that."""
-
-SHED_MAX: Final = 24
-"""Live messages that are dropped in one go: what is durable behind them waits no longer than that."""
-
-BUSY: Final = LiveRefused("busy", "the station has no time for more live messages; send fewer")
-BAN_US: Final = 60 * SECOND
-CHANNELS_KNOWN_MAX: Final = 65_536
-NOBLOCK: Final = int(zmq.NOBLOCK)
-
-Feed = Callable[[bytes, int, UpFrame], None]
-"""(channel, host number, frame) of an authenticated host."""
 
 
 @dataclass(slots=True)
 class Failure:
-    """A channel did not take a frame."""
+    """A failed send to a channel."""
 
     gone: bool
-    """The connection has ended; else its queue is full."""
+    """True if the connection has ended, False if its queue is full."""
     prev: int | None
-    """`prev` of the first MSG that it did not take."""
+    """The `prev` field of the first MSG frame that was not sent."""
 
 
 class HostPort:
-    """Everything that goes through the ROUTER for hosts.
+    """All traffic between this station and its hosts.
 
     Args:
-        socket: bound ROUTER with ROUTER_MANDATORY; every send is DONTWAIT.
-        number_of: host number of an enrolled, unrevoked name; None otherwise.
-        ban: lets ZAP refuse a host's name until a time (monotonic microseconds).
-        share: what time there is for live messages.
+        socket: A bound ROUTER with ROUTER_MANDATORY. Sends never block.
+        number_of: Returns the number of an enrolled host by name, or None if the host is unknown or revoked.
+        ban: Makes authentication refuse the named host until the given time.
+        share: The time budget for live messages.
     """
 
     def __init__(
@@ -144,67 +144,67 @@ class HostPort:
         ban: Callable[[str, int], None],
         share: LiveShare,
     ) -> None:
-        self._socket = socket
+        self.socket = socket
+        self.dropped = DropList()
+        self.failed: dict[bytes, Failure] = {}
+        """The channels with a failed send since the last `report`."""
+        self.is_flooded = False
+        """Whether the last `drain` shed live messages. Durable frames should then not wait for the flood to end."""
         self._settings = settings
         self._metrics = metrics
         self._number_of = number_of
         self._ban = ban
-        self._known: dict[bytes, Owner] = {}
-        self._bad: dict[bytes, int] = {}
-        self._attachments = Buckets()
         self._share = share
+        self._known: dict[bytes, Owner] = {}
+        self._bad_frames: dict[bytes, int] = {}
+        self._attachments = Buckets()
         self._live = LiveQueue()
         self._busy: dict[bytes, int] = {}
-        """Channels whose live messages were dropped -> when that may be told again."""
-        self.dropped = DropList()
-        self.failed: dict[bytes, Failure] = {}
-        """Channels that did not take a frame since the last report to the core."""
-        self.is_flooded = False
-        """Live messages were dropped in the last `drain`: what is durable shall not wait for the rest of the flood."""
+        """By channel: the earliest time for the next "busy" refusal."""
         self._full = FullQueues()
-        self._streams = HostStreams(socket, self._lose)
-        self._crowded: set[bytes] = set()
-        """Those that did not take a live message since then."""
+        self._streams = HostStreams(socket, self._mark_lost)
+        self._live_blocked: set[bytes] = set()
+        """The channels whose queue had no room for a live message since the last `report`."""
 
-    # ---- in ----
+    # ---- receiving ----
 
     def drain(self, limit: int, now: int, feed: Feed) -> int:
-        """Feed at most `limit` frames that have arrived; returns how many messages were taken off the socket."""
-        recv = self._socket.recv
+        """Read up to `limit` messages and return how many were read. Live messages are queued for `feed_live`."""
+        recv = self.socket.recv
         known = self._known
         backlogs = self._streams.backlogs
         self.is_flooded = False
         shed = 0
-        for taken in range(limit):
+        for count in range(limit):
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:
-                return taken
+                return count
             part = recv(0, False)
             surplus = part.more
             if surplus:
                 self._skip_parts()
             owner = known.get(channel)
             if owner is None or user_id(part) != owner.user:
-                owner = self._introduce(channel, part, now)
+                owner = self._identify(channel, part, now)
                 if owner is None:
                     continue
             if surplus:
                 self._metrics.count("reject.parts")
-                self._refuse_bad(channel, owner, now, "a message of more than one part")
+                self._count_bad_frame(channel, owner, now, "a message of more than one part")
                 continue
             data = part.bytes
             if data.startswith(LIVE_DATA, 1):
                 if dropped := self._live.put(Waiting(channel, owner, data, now)):
                     self.is_flooded = True
-                    self._dropped("live_shed", dropped, channel, now)
+                    self._report_dropped("live_shed", dropped, channel, now)
                     shed += 1
                     if shed == SHED_MAX:
-                        return taken + 1
+                        return count + 1
                 continue
-            if self._live.size and not data.startswith(SAY_RECEIVED, 1):
-                self._take_before(channel, owner.number, now, feed)
-            frame = self._read(channel, owner, data, now)
+            if self._live.size and not data.startswith(ACKNOWLEDGING, 1):
+                self._feed_earlier_live(channel, owner.number, now, feed)
+            frame = self._decode(channel, owner, data, now)
             if frame is not None and type(frame) in LINK_FRAMES:
                 frame = self._link_frame(channel, owner, frame, now)
             if frame is not None:
@@ -241,58 +241,58 @@ class HostPort:
         try:
             whole = reassembly.add(fragment)
         except ValueError as error:
-            self._unreadable(channel, owner, now, DecodeError(0, str(error)))
+            self._reject_undecodable(channel, owner, now, DecodeError(0, str(error)))
             return None
         if whole is None:
             return fragment if self._streams.progress_due(channel, now) else None
-        frame = self._read(channel, owner, whole, now)
+        frame = self._decode(channel, owner, whole, now)
         if frame is None or isinstance(frame, Data | TopicData):
             return frame
-        self._unreadable(channel, owner, now, DecodeError(0, f"{type(frame).__name__} must not be fragmented"))
+        self._reject_undecodable(channel, owner, now, DecodeError(0, f"{type(frame).__name__} must not be fragmented"))
         return None
 
-    def take_live(self, now: int, feed: Feed) -> None:
-        """In an open tick, which began at `now`: feed live messages that wait, as many as there is time for."""
+    def feed_live(self, now: int, feed: Feed) -> None:
+        """Feed queued live messages while the time budget lasts. `now` is the time at which the tick opened."""
         while self._live.size and self._share.admits():
-            waiting = self._live.take()
-            while waiting is not None and not self._take_live(waiting, now, feed):
-                waiting = self._live.take_of(waiting.owner.number)
+            waiting = self._live.pop()
+            while waiting is not None and not self._feed_live(waiting, now, feed):
+                waiting = self._live.pop_of(waiting.owner.number)
 
-    def _take_before(self, channel: bytes, number: int, now: int, feed: Feed) -> None:
-        """Something durable comes next: what its host sent before goes now or never."""
-        for _ in range(TAKEN_BEFORE_MAX):
-            if not self._share.admits(2 * TAKEN_MAX) or (waiting := self._live.take_of(number)) is None:
+    def _feed_earlier_live(self, channel: bytes, number: int, now: int, feed: Feed) -> None:
+        """Feed or drop a host's queued live messages, which must not be ordered after its next durable frame."""
+        for _ in range(LIVE_BEFORE_DURABLE_MAX):
+            if not self._share.admits(2 * PER_TICK_MAX) or (waiting := self._live.pop_of(number)) is None:
                 break
-            self._take_live(waiting, now, feed)
+            self._feed_live(waiting, now, feed)
         if dropped := self._live.drop(number):
-            self._dropped("live_shed", dropped, channel, now)
+            self._report_dropped("live_shed", dropped, channel, now)
 
-    def _take_live(self, waiting: Waiting, now: int, feed: Feed) -> bool:
-        """Feed the message with what is left of its time. False: that is over, or it is no message."""
+    def _feed_live(self, waiting: Waiting, now: int, feed: Feed) -> bool:
+        """Feed a live message with its remaining lifetime. Return False if it has expired or is invalid."""
         channel, owner = waiting.channel, waiting.owner
-        with self._share.used():
-            frame = cast(LiveData | None, self._read(channel, owner, waiting.data, now))
+        with self._share.timed():
+            frame = cast(LiveData | None, self._decode(channel, owner, waiting.data, now))
             if frame is None:
                 return False
             if (waited := now - waiting.since) > 0:
                 left = min(frame.deadline, self._settings.live_delta) - waited
                 if left <= 0:
-                    self._dropped("live_over", 1, channel, now)
+                    self._report_dropped("live_over", 1, channel, now)
                     return False
                 frame = replace(frame, deadline=left)
             feed(channel, owner.number, frame)
-        self._share.took()
+        self._share.count_accepted()
         return True
 
-    def _read(self, channel: bytes, owner: Owner, data: bytes, now: int) -> UpFrame | None:
+    def _decode(self, channel: bytes, owner: Owner, data: bytes, now: int) -> UpFrame | None:
         try:
             return decode_up(data)
         except DecodeError as error:
-            self._unreadable(channel, owner, now, error)
+            self._reject_undecodable(channel, owner, now, error)
             return None
 
-    def _dropped(self, name: str, count: int, channel: bytes, now: int) -> None:
-        """Count live messages that were dropped, and tell their host at most once a second."""
+    def _report_dropped(self, name: str, count: int, channel: bytes, now: int) -> None:
+        """Count dropped live messages under `name`, and notify their host at most once a second."""
         self._metrics.count(name, count)
         if self._busy.get(channel, 0) <= now:
             if len(self._busy) >= CHANNELS_KNOWN_MAX:
@@ -301,20 +301,18 @@ class HostPort:
             self.send(channel, BUSY)
 
     def _skip_parts(self) -> None:
-        while self._socket.recv(0, False).more:
+        while self.socket.recv(0, False).more:
             pass
 
-    def _introduce(self, channel: bytes, part: zmq.Frame, now: int) -> Owner | None:
-        """Who a channel belongs to that is unknown, or was another user's; None: its frames are ignored."""
+    def _identify(self, channel: bytes, part: zmq.Frame, now: int) -> Owner | None:
+        """Identify the host of a channel that is new or has changed its User-Id. Return None to ignore the frame."""
         if channel in self.dropped:
             self._metrics.count("frames_dropped")
-            if self.dropped.take_answer(
-                channel
-            ):  # a host that slept until it was hung up shall not wait for a time-out
+            if self.dropped.take_answer(channel):  # spare a host that slept through its disconnection a timeout
                 self.send(channel, NoSession())
             return None
-        taken_over = channel in self._known
-        if taken_over:  # the connection that had this id has ended
+        reused = channel in self._known
+        if reused:  # the earlier connection with this id has ended
             self.failed[channel] = Failure(True, None)
         name = user_of(part, "host")
         number = None if name is None else self._number_of(name)
@@ -322,12 +320,12 @@ class HostPort:
             self._metrics.count("frames_of_unknown_hosts")
             self.close(channel, answer=False)
             return None
-        if taken_over or brought_id(channel, part):  # no id is given twice
+        if reused or has_chosen_id(channel, part):  # the station never assigns an id twice
             self._metrics.count("reject.routing-id")
-            self._metrics.line(30, "routing_id_refused", f"host {name!r} brought a routing id of its own", name)
-            self._shut_out(channel, name, now)
+            self._metrics.line(logging.WARNING, "routing_id_refused", f"host {name!r} chose its own routing id", name)
+            self._close_and_ban(channel, name, now)
             return None
-        if len(self._known) >= CHANNELS_KNOWN_MAX:  # only a cache of what ZAP said
+        if len(self._known) >= CHANNELS_KNOWN_MAX:  # safe to evict: this only caches the result of authentication
             for old in list(self._known)[: CHANNELS_KNOWN_MAX // 2]:
                 del self._known[old]
         owner = self._known[channel] = Owner(number, name, f"host:{name}")
@@ -341,9 +339,9 @@ class HostPort:
             return False
         if hello.name != name:
             self._metrics.count("reject.name")
-            self._metrics.line(30, "name_refused", f"{name!r} called itself {hello.name!r}", name)
-            self.send(channel, Refused("name", "the name of HELLO is not that of the key"))
-            self._refuse_bad(channel, owner, now, "another host's name")
+            self._metrics.line(logging.WARNING, "name_refused", f"host {name!r} claimed to be {hello.name!r}", name)
+            self.send(channel, Refused("name", "the name in HELLO does not belong to this key"))
+            self._count_bad_frame(channel, owner, now, "another host's name")
             return False
         limits = self._settings
         if not self._attachments.take(owner.number, now, limits.attach_burst, limits.attach_interval):
@@ -352,7 +350,7 @@ class HostPort:
             return False
         return True
 
-    def _unreadable(self, channel: bytes, owner: Owner, now: int, error: DecodeError) -> None:
+    def _reject_undecodable(self, channel: bytes, owner: Owner, now: int, error: DecodeError) -> None:
         if isinstance(error, OtherVersion):
             self._metrics.count("reject.version")
             self.send(channel, Refused("version", error.text))
@@ -361,35 +359,34 @@ class HostPort:
             self.send(channel, Refused(error.code, error.text))
         else:
             self._metrics.count("reject.bad-frame")
-        self._refuse_bad(channel, owner, now, error.text)
+        self._count_bad_frame(channel, owner, now, error.text)
 
-    def _refuse_bad(self, channel: bytes, owner: Owner, now: int, why: str) -> None:
-        if len(self._bad) >= CHANNELS_KNOWN_MAX:
-            self._bad.clear()
-        self._bad[channel] = self._bad.get(channel, 0) + 1
-        self._metrics.line(30, "bad_frame", f"host {owner.name!r}: {why}", owner.name)
-        if self._bad[channel] >= BAD_FRAMES_MAX:
+    def _count_bad_frame(self, channel: bytes, owner: Owner, now: int, why: str) -> None:
+        if len(self._bad_frames) >= CHANNELS_KNOWN_MAX:
+            self._bad_frames.clear()
+        self._bad_frames[channel] = self._bad_frames.get(channel, 0) + 1
+        self._metrics.line(logging.WARNING, "bad_frame", f"host {owner.name!r}: {why}", owner.name)
+        if self._bad_frames[channel] >= BAD_FRAMES_MAX:
             self._metrics.count("channels_closed_for_bad_frames")
-            self._shut_out(channel, owner.name, now)
+            self._close_and_ban(channel, owner.name, now)
 
-    def _shut_out(self, channel: bytes, name: str, now: int) -> None:
+    def _close_and_ban(self, channel: bytes, name: str, now: int) -> None:
         self._ban(name, now + BAN_US)
         self.close(channel, answer=False)
 
-    # ---- out ----
+    # ---- sending ----
 
     def send(self, channel: bytes, frame: DownFrame) -> None:
-        """Send `frame` to one host, or note the channel in `failed`."""
+        """Send `frame` to one host. A failure is recorded in `failed`."""
         self.deliver((channel,), encode_down(frame))
 
     def deliver(self, channels: Sequence[bytes], data: bytes, prev: int | None = None) -> None:
-        """Send the same bytes to each channel in order (hot-path.md rule 6). prev: that of a MSG, else None.
+        """Send one encoded frame to each channel, sharing its bytes. `prev` is that of a MSG frame, else None.
 
-        A channel that did not take a frame gets no further one until `failed` has been reported: what comes later
-        would look like a lost frame to its host.
+        After a failed send, a channel gets no more frames until `report` has run. Its host would otherwise see a gap.
         """
         shared = zmq.Frame(data)
-        send, failed = self._socket.send, self.failed
+        send, failed = self.socket.send, self.failed
         left = self._not_failed(channels, prev) if failed else iter(channels)
         if len(data) > FRAGMENT_BYTES:
             left = self._send_fragments(left, data, prev)
@@ -435,19 +432,20 @@ class HostPort:
         if not self._streams.send(channel, frames):
             self.failed[channel] = Failure(False, prev)
 
-    def _lose(self, channel: bytes) -> None:
+    def _mark_lost(self, channel: bytes) -> None:
         self.failed[channel] = Failure(True, None)
 
     def deliver_live(self, channels: Sequence[bytes], data: bytes) -> None:
-        """The same for a live message, which who does not take it now is not given, nor any other in this tick.
+        """Send an encoded live message to each channel, skipping those that cannot accept it at once.
 
-        That is no gap in a host's stream. A channel that has failed lacks what comes before, and gets none.
+        A skipped live message is not a gap in the host's stream. A channel with a full queue gets no more live
+        messages in this tick. A channel in `failed` gets none, because it lacks messages that precede them.
         """
         shared = zmq.Frame(data)
-        send, failed, crowded = self._socket.send, self.failed, self._crowded
+        send, failed, blocked = self.socket.send, self.failed, self._live_blocked
         backlogs, paused = self._streams.backlogs, self._streams.live_paused
         for channel in channels:
-            if channel in failed or channel in crowded or channel in backlogs or channel in paused:
+            if channel in failed or channel in blocked or channel in backlogs or channel in paused:
                 self._metrics.count("live_untaken")
                 continue
             try:
@@ -455,14 +453,14 @@ class HostPort:
                 send(shared, 0, False)
             except zmq.Again:
                 self._metrics.count("live_untaken")
-                crowded.add(channel)
+                blocked.add(channel)
             except zmq.ZMQError as error:
                 if error.errno != errno.EHOSTUNREACH:
                     raise
                 failed[channel] = Failure(True, None)
 
     def report(self, core: StationCore, now: int) -> None:
-        """In an open tick: tell the core what channels did not take, and let it try again those that may by now."""
+        """Report failed sends to the core, and resume the channels whose retry is due. Call this when a tick opens."""
         self._streams.retry(now)
         for channel, failure in self.failed.items():
             if failure.gone:
@@ -472,14 +470,13 @@ class HostPort:
                 core.channel_full(channel, failure.prev)
                 self._full.add(channel, now)
         self.failed.clear()
-        self._crowded.clear()
+        self._live_blocked.clear()
         self._share.next_tick()
-        for channel in self._full.take(now):
-            if (record := core.ledger.channels.get(channel)) is not None:
-                core.downlink.window_opened(record)
+        for channel in self._full.pop_due(now):
+            core.channel_writable(channel)
 
     def next_report(self, now: int) -> int | None:
-        """When there is something to report, or a live message to take; None: nothing is due."""
+        """Return when `report` or `feed_live` has work, or None."""
         if self.failed:
             return now
         live = self._share.admits_at() if self._live.size else None
@@ -495,27 +492,27 @@ class HostPort:
                 failure.prev = prev
 
     def close(self, channel: bytes, *, answer: bool) -> None:
-        """Ignore the channel from now on; what was sent still goes out. answer: its next frame gets NOSESSION."""
+        """Ignore the channel from now on; queued output is still sent. With `answer`, its next frame gets NOSESSION."""
         owner = self._known.pop(channel, None)
         if owner is not None:
             self._live.drop(owner.number, channel)
-        self._bad.pop(channel, None)
+        self._bad_frames.pop(channel, None)
         self._busy.pop(channel, None)
         self._streams.close(channel)
         self.dropped.add(channel, answer=answer)
 
     def configure(self, settings: Settings) -> None:
-        """New limits."""
+        """Apply new limits."""
         self._settings = settings
 
-    def hang_up(self, number: int) -> None:
-        """The host may not go on with the key that it has: its connections count as lost."""
+    def disconnect(self, number: int) -> None:
+        """End all connections of a host whose key has changed, and report them to the core as lost."""
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
             self.close(channel, answer=False)
             self.failed[channel] = Failure(True, None)
 
     def forget(self, number: int) -> None:
-        """The host was revoked: its channels are looked up again, and then not found."""
+        """Drop all state of a revoked host. Its next frame then fails the lookup of its name."""
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
             del self._known[channel]
             self._streams.close(channel)
@@ -525,4 +522,4 @@ class HostPort:
 
 def _versions(theirs: tuple[int, int]) -> str:
     ours, other = (".".join(map(str, version)) for version in (PROTOCOL_VERSION, theirs))
-    return f"version {other} is spoken there, {ours} here"
+    return f"the agent uses protocol version {other}; this station uses {ours}"

@@ -1,54 +1,62 @@
-"""Connections under the one-time keys of invitations: Join comes in, its answer goes out, and nothing else counts."""
+"""Connections made with an invitation's one-time key. They carry Join frames and the answers, and nothing else."""
 
 from __future__ import annotations
 
+import logging
+from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import zmq
 
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.net.auth import brought_id
+from roamcast.mss_station.net.auth import has_chosen_id
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
 from roamcast.transport.wire.join import decode_join, encode_join_answer
 
 BAD_FRAMES_MAX: Final = 4
-"""Until nothing more is taken from the connection."""
+"""The number of invalid frames after which a connection is ignored."""
 
 CHANNELS_MAX: Final = 256
 JOINS_BURST: Final = 8
 JOIN_INTERVAL: Final = SECOND
-"""Of each key: a newcomer repeats its Join every few seconds."""
+"""The rate limit per key. A joining station repeats its Join every few seconds."""
 
-Take = Callable[[bytes, str, Join], None]
-"""(channel, one-time key, frame): the channel is where the answer goes."""
+
+class JoinRequest(NamedTuple):
+    """A Join frame, with the channel for the answer and the one-time key that it arrived under."""
+
+    channel: bytes
+    key: str
+    join: Join
 
 
 class JoinPort:
-    """What newcomers say, and are told.
+    """The traffic with joining stations.
 
     Args:
-        send: sends bytes to a channel, if it takes them now.
+        send: Sends bytes to a channel without blocking, and returns whether it succeeded.
     """
 
-    def __init__(self, metrics: Metrics, take: Take, send: Callable[[Any, bytes], bool]) -> None:
+    def __init__(self, metrics: Metrics, send: Callable[[Any, bytes], bool]) -> None:
+        self.requests: deque[JoinRequest] = deque()
+        """The valid requests. The sponsor service empties this queue after every poll."""
         self._metrics = metrics
-        self._take = take
         self._send = send
         self._bad: dict[bytes, int] = {}
         self._dropped = DropList(CHANNELS_MAX)
         self._joins = Buckets()
 
     def receive(self, channel: bytes, key: str, part: zmq.Frame, surplus: bool, now: int) -> None:
-        """A message that came under a one-time key. surplus: it had more parts than one."""
+        """Validate and queue a message that arrived under the one-time `key`. `surplus` means it had extra parts."""
         if channel in self._dropped:
             self._metrics.count("frames_dropped")
             return
-        if surplus or brought_id(channel, part):
-            self._refuse(channel, "more than one part, or a routing id of its own")
+        if surplus or has_chosen_id(channel, part):
+            self._refuse(channel, "the message has more than one part, or the client chose its own routing id")
             return
         try:
             frame = decode_join(part.bytes)
@@ -58,13 +66,13 @@ class JoinPort:
             self._refuse(channel, error.text)
             return
         if self._joins.take(key, now, JOINS_BURST, JOIN_INTERVAL):
-            self._take(channel, key, frame)
+            self.requests.append(JoinRequest(channel, key, frame))
         else:
             self._metrics.count("reject.join-rate")
 
     def _refuse(self, channel: bytes, why: str) -> None:
         self._metrics.count("reject.bad-join")
-        self._metrics.line(30, "bad_join", why)
+        self._metrics.line(logging.WARNING, "bad_join", why)
         if len(self._bad) >= CHANNELS_MAX:
             self._bad.clear()
         self._bad[channel] = self._bad.get(channel, 0) + 1
@@ -73,5 +81,5 @@ class JoinPort:
             self._dropped.add(channel, answer=False)
 
     def answer(self, channel: bytes, frame: Joined | JoinRefused) -> None:
-        """Answer a Join where it came from; one that is lost is asked for again."""
+        """Answer a Join on its channel. If the answer is lost, the joining station asks again."""
         self._send(channel, encode_join_answer(frame))

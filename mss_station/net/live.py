@@ -1,13 +1,14 @@
-"""Connections of their own to peers, for live messages: these wait for nothing durable, and nothing durable for them.
+"""Separate connections to peers for live messages, so that live and durable traffic never wait for each other.
 
-A DEALER each, to the ROUTER that the peer has for stations; short queues, so that what cannot go out at once is dropped
-here, where it costs nothing. Whether a peer is linked is told by the connection beside it. Clocks are told here too: a
-station whose own is off has no live service (docs/internals/delta-causal.md).
+There is one DEALER per peer, connected to the peer's ROUTER for stations. Its queue is short: a message that cannot
+leave at once is dropped here, where that is cheapest. The peer's main connection decides whether it is linked. Clock
+readings travel here too, because a station with a wrong clock refuses live messages (docs/internals/delta-causal.md).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Final
 
 import zmq
@@ -24,14 +25,20 @@ NOBLOCK: Final = int(zmq.NOBLOCK)
 LIVE_CAST: Final = PEER.mark(LiveCast)
 
 
+@dataclass(frozen=True, slots=True)
+class ClockOffset:
+    """A new measurement of a peer's clock."""
+
+    ahead: int
+    """Microseconds by which the peer's UTC clock is ahead of the local one."""
+
+
 class LivePort:
-    """What goes to peers, and what is known of their clocks."""
+    """The sending side of live traffic to peers, and the comparison of their clocks with the local one."""
 
     def __init__(self, links: Links, metrics: Metrics, clock: Clock) -> None:
         self.share = LiveShare(clock.now, metrics)
         self.now = clock.now
-        self.compared: Callable[[int, int], None] = lambda slot, ahead: None
-        """Told of the slot of a peer, and by how much its clock is ahead of the own one, microseconds."""
         self._links = links
         self._metrics = metrics
         self._clock = clock
@@ -40,15 +47,15 @@ class LivePort:
         self._due = 0
 
     def add(self, slot: int, dealer: zmq.Socket[bytes]) -> None:
-        """Live messages go to the peer on this DEALER (IMMEDIATE = 1)."""
+        """Send live messages to the peer `slot` on `dealer`, which has IMMEDIATE set."""
         self._dealers[slot] = dealer
 
     def remove(self, slot: int) -> None:
-        """The DEALER is about to be closed."""
+        """Stop using the DEALER to `slot`."""
         del self._dealers[slot]
 
     def broadcast(self, data: bytes, to: Iterable[int] | None = None) -> None:
-        """Send to these peers, None: to all; for those that are not linked or take nothing now it is lost."""
+        """Send to the peers in `to`, or to all. Peers that are unlinked or have a full queue miss the message."""
         for slot in self._dealers if to is None else [slot for slot in to if slot in self._dealers]:
             self._send(slot, data)
 
@@ -59,14 +66,13 @@ class LivePort:
             except zmq.Again:
                 self._metrics.count("live_unsent")
 
-    def hear(self, slot: int, frame: LiveClock) -> None:
-        """What a linked peer says of its clock."""
+    def receive_clock(self, slot: int, frame: LiveClock) -> ClockOffset | None:
+        """Handle a linked peer's clock reading. Return its offset if the reading completes a measurement."""
         ahead = self._clocks.hear(slot, frame, *self._clock.both())
-        if ahead is not None:
-            self.compared(slot, ahead)
+        return None if ahead is None else ClockOffset(ahead)
 
-    def look(self) -> None:
-        """Say the clock when it is due; to be called about once a second."""
+    def send_clocks(self) -> None:
+        """Send the local clock reading to all peers if it is due. Call this about once a second."""
         if (now := self._clock.now()) >= self._due:
             self._due = now + INTERVAL
             self._clocks.follow(frozenset(filter(self._links.is_linked, self._dealers)))

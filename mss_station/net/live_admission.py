@@ -1,16 +1,10 @@
-"""Live messages of hosts that wait, unread, until there is time for them: a short queue for each host, and turns.
+"""Admission control for live messages, so that a flood of them cannot delay durable traffic.
 
-Every host has one turn in a round, so who floods gets no more than others. A host that has had no turn in this round
-goes first: who sends now and then need not wait for all that flood. Of a full queue the oldest message goes, for the
-newest is worth most and the order stays; so what a flooding host is given is fresh.
-
-How much of the station's one thread goes to live messages, so that a flood of them holds nothing else up.
-
-A sixth of the time, and of what was not used no more than some milliseconds are kept. What comes from hosts when the
-share is used up waits (live_queue.py), and when there is too much of it, it is dropped before it is read: that costs a
-tenth of what taking it would. It is in no order yet and nobody misses it, while all that follows a message of another
-station waits for it until it is over: so these may take some time in advance. Stations that are flooded take fewer of
-hosts, and not more than they can pass on to each other.
+`LiveShare` limits live messages to a sixth of the station thread's time. While that budget is exhausted, messages from
+hosts wait undecoded in `LiveQueue`, and the excess is dropped at a tenth of the cost of accepting it. Such a message is
+not ordered yet, so nothing depends on it. A message from a peer is different: its causal successors wait until it
+arrives or expires. Peers may therefore overdraw the budget. As a result, flooded stations accept fewer messages from
+hosts, and no more than they can pass on to each other.
 """
 
 from __future__ import annotations
@@ -25,104 +19,98 @@ from roamcast.middleware.model.settings import MIB
 from roamcast.mss_station.net.auth import Owner
 from roamcast.mss_station.system.metrics import Metrics
 
-PART: Final = 6
-"""One of so many parts. What is not counted (ticks around the messages, reading what is dropped) is as much again."""
-
-KEPT_US_MAX: Final = 10_000
-"""Time that is kept for a burst. Longer than one live message ever takes, shorter than a commit."""
-
-PEERS_US: Final = 20_000
-"""What stations' messages may take beyond that, in advance: for as long this thread may have had no time at all."""
-
-
+SHARE_DIVISOR: Final = 6
+"""Live messages get 1/SHARE_DIVISOR of the time. Untimed work (extra ticks, reading dropped frames) doubles that."""
+BURST_US: Final = 10_000
+"""The most unused time saved for a burst: longer than any live message takes, and shorter than a commit."""
+OVERDRAFT_US: Final = 20_000
+"""The time by which peers' messages may overdraw the budget. The thread may have been stalled for this long."""
 REST_US: Final = 2_000
-"""When all was used up it goes on after a rest of so long: not a tick for every message."""
+"""The pause after the budget ran out, which avoids one tick per message."""
+PER_TICK_MAX: Final = 8
+"""The most live messages from hosts per tick. The tick's output must fit in hosts' queues beside durable frames."""
 
-TAKEN_MAX: Final = 8
-"""Of hosts' messages in one tick: what goes out at its end has to fit into hosts' queues, beside what is durable."""
+HOST_FRAMES_MAX: Final = 32
+"""The length of one host's queue."""
+BYTES_MAX: Final = 8 * MIB
+"""The size of all queues together. No host may use more than remains free for the others."""
+FRAME_BYTES: Final = 256
+"""The charge for a queued message beside its bytes. It limits the queues to 32,768 messages."""
 
 
 class LiveShare:
-    """One for a station process.
+    """The time budget for live messages: a token bucket that is charged with measured time.
 
     Args:
-        now: reads the monotonic clock, microseconds.
+        now: The monotonic clock, in microseconds.
     """
 
     def __init__(self, now: Callable[[], int], metrics: Metrics) -> None:
         self._now = now
         self._metrics = metrics
-        self._left = PART * KEPT_US_MAX
-        """Parts of microseconds."""
+        self._left = SHARE_DIVISOR * BURST_US
+        """The balance, in units of 1/SHARE_DIVISOR microseconds."""
         self._since = now()
-        self._taken = 0
+        self._accepted = 0
 
     def admits_peer(self) -> bool:
-        """Whether a live message that another station has taken may be taken now; if not it is counted: drop it."""
+        """Return whether a peer's live message may be handled. If not, it is counted, and the caller drops it."""
         self._refill()
-        if self._left > -PART * PEERS_US:
+        if self._left > -SHARE_DIVISOR * OVERDRAFT_US:
             return True
         self._metrics.count("live_shed_of_peers")
         return False
 
-    def admits(self, most: int = TAKEN_MAX) -> bool:
-        """Whether a live message of a host may be taken now. most: of this tick."""
+    def admits(self, per_tick: int = PER_TICK_MAX) -> bool:
+        """Return whether a host's live message may be handled, given a limit of `per_tick` in this tick."""
         self._refill()
-        return self._left > 0 and self._taken < most
+        return self._left > 0 and self._accepted < per_tick
 
     def admits_at(self) -> int:
-        """When the next tick may take some of them."""
+        """Return the earliest time at which a new tick may handle hosts' live messages."""
         return self._since if self._left > 0 else self._since - self._left + REST_US
 
-    def took(self) -> None:
-        """One of a host has been taken."""
-        self._taken += 1
+    def count_accepted(self) -> None:
+        """Count one live message from a host against this tick's limit."""
+        self._accepted += 1
 
     def _refill(self) -> None:
         now = self._now()
-        self._left = min(PART * KEPT_US_MAX, self._left + now - self._since)
+        self._left = min(SHARE_DIVISOR * BURST_US, self._left + now - self._since)
         self._since = now
 
     def next_tick(self) -> None:
-        """What was taken has gone out."""
-        self._taken = 0
+        """Reset the per-tick count."""
+        self._accepted = 0
 
     @contextmanager
-    def used(self) -> Iterator[None]:
-        """What is done within is for live messages."""
+    def timed(self) -> Iterator[None]:
+        """Charge the duration of the block to the budget."""
         begun = self._now()
         try:
             yield
         finally:
-            self._left -= PART * (self._now() - begun)
-
-
-HOST_FRAMES_MAX: Final = 32
-BYTES_MAX: Final = 8 * MIB
-"""Of all queues. No host has more than what is left for others."""
-
-FRAME_BYTES: Final = 256
-"""What one takes beside its own bytes; so there are no more than 32,768."""
+            self._left -= SHARE_DIVISOR * (self._now() - begun)
 
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """A live message that has come."""
+    """A queued live message, still encoded."""
 
     channel: bytes
     owner: Owner
     data: bytes
     since: int
-    """Monotonic, microseconds."""
+    """The time of arrival, in monotonic microseconds."""
 
     @property
     def size(self) -> int:
-        """Of memory."""
+        """The bytes charged for this message."""
         return len(self.data) + FRAME_BYTES
 
 
 @dataclass(slots=True)
-class _Line:
+class _HostQueue:
     """The queue of one host."""
 
     frames: deque[Waiting] = field(default_factory=deque)
@@ -130,68 +118,74 @@ class _Line:
 
 
 class LiveQueue:
-    """Of one station. Work for a message does not grow with hosts or with what waits."""
+    """A short queue of live messages per host, served round-robin. The work per message is constant.
+
+    Each host gets one turn per round, so a flooding host gets no more than the others. A host without a turn in this
+    round goes first, so an occasional sender does not wait behind all flooders. A full queue drops its oldest message:
+    the newest is the most valuable, and the order is preserved.
+    """
 
     def __init__(self) -> None:
-        self._lines: dict[int, _Line] = {}
-        """By host number; it stays until its turn, though it may be empty."""
+        self._queues: dict[int, _HostQueue] = {}
+        """By host number. An emptied queue stays until its next turn."""
         self._new: deque[int] = deque()
+        """The hosts that have had no turn in this round."""
         self._old: deque[int] = deque()
-        """Hosts that have had no turn in this round, and the others: each line is in one of them."""
+        """All other hosts in `_queues`."""
         self.size = 0
-        """Bytes of all, `FRAME_BYTES` each included; 0: nothing waits."""
+        """The bytes charged for all queued messages; 0 if there are none."""
 
     def put(self, waiting: Waiting) -> int:
-        """Take it in. Returns how many were dropped for want of room: the oldest of its host, or itself."""
+        """Queue a message. Return how many were dropped for lack of room: the host's oldest ones, or this one."""
         number = waiting.owner.number
-        line = self._lines.get(number)
-        if line is None:
-            line = self._lines[number] = _Line()
+        queue = self._queues.get(number)
+        if queue is None:
+            queue = self._queues[number] = _HostQueue()
             self._new.append(number)
         dropped = 0
-        while line.frames and (len(line.frames) >= HOST_FRAMES_MAX or not self._fits(line, waiting)):
-            self._pop(line)
+        while queue.frames and (len(queue.frames) >= HOST_FRAMES_MAX or not self._fits(queue, waiting)):
+            self._pop(queue)
             dropped += 1
-        if not self._fits(line, waiting):
+        if not self._fits(queue, waiting):
             return dropped + 1
-        line.frames.append(waiting)
-        self._grow(line, waiting.size)
+        queue.frames.append(waiting)
+        self._grow(queue, waiting.size)
         return dropped
 
-    def _fits(self, line: _Line, waiting: Waiting) -> bool:
-        return line.size + waiting.size <= BYTES_MAX - self.size
+    def _fits(self, queue: _HostQueue, waiting: Waiting) -> bool:
+        return queue.size + waiting.size <= BYTES_MAX - self.size
 
-    def take(self) -> Waiting | None:
-        """The oldest message of the host whose turn it is."""
+    def pop(self) -> Waiting | None:
+        """Remove and return the oldest message of the host whose turn it is."""
         while ring := self._new or self._old:
             number = ring.popleft()
-            if (line := self._lines[number]).frames:
+            if (queue := self._queues[number]).frames:
                 self._old.append(number)
-                return self._pop(line)
-            del self._lines[number]
+                return self._pop(queue)
+            del self._queues[number]
         return None
 
-    def take_of(self, number: int) -> Waiting | None:
-        """The oldest message of this host, out of turn."""
-        line = self._lines.get(number)
-        return self._pop(line) if line is not None and line.frames else None
+    def pop_of(self, number: int) -> Waiting | None:
+        """Remove and return the oldest message of the host `number`, out of turn."""
+        queue = self._queues.get(number)
+        return self._pop(queue) if queue is not None and queue.frames else None
 
     def drop(self, number: int, channel: bytes | None = None) -> int:
-        """Drop what has come from this host, on this channel or on any. Returns how many."""
-        line = self._lines.get(number)
-        if line is None:
+        """Drop a host's queued messages, or only those from `channel`. Return how many were dropped."""
+        queue = self._queues.get(number)
+        if queue is None:
             return 0
-        kept = [waiting for waiting in line.frames if channel is not None and waiting.channel != channel]
-        dropped = len(line.frames) - len(kept)
-        self._grow(line, sum(waiting.size for waiting in kept) - line.size)
-        line.frames = deque(kept)
+        kept = [waiting for waiting in queue.frames if channel is not None and waiting.channel != channel]
+        dropped = len(queue.frames) - len(kept)
+        self._grow(queue, sum(waiting.size for waiting in kept) - queue.size)
+        queue.frames = deque(kept)
         return dropped
 
-    def _pop(self, line: _Line) -> Waiting:
-        waiting = line.frames.popleft()
-        self._grow(line, -waiting.size)
+    def _pop(self, queue: _HostQueue) -> Waiting:
+        waiting = queue.frames.popleft()
+        self._grow(queue, -waiting.size)
         return waiting
 
-    def _grow(self, line: _Line, size: int) -> None:
-        line.size += size
+    def _grow(self, queue: _HostQueue, size: int) -> None:
+        queue.size += size
         self.size += size

@@ -1,4 +1,4 @@
-"""Send frames on one linked connection: fragment them, queue what libzmq does not take yet, and add marks."""
+"""Sending on one linked connection: fragmentation, a queue in front of libzmq's, and round-trip marks."""
 
 from __future__ import annotations
 

@@ -1,14 +1,17 @@
-"""The sockets between stations: one ROUTER that all peers speak to, one DEALER to each peer (overview section 8).
+"""The sockets between stations: one ROUTER that all peers connect to, and one DEALER to each peer.
 
-Frames go out on the DEALERs and come in on the ROUTER; the answer to a Link, WentBack, NoLink and Refusal come back on
-a DEALER, and frames of the LAN update layer do so where the other side's own DEALER does not reach us: that layer is
-what tells it where we are now. Every send is DONTWAIT: EAGAIN means "not sent", is counted, and the cores repeat what
-matters. Connections under the one-time key of an invitation come in on the same ROUTER, and say Join alone.
+Frames leave on the DEALERs and arrive on the ROUTER. Only replies travel the other way: Link, WentBack, NoLink and
+Refusal. Configuration frames and mark echoes do so too if the local DEALER cannot reach the peer, because the
+configuration is how a station that has moved announces its new address.
+
+Sends never block. A frame that is not accepted is counted, and the cores retransmit whatever matters. Joining stations
+connect to the same ROUTER with an invitation's one-time key and may send only Join. Times are in microseconds.
 """
 
 from __future__ import annotations
 
 import errno
+import logging
 from collections.abc import Callable
 from typing import Any, Final, TypeGuard, TypeVar
 
@@ -36,9 +39,9 @@ from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Answer, Linked, LinkEffect, Remember, SayLink, Seen, Stop
 from roamcast.middleware.peer_link.in_transit import Keys
 from roamcast.middleware.peer_link.publication import Audience
-from roamcast.mss_station.net.auth import brought_id, kind_and_name
-from roamcast.mss_station.net.join import JoinPort, Take
-from roamcast.mss_station.net.live import LIVE_CAST, LivePort
+from roamcast.mss_station.net.auth import has_chosen_id, kind_and_name
+from roamcast.mss_station.net.join import JoinPort
+from roamcast.mss_station.net.live import LIVE_CAST, ClockOffset, LivePort
 from roamcast.mss_station.net.peer_sender import PeerSender, write
 from roamcast.mss_station.net.pubsub import PublishPort
 from roamcast.mss_station.system.metrics import Metrics
@@ -52,93 +55,102 @@ UNEXPECTED: Final = (Link, WentBack, NoLink, Refusal, LiveClock, Fragment)
 """Frames that belong on a DEALER, or are never the content of fragments."""
 LAN_PACKET: Final = PEER.mark(LanPacket)
 RETIRED: Final = "retired"
-"""Code of the Refusal that tells a station that the group has ended its membership."""
+"""The code of the Refusal that informs a station that the group has ended its membership."""
 
 F = TypeVar("F", bound=StationFrame)
-Feed = Callable[[int, PeerFrame | MailLinkFrame], None]
-"""(slot of the peer, frame) from a linked channel."""
+PeerInput = PeerFrame | MailLinkFrame | ClockOffset
+Feed = Callable[[int, PeerInput], None]
+"""A consumer of (slot, input) from linked peers."""
 
 
 class PeerPort:
-    """Everything that goes between this station and its peers.
+    """All traffic between this station and its peers.
 
     Args:
-        router: bound ROUTER with ROUTER_MANDATORY.
-        slot_of: slot of an active peer by its id; None if there is none.
-        retired: by the id of a station whose membership has ended: what to tell it; else None.
-        remember: keeps the newest life seen of a peer.
-        join: takes what newcomers say.
-        live: what goes over the connections for live messages.
-        published: what goes by PUB/SUB.
+        socket: A bound ROUTER with ROUTER_MANDATORY.
+        slot_of: Returns the slot of an active peer by its id, or None.
+        dismissal_of: Returns the refusal text for a station whose membership has ended, or None.
+        remember: Stores the newest boot seen of a peer.
+        live: The connections for live messages.
+        pubsub: The PUB/SUB transport for broadcasts.
     """
 
     def __init__(
         self,
-        router: zmq.Socket[bytes],
+        *,
+        socket: zmq.Socket[bytes],
         links: Links,
         metrics: Metrics,
         slot_of: Callable[[str], int | None],
-        retired: Callable[[str], str | None],
+        dismissal_of: Callable[[str], str | None],
         remember: Callable[[int, Seen], None],
-        join: Take,
         live: LivePort,
-        published: PublishPort,
+        pubsub: PublishPort,
     ) -> None:
-        self._router = router
+        self.socket = socket
+        self.links = links
+        self.live = live
+        self.pubsub = pubsub
+        self.joins = JoinPort(metrics, self._send_on)
+        self.reasons: dict[int, str] = {}
+        """By slot: why the DEALER is not connected. Connected peers are absent."""
+        self.failures: dict[int, str] = {}
+        """By slot: why the latest attempt to connect failed, until the dialer acts on it or an attempt succeeds."""
+        self.round_trips: dict[int, int] = {}
+        """By slot: the measured round trip, for the peers in `_senders`."""
+        self.transferring: set[int] = set()
+        """The peers from which bulk data has arrived. The engine empties this set."""
+        self.rollback_reason: str | None = None
+        """The reason to stop, once a peer has shown that this station's store was rolled back."""
+        self.dismissal: str | None = None
+        """The reason to stop, once a peer has reported that this station's membership has ended."""
+
+        self._metrics = metrics
+        self._slot_of = slot_of
+        self._dismissal_of = dismissal_of
+        self._remember = remember
         self._dealers: dict[int, zmq.Socket[bytes]] = {}
         self._monitors: dict[int, LinkMonitor] = {}
         self._channels: dict[int, bytes] = {}
-        """By slot: the channel on which the peer has last said Link."""
-        self.reasons: dict[int, str] = {}
-        """By slot: why the DEALER's connection ended or does not come about; absent while it stands."""
-        self.failures: dict[int, str] = {}
-        """By slot: why the latest attempt to connect failed, until that is acted on or an attempt succeeds."""
+        """By slot: the ROUTER channel of the peer's latest Link."""
         self._senders: dict[int, PeerSender] = {}
         """By slot, for linked peers that understand fragments and marks."""
         self._flush_at: dict[int, int] = {}
-        """By slot: when its sender has work to do; absent while it is idle."""
+        """By slot: when the sender has work to do. Idle senders are absent."""
         self._arriving: dict[int, tuple[bytes, Reassembly]] = {}
         """By slot: the channel on which the newest fragmented frame began, and that frame."""
         self._marks: dict[int, Mark] = {}
         self._echoes: dict[int, MarkEcho] = {}
-        self.round_trips: dict[int, int] = {}
-        """By slot, for the peers in `_senders`; microseconds."""
-        self.transferring: set[int] = set()
-        """Peers from which bulk data has arrived; the server empties the set."""
-        self.links = links
-        self.live = live
-        self.published = published
-        self.joins = JoinPort(metrics, join, self._send_on)
-        self._metrics = metrics
-        self._slot_of = slot_of
-        self._retired = retired
-        self._remember = remember
-        self.newly_linked: list[int] = []
-        """Peers that have come to be linked since the server last looked."""
-        published.send = self.send
-        published.round_trips = self.round_trips
-        self.stop_text: str | None = None
-        """Why this process must end, once a peer has shown that the store went back."""
-        self.retired_text: str | None = None
-        """Why this process must end, once a peer has said that the group does not know this station any more."""
+        self._newly_linked: list[int] = []
 
     def add(self, slot: int, dealer: zmq.Socket[bytes], monitor: LinkMonitor) -> None:
-        """Speak to the peer `slot` on this DEALER (IMMEDIATE = 1). `links` must know the slot too."""
-        self._dealers[slot], self._monitors[slot] = dealer, monitor
+        """Send to the peer `slot` on `dealer`, which has IMMEDIATE set. `links` must know the slot too."""
+        self._dealers[slot] = dealer
+        self._monitors[slot] = monitor
 
     def remove(self, slot: int) -> None:
-        """Do not use the DEALER to `slot` any more."""
+        """Stop using the DEALER to `slot`."""
         del self._dealers[slot], self._monitors[slot]
         self.failures.pop(slot, None)
         self._drop_sender(slot)
 
+    def maintain(self) -> None:
+        """Exchange clock readings and maintain PUB/SUB. Call this about once a second."""
+        self.live.send_clocks()
+        self.pubsub.maintain(self.send, self.round_trips)
+
+    def pop_newly_linked(self) -> list[int]:
+        """Return the slots of the peers that were linked since the last call."""
+        linked, self._newly_linked = self._newly_linked, []
+        return linked
+
     def _drop_sender(self, slot: int) -> None:
-        """Forget what was in transit on a connection that has ended, so that it can be retransmitted."""
+        """Forget the frames in transit on a connection that has ended, so that they can be retransmitted."""
         for by_slot in (self._senders, self._flush_at, self._echoes, self.round_trips):
             by_slot.pop(slot, None)
 
     def _linked(self, slot: int) -> None:
-        self.newly_linked.append(slot)
+        self._newly_linked.append(slot)
         self._drop_sender(slot)
         if self.links.takes_fragments(slot):
             sender = PeerSender(self._dealers[slot], self.links.first_round_trip(slot))
@@ -147,22 +159,22 @@ class PeerPort:
             self.round_trips[slot] = sender.in_transit.round_trip
 
     def dismiss(self, slot: int, station: str) -> None:
-        """Tell a station whose membership has ended so on its own connection: it need not ask."""
+        """Inform a station that its membership has ended, on its own connection, without waiting for its next Link."""
         self._arriving.pop(slot, None)
-        over = self._retired(station)
-        if over is not None and slot in self._channels:
-            self._answer(self._channels.pop(slot), Refusal(RETIRED, over))
+        text = self._dismissal_of(station)
+        if text is not None and slot in self._channels:
+            self._answer(self._channels.pop(slot), Refusal(RETIRED, text))
 
-    # ---- in ----
+    # ---- receiving ----
 
     def drain(self, limit: int, now: int, wall: int, feed: Feed) -> int:
-        """Take at most `limit` messages off the ROUTER and feed those of linked peers; returns how many were taken."""
-        recv = self._router.recv
-        for taken in range(limit):
+        """Read up to `limit` messages from the ROUTER and feed those of linked peers. Return how many were read."""
+        recv = self.socket.recv
+        for count in range(limit):
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:
-                return taken
+                return count
             part = recv(0, False)
             surplus = part.more
             while surplus and recv(0, False).more:
@@ -175,22 +187,24 @@ class PeerPort:
                 self._metrics.count("reject.peer-parts")
                 continue
             station = name if kind == "station" else None
-            slot, user = self.links.slot_of(channel), None if station is None else self._slot_of(station)
-            if brought_id(channel, part) if slot is None else user != slot:  # see host_port
-                self._metrics.reject(Reject(channel, "routing-id", "a routing id that is not this connection's own"))
+            slot = self.links.slot_of(channel)
+            user = None if station is None else self._slot_of(station)
+            # The key decides who is sending. The routing id proves nothing, because a client can choose it.
+            if has_chosen_id(channel, part) if slot is None else user != slot:
+                self._metrics.reject(Reject(channel, "routing-id", "the routing id was not assigned to this sender"))
                 continue
             data = part.bytes
             if data.startswith(LIVE_CAST, 1):
-                self._take_cast(user, data, feed)
+                self._receive_cast(user, data, feed)
                 continue
             frame = self._decode(data, slot, channel)
             if frame is None:
                 continue
             if isinstance(frame, LiveClock):
-                if self._may_be_live(user):
-                    self.live.hear(user, frame)
+                if self._may_send_live(user) and (offset := self.live.receive_clock(user, frame)) is not None:
+                    feed(user, offset)
             elif type(frame) is Link:
-                self._introduce(channel, station, user, frame, now, wall)
+                self._receive_link(channel, station, user, frame, now, wall)
             elif slot is None:
                 self._metrics.count("frames_without_link")
                 self._perform(self.links.stray(channel, now), now)
@@ -224,51 +238,51 @@ class PeerPort:
         elif isinstance(frame, MarkEcho):
             self._echoes[slot] = frame
         elif isinstance(frame, PublishFrame):
-            self.published.take(slot, frame)
+            self.pubsub.receive(slot, frame, feed)
         else:
             feed(slot, frame)
 
-    def _take_cast(self, user: int | None, data: bytes, feed: Feed) -> None:
+    def _receive_cast(self, user: int | None, data: bytes, feed: Feed) -> None:
         if self.live.share.admits_peer():
-            with self.live.share.used():
+            with self.live.share.timed():
                 frame = self._decode(data, user, None)
-                if isinstance(frame, LiveCast) and self._may_be_live(user):
+                if isinstance(frame, LiveCast) and self._may_send_live(user):
                     feed(user, frame)
 
-    def _may_be_live(self, user: int | None) -> TypeGuard[int]:
-        """On a connection of its own, which says no Link: the one beside it counts."""
+    def _may_send_live(self, user: int | None) -> TypeGuard[int]:
+        """Return whether the peer's main connection is linked. Its live connection has no Link of its own."""
         if user is None or not self.links.is_linked(user):
             self._metrics.count("live_without_link")
             return False
         return True
 
-    def _introduce(
+    def _receive_link(
         self, channel: bytes, station: str | None, user: int | None, frame: Link, now: int, wall: int
     ) -> None:
-        over = None if station is None or user is not None else self._retired(station)
-        if over is not None:
+        text = None if station is None or user is not None else self._dismissal_of(station)
+        if text is not None:
             self._metrics.count("links_of_retired_stations")
-            self._answer(channel, Refusal(RETIRED, over))
+            self._answer(channel, Refusal(RETIRED, text))
             return
         is_new = self.links.slot_of(channel) is None
         self._perform(self.links.introduced(channel, user, frame, now, wall), now)
         if is_new and (slot := self.links.slot_of(channel)) is not None:
             self._channels[slot] = channel
-            self.published.begins_anew(slot)
+            self.pubsub.peer_reconnected(slot)
 
     def _decode(self, data: bytes, slot: int | None, channel: bytes | None) -> StationFrame | None:
-        """The frame, or None. A handshake that only another major version can read is told so on its `channel`."""
+        """Return the decoded frame, or None. A handshake of another major version is refused on `channel`."""
         try:
             return decode_peer(data)
         except DecodeError as error:
             if isinstance(error, OtherVersion) and channel is not None:
                 self._answer(channel, Refusal(error.code, error.text))
             self._metrics.count(f"reject.peer.{error.code}")
-            self._metrics.line(30, "bad_peer_frame", f"from slot {slot}: {error.text}", slot)
+            self._metrics.line(logging.WARNING, "bad_peer_frame", f"from slot {slot}: {error.text}", slot)
             return None
 
     def drain_dealer(self, slot: int, now: int, wall: int, feed: Feed) -> None:
-        """Take all answers off the DEALER to `slot`; frames of the LAN update layer are fed."""
+        """Read all replies from the DEALER to `slot`. Only configuration frames are passed to `feed`."""
         dealer = self._dealers[slot]
         while True:
             try:
@@ -287,12 +301,12 @@ class PeerPort:
             elif isinstance(frame, MarkEcho):
                 self._echoes[slot] = frame
             elif isinstance(frame, Refusal) and frame.code == RETIRED:
-                self.retired_text = frame.text
+                self.dismissal = frame.text
             elif frame is not None:
                 self._perform(self.links.answered(slot, frame, now, wall), now)
 
     def watch_dealer(self, slot: int, now: int) -> None:
-        """See what became of the connection of the DEALER to `slot`; a reason that is new is told."""
+        """Handle the connection events of the DEALER to `slot`."""
         for change in self._monitors[slot].changes():
             self._drop_sender(slot)
             if change == UP:
@@ -312,13 +326,13 @@ class PeerPort:
             self._metrics.notice(Notice("warning", "no_connection", {"slot": slot, "reason": reason}))
 
     def expire(self, now: int, wall: int) -> None:
-        """Say the Links that are due."""
+        """Send the Link frames that are due."""
         self._perform(self.links.expire(now, wall), now)
 
-    # ---- out ----
+    # ---- sending ----
 
     def flush(self, now: int) -> None:
-        """Echo marks, apply echoes and send what is queued.
+        """Echo marks, apply echoes and send queued frames.
 
         Call it between ticks only: an echo must follow the acknowledgements of the frames before its mark, and must
         take effect after the requests before it have been answered.
@@ -352,17 +366,17 @@ class PeerPort:
         return new
 
     def is_lan_in_transit(self, slot: int) -> bool:
-        """Return whether a packet of the LAN update layer is in transit to `slot`."""
+        """Return whether a configuration packet is in transit to `slot`."""
         return slot in self._senders and LAN_PACKET in self._senders[slot].in_transit
 
     def broadcast(self, data: bytes, to: Audience = None, keys: Keys = ()) -> None:
-        """Send the same bytes to every linked peer of the audience that takes them now, by PUB/SUB to who hears it."""
+        """Send an encoded frame to the linked peers in `to`: by PUB/SUB to its subscribers, directly to the others."""
         targets = tuple(self._dealers) if to is None else [slot for slot in to if slot in self._dealers]
-        for slot in self.published.broadcast(data, to, targets):
+        for slot in self.pubsub.broadcast(data, to, targets):
             self.send(slot, data, keys)
 
     def send(self, slot: int, data: bytes, keys: Keys = ()) -> bool:
-        """Send to one peer, if it is linked and takes it now; returns whether it did. `keys` name the payloads."""
+        """Send to one peer. Return False if it is unlinked or its queue is full. `keys` identify the payloads."""
         if not self.links.is_linked(slot):
             self._metrics.count("unsent.unlinked")
             return False
@@ -377,9 +391,9 @@ class PeerPort:
         return sent
 
     def send_lan(self, slot: int, data: bytes) -> bool | None:
-        """The same for a frame of the LAN update layer; a peer that is not linked gets it on its own connection.
+        """Send a configuration frame like `send`; if the peer is unlinked, use its connection to this station.
 
-        None: there is no such connection.
+        Return None if that fallback is unavailable.
         """
         if self.links.is_linked(slot):
             return self.send(slot, data, (LAN_PACKET,) if data.startswith(LAN_PACKET, 1) else ())
@@ -398,11 +412,11 @@ class PeerPort:
                     self._answer(channel, answer)
                 case Remember(slot, seen):
                     self._remember(slot, seen)
-                    self.published.lives_anew(slot)
+                    self.pubsub.peer_restarted(slot)
                 case Linked(slot):
                     self._linked(slot)
                 case Stop(text):
-                    self.stop_text = text
+                    self.rollback_reason = text
                 case Notice():
                     self._metrics.notice(effect)
                 case Reject():
@@ -413,8 +427,8 @@ class PeerPort:
 
     def _send_on(self, channel: Any, data: bytes) -> bool:
         try:
-            self._router.send(channel, SNDMORE_NOBLOCK)
-            self._router.send(data, 0)
+            self.socket.send(channel, SNDMORE_NOBLOCK)
+            self.socket.send(data, 0)
         except zmq.ZMQError as error:
             if error.errno not in (errno.EHOSTUNREACH, errno.EAGAIN):
                 raise

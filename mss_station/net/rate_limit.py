@@ -1,7 +1,4 @@
-"""Token buckets: how often someone may do something.
-
-Channels whose frames are ignored: a ROUTER cannot close one peer (overview section 3).
-"""
+"""Bounds on misbehaving clients: token buckets, and a list of channels to ignore."""
 
 from __future__ import annotations
 
@@ -12,21 +9,24 @@ CHANNELS_MAX: Final = 16_384
 
 
 class DropList:
-    """The newest `channels_max` channels that were closed. An older one that speaks again has no session any more."""
+    """The most recently closed channels, whose frames are ignored because a ROUTER cannot close one connection.
+
+    An older channel is forgotten. If it sends again, it has no session.
+    """
 
     def __init__(self, channels_max: int = CHANNELS_MAX) -> None:
         self._channels_max = channels_max
         self._channels: dict[bytes, bool] = {}
 
     def add(self, channel: bytes, *, answer: bool) -> None:
-        """Ignore frames of `channel` from now on. answer: its next frame is to be answered, once."""
+        """Ignore `channel` from now on. With `answer`, its next frame is due one reply."""
         self._channels.pop(channel, None)
         self._channels[channel] = answer
         if len(self._channels) > self._channels_max:
             del self._channels[next(iter(self._channels))]
 
     def take_answer(self, channel: bytes) -> bool:
-        """Whether this frame of a dropped channel is the one to be answered."""
+        """Return whether a dropped channel is due a reply, and mark that reply as sent."""
         answer = self._channels[channel]
         self._channels[channel] = False
         return answer
@@ -39,13 +39,13 @@ class DropList:
 
 
 class Buckets:
-    """One bucket for each key; full at first."""
+    """Token buckets by key. Each starts full."""
 
     def __init__(self) -> None:
         self._buckets: dict[Hashable, tuple[float, int]] = {}
 
     def take(self, key: Hashable, now: int, burst: int, interval: int) -> bool:
-        """Take a token, if there is one. A bucket holds `burst` tokens and gets one every `interval` microseconds."""
+        """Consume a token if one is left. A bucket holds `burst` tokens and gains one per `interval` microseconds."""
         tokens, since = self._buckets.get(key, (float(burst), now))
         tokens = min(float(burst), tokens + (now - since) / interval)
         allowed = tokens >= 1
@@ -53,5 +53,5 @@ class Buckets:
         return allowed
 
     def forget(self, key: Hashable) -> None:
-        """The key is gone."""
+        """Discard the bucket of `key`."""
         self._buckets.pop(key, None)

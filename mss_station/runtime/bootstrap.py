@@ -1,4 +1,4 @@
-"""What a running station and a command at a stopped one both open: the store, the directory and a core over it."""
+"""Opening a station directory: the store, the registry and a core. Used by a running station and offline commands."""
 
 from __future__ import annotations
 
@@ -20,14 +20,32 @@ from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.store import Durability, StationIdentity, Store
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import StationConfig, StationInfo
+from roamcast.mss_station.system.files import StationConfig, StationInfo, read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host_fast import encode_item
 
 
+class LocalConfig:
+    """This station's station.toml and keys. Only a key rotation changes them while the station runs.
+
+    Raises:
+        KeyFileError: A file in the station directory `path` is missing or invalid.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.config = read_station(path)
+        self.signer = Signer(read_signing_key(path), self.config.info.group)
+
+    def reload(self) -> None:
+        """Read the files again and sign with the new key."""
+        self.config = read_station(self.path)
+        self.signer.renew(read_signing_key(self.path))
+
+
 @dataclass(slots=True)
 class Opened:
-    """The store of a station and what was in it."""
+    """An open store, its contents at that moment, and the configuration registry built from them."""
 
     store: Store
     image: DurableState
@@ -36,26 +54,31 @@ class Opened:
 
 @contextmanager
 def open_store(path: Path, config: StationConfig) -> Iterator[Opened]:
-    """Open the store of the station in `path`; the caller holds the directory's lock. Raises StoreError."""
+    """Open and load the store in the station directory `path`. The caller holds the directory lock.
+
+    Raises:
+        StoreError: The store cannot be used.
+    """
     identity = StationIdentity(config.info.id, config.info.slot, config.info.generation)
     with Store.open(path, identity, durability=cast(Durability, config.durability or "power")) as store:
         image = store.load()
-        directory = ConfigRegistry(config.info, image.lan.entries, past_topics(path))
+        registry = ConfigRegistry(config.info, image.lan.entries, past_topics(path))
         if config.durability is None:
-            store.set_durability(cast(Durability, group_value(directory, "durability")))
-        yield Opened(store, image, directory)
+            store.set_durability(cast(Durability, group_setting(registry, "durability")))
+        yield Opened(store, image, registry)
 
 
-def group_value(directory: ConfigRegistry, name: str) -> Plain:
-    """What the group has set `name` to, or its default."""
-    value = directory.value(name)
+def group_setting(registry: ConfigRegistry, name: str) -> Plain:
+    """Return the value of the group setting `name`, or its default."""
+    value = registry.value(name)
     return SETTINGS[name].default if value is None else value
 
 
-def count_start(opened: Opened, slot: int) -> int:
-    """Make this start durable, before anything is said to peers; returns its number. May need the reserve.
+def record_start(opened: Opened, slot: int) -> int:
+    """Increment the durable start count and return it. Call this before sending anything to a peer.
 
-    With the first one it becomes durable who has founded the group: from then on the view decides who belongs to it.
+    The first start also stores the founding members; from then on the view defines the membership. On a full disk
+    the reserve file is released.
     """
     store, image = opened.store, opened.image
     starts = image.starts + 1
@@ -72,38 +95,57 @@ def count_start(opened: Opened, slot: int) -> int:
     return starts
 
 
-def _founders(directory: Directory, slot: int) -> tuple[int, ...]:
-    return tuple(sorted({slot, *(record.slot for record in directory.members())}))
+def _founders(registry: Directory, slot: int) -> tuple[int, ...]:
+    return tuple(sorted({slot, *(record.slot for record in registry.members())}))
 
 
-def make_core(directory: Directory, slot: int, image: DurableState) -> StationCore:
-    """A core over what the store holds, with the directory's settings.
+def make_core(registry: Directory, slot: int, image: DurableState) -> StationCore:
+    """Build a core from the stored state and the registry's settings.
 
-    As long as the store has no view of the group, all stations that the directory knows are members.
+    If the store has no membership view yet, every station in the registry is a member.
     """
     return StationCore(
         slot=slot,
-        founders=_founders(directory, slot),
-        settings=directory.settings(),
+        founders=_founders(registry, slot),
+        settings=registry.settings(),
         image=image,
         encode_item=encode_item,
     )
 
 
+def prime_core(registry: Directory, core: StationCore) -> None:
+    """Pass a core, in its first tick, the host names, revocations, topics and cluster layout."""
+    for host in [*registry.hosts(), *registry.revoked()]:
+        core.learn_host(host.number, host.name)
+    for host in registry.revoked():
+        core.revoke(host.number)
+    core.set_topics(registry.topics())
+    core.set_layout(registry.layout())
+
+
+class CurrentCore:
+    """A stable reference to the station's core, which the engine replaces when it reloads from the store.
+
+    Parts that are built before the engine use this reference in place of `Engine.core`.
+    """
+
+    def __init__(self, registry: Directory, slot: int, image: DurableState) -> None:
+        self._registry = registry
+        self.slot = slot
+        self.core = make_core(registry, slot, image)
+
+    def reload(self, image: DurableState) -> None:
+        """Replace the core by one built from `image`."""
+        self.core = make_core(self._registry, self.slot, image)
+
+
 def make_log(
-    path: Path, card: StationInfo, signer: Signer, opened: Opened, clock: Clock, metrics: Metrics
+    path: Path, own: StationInfo, signer: Signer, opened: Opened, clock: Clock, metrics: Metrics
 ) -> DeliveryLog:
-    """The delivery log of the station in `path`, where its last life has left it. Raises OSError, StoreError."""
-    return DeliveryLog(
-        path, card, signer, opened.store.load_tail(), read_heads(opened.image.lan.entries), clock, metrics
-    )
+    """Open the delivery log of a stopped station, for an offline command.
 
-
-def greet(directory: Directory, core: StationCore) -> None:
-    """Inputs of a core's first tick: names of all hosts, who was revoked, the topics, the clusters."""
-    for card in [*directory.hosts(), *directory.revoked()]:
-        core.learn_host(card.number, card.name)
-    for card in directory.revoked():
-        core.revoke(card.number)
-    core.set_topics(directory.topics())
-    core.set_layout(directory.layout())
+    Raises:
+        OSError, StoreError: The log cannot be resumed.
+    """
+    heads = read_heads(opened.image.lan.entries)
+    return DeliveryLog(path, own, signer, opened.store.load_tail(), lambda: heads, clock, metrics)

@@ -1,10 +1,11 @@
-"""Commits, and what the station does while they fail: nothing is acknowledged, and it resumes by itself.
+"""Commits, and the station's behaviour while they fail: it acknowledges nothing and recovers by itself.
 
-`open`: all is well. `reserve`: there was no room; the reserve file was given up so that acknowledgements, collection
-and handoffs still commit; hosts' messages and peers' rows are not taken. `closed`: not even that goes through, or the
-store cannot be written or is locked by another process; nothing is taken in.
+The store is in one of three states, which `mss-station status` shows:
 
-Hosts that spoke while nothing can be committed: they are told to wait, in time and again, and called when it can.
+- `open`: commits succeed.
+- `reserve`: the disk is full. The reserve file has been deleted, so that acknowledgements, garbage collection and
+  handoffs still commit. Messages from hosts and peers are not accepted.
+- `closed`: even small commits fail, or the store is unwritable or locked by another process. No input is accepted.
 """
 
 from __future__ import annotations
@@ -23,19 +24,24 @@ from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 
+OPEN: Final = "open"
+RESERVE: Final = "reserve"
+CLOSED: Final = "closed"
+
 PROBE_INTERVAL: Final = SECOND
-TELL_INTERVAL: Final = 10 * SECOND
-NO_ROOM: Final = "the disk of the station's store is almost full: it has no room for the reserve"
+LOG_INTERVAL: Final = 10 * SECOND
+NO_ROOM: Final = "the disk of the station's store is almost full: it has no room for the reserve file"
+WAITING_CHANNELS_MAX: Final = 65_536
 
 _log = logging.getLogger("roamcast.station")
 
 
 class Committer:
-    """The store behind its failures.
+    """The writer of each tick's transaction, and the tracker of the store's state. `now` is monotonic microseconds.
 
     Args:
-        starts: count of this life; writing it again is the probe.
-        wall: reads the clock, UTC microseconds.
+        starts: The current start count. Writing it again is a harmless probe of the store.
+        wall: The UTC clock, in microseconds.
     """
 
     def __init__(self, store: Store, starts: int, metrics: Metrics, kill: KillPoint, wall: Callable[[], int]) -> None:
@@ -44,18 +50,19 @@ class Committer:
         self._metrics = metrics
         self._kill = kill
         self._wall = wall
-        self.state = "open" if store.restore_reserve() else "reserve"
-        self.reason: str | None = None if self.state == "open" else NO_ROOM
-        """What hosts and operators are told; None while all is well."""
+        self.state = OPEN if store.restore_reserve() else RESERVE
+        self.reason: str | None = None if self.state == OPEN else NO_ROOM
+        """The cause of the failure, for hosts and operators; None while the store is open."""
         self.since = 0
+        """The time of the last failed commit, in UTC microseconds."""
         self._probe_at = 0
-        self._tell_at = 0
+        self._log_at = 0
 
     def commit(self, writes: Sequence[StoreWrite], now: int) -> bool:
-        """Make `writes` durable; False: rolled back, and the state of the guard has changed.
+        """Make `writes` durable in one transaction. If it is rolled back, update `state` and return False.
 
         Raises:
-            StoreUnusable: the store is damaged.
+            StoreUnusable: The store is damaged.
         """
         self._kill.reached("before-commit")
         begin = time.perf_counter()
@@ -68,29 +75,27 @@ class Committer:
         self._kill.reached("after-commit")
         return True
 
+    def read_failed(self, error: StoreNotCommitted, now: int) -> None:
+        """Close the store after a failed read, as after a failed commit."""
+        self.state = CLOSED
+        self._failed(error, now)
+
     def _failed(self, error: StoreNotCommitted, now: int) -> None:
         self._metrics.count("commits_failed")
-        spare = isinstance(error, StoreFull) and self.state == "open" and self._store.release_reserve()
-        self.state = "reserve" if spare else "closed"
+        released = isinstance(error, StoreFull) and self.state == OPEN and self._store.release_reserve()
+        self.state = RESERVE if released else CLOSED
         self.reason = str(error)
         self.since = self._wall()
         self._probe_at = now + PROBE_INTERVAL
-        self._tell_at = now + TELL_INTERVAL
-        self._tell()
-
-    def unreadable(self, error: StoreNotCommitted, now: int) -> None:
-        """The store could not be read; it is treated like a failed commit."""
-        self.state = "closed"
-        self._failed(error, now)
+        self._log_failure(now)
 
     def probe(self, now: int) -> bool:
-        """If one is due, try whether commits go through again; True: the state has improved."""
-        if self.state == "open" or now < self._probe_at:
+        """Test a failed store with a small commit, if a probe is due. Return whether `state` has improved."""
+        if self.state == OPEN or now < self._probe_at:
             return False
         self._probe_at = now + PROBE_INTERVAL
-        if now >= self._tell_at:
-            self._tell_at = now + TELL_INTERVAL
-            self._tell()
+        if now >= self._log_at:
+            self._log_failure(now)
         before = self.state
         try:
             self._store.commit(self._probe_write)
@@ -98,54 +103,54 @@ class Committer:
             self.reason = str(error)
             return False
         if self._store.restore_reserve():
-            self.state, self.reason = "open", None
-            _log.warning("store_works_again: messages are taken again")
+            self.state, self.reason = OPEN, None
+            _log.warning("store_works_again: messages are accepted again")
         else:
-            self.state, self.reason = "reserve", NO_ROOM
+            self.state, self.reason = RESERVE, NO_ROOM
         return self.state != before
 
-    def _tell(self) -> None:
-        taken = "no messages are taken" if self.state == "reserve" else "nothing is taken in"
-        _log.error("store_failed: %s; %s until it works again", self.reason, taken)
-
-
-CHANNELS_MAX: Final = 65_536
+    def _log_failure(self, now: int) -> None:
+        self._log_at = now + LOG_INTERVAL
+        effect = "no messages are accepted" if self.state == RESERVE else "no input is accepted"
+        _log.error("store_failed: %s; %s until the store works again", self.reason, effect)
 
 
 class WaitingHosts:
-    """By channel, when it was last told. Times: monotonic microseconds.
+    """The hosts that sent a frame while the store was closed. Each gets WAIT frames until the store recovers.
+
+    Times are monotonic microseconds.
 
     Args:
-        slot: own slot, named as the one that is waited for.
+        slot: This station's slot, which WAIT names as the cause of the delay.
     """
 
-    def __init__(self, hosts: HostPort, guard: Committer, slot: int) -> None:
+    def __init__(self, hosts: HostPort, committer: Committer, slot: int) -> None:
         self._hosts = hosts
-        self._guard = guard
+        self._committer = committer
         self._slot = slot
-        self._told: dict[bytes, int] = {}
+        self._notified_at: dict[bytes, int] = {}
 
-    def spoke(self, channel: bytes, now: int, interval: int) -> None:
-        """A frame came that is not taken: the host is told so, at most once in `interval`."""
-        if channel not in self._told and len(self._told) >= CHANNELS_MAX:
+    def add(self, channel: bytes, now: int, interval: int) -> None:
+        """Answer a discarded frame with WAIT, at most once per `interval` and channel."""
+        if channel not in self._notified_at and len(self._notified_at) >= WAITING_CHANNELS_MAX:
             return
-        if now - self._told.get(channel, -interval) >= interval:
-            self._tell(channel, now)
+        if now - self._notified_at.get(channel, -interval) >= interval:
+            self._send_wait(channel, now)
 
     def repeat(self, now: int, interval: int) -> None:
-        """A host with a WAIT under 15 s old has no time-out: say it again in time."""
-        for channel in [channel for channel, said in self._told.items() if said <= now - interval]:
+        """Repeat WAIT every `interval`. An agent suspends its timeout only while its last WAIT is under 15 s old."""
+        for channel in [channel for channel, at in self._notified_at.items() if at <= now - interval]:
             if channel in self._hosts.failed:
-                del self._told[channel]
+                del self._notified_at[channel]
             else:
-                self._tell(channel, now)
+                self._send_wait(channel, now)
 
-    def call(self) -> None:
-        """Commits go through again: all of them may attach."""
-        for channel in self._told:
+    def release(self) -> None:
+        """Send NOSESSION to every waiting host, which makes it attach again."""
+        for channel in self._notified_at:
             self._hosts.send(channel, NoSession())
-        self._told.clear()
+        self._notified_at.clear()
 
-    def _tell(self, channel: bytes, now: int) -> None:
-        self._told[channel] = now
-        self._hosts.send(channel, Wait(self._guard.reason or "", self._slot, self._guard.since))
+    def _send_wait(self, channel: bytes, now: int) -> None:
+        self._notified_at[channel] = now
+        self._hosts.send(channel, Wait(self._committer.reason or "", self._slot, self._committer.since))

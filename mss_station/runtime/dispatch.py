@@ -1,4 +1,4 @@
-"""What a tick sends once its writes are durable: every effect behind the `Persist`, in order."""
+"""The send step of a tick: performing the core's effects, in order, once the tick's writes are durable."""
 
 from __future__ import annotations
 
@@ -13,17 +13,12 @@ from roamcast.middleware.model.effects import (
     CloseChannel,
     Deliver,
     Effect,
-    GroupEffect,
-    Halt,
-    HandedOver,
     Notice,
     Persist,
     Reject,
-    Renew,
     SendHost,
     SendLive,
     SendPeer,
-    SlotGiven,
 )
 from roamcast.middleware.model.rows import Row, SpoolItem
 from roamcast.middleware.model.station_frames import (
@@ -45,15 +40,14 @@ from roamcast.transport.wire.host_fast import encode_msg
 from roamcast.transport.wire.peer import encode_peer
 
 LIVE_FRAMES_MAX: Final = 32
-"""Of one tick: half of a host's queue. The other half is for what is durable."""
+"""The most live frames per tick. This is half of a host's queue; the other half is left for durable messages."""
 
 
 class Dispatcher:
-    """Performs effects on the sockets.
+    """The performer of effects. It encodes frames and sends them; other effects go to handlers registered with `on`.
 
     Args:
-        load_item: bytes of the item of a stored message (slot, n), None if the store has dropped it.
-        group: takes what the core asks for in matters of the group.
+        load_item: Returns the payload of the stored message (slot, n), or None if the store has collected it.
     """
 
     def __init__(
@@ -63,19 +57,19 @@ class Dispatcher:
         metrics: Metrics,
         kill: KillPoint,
         load_item: Callable[[int, int], bytes | None],
-        group: Callable[[GroupEffect], None],
     ) -> None:
         self._hosts = hosts
         self._peers = peers
         self._metrics = metrics
         self._kill = kill
-        self._read_item = load_item
-        self._items_read: dict[tuple[int, int], bytes | None] = {}
-        """In this tick: many spools wait for the same message."""
-        self._read_at = self._live_frames = 0
-        self.store_went_back = False
-        """A peer's rows or claims have shown what LINK could not: this store is older than what was sent from it."""
-        self._perform: dict[type, Callable[[Any], None]] = {
+        self._load_item = load_item
+        self._loaded: dict[tuple[int, int], bytes | None] = {}
+        """The payloads read in this tick. Many spools may need the same message."""
+        self._opened_at = 0
+        self._live_frames = 0
+        self.store_rolled_back = False
+        """Whether the core has found that the store is older than data sent from it, which LINK did not reveal."""
+        self._handlers: dict[type, Callable[[Any], None]] = {
             Deliver: self._deliver,
             SendHost: self._send_host,
             SendLive: self._send_live,
@@ -84,39 +78,47 @@ class Dispatcher:
             CloseChannel: self._close,
             Reject: metrics.reject,
             Notice: self._notice,
-            **dict.fromkeys((Renew, Halt, SlotGiven, HandedOver), group),
         }
 
-    def perform(self, effects: Sequence[Effect], persisted: bool, read_at: int = 0) -> None:
-        """Perform all effects but `Persist`, which the caller has made durable.
+    def on(self, effect_type: type, handler: Callable[[Any], None]) -> None:
+        """Make `handler` the one handler of `effect_type`."""
+        if effect_type in self._handlers:
+            raise InvariantError(f"{effect_type.__name__} has a handler already")
+        self._handlers[effect_type] = handler
+
+    def perform(self, effects: Sequence[Effect], persisted: bool, opened_at: int = 0) -> None:
+        """Perform all effects except `Persist` and `Logged`, which the caller has committed.
 
         Args:
-            read_at: when the core was told what time it is, monotonic: what was live then may be over.
+            persisted: Whether the tick had a transaction. Only such ticks count for kill points.
+            opened_at: The core's time in this tick, in monotonic microseconds. Live messages may have expired since.
 
         Raises:
-            StoreDamaged: an item is not the one that was stored; the process must end.
-            StoreNotCommitted: an item cannot be read now.
+            StoreDamaged: A payload fails its checksum; the station must stop.
+            StoreNotCommitted: A payload cannot be read at present.
         """
         sends = [effect for effect in effects if type(effect) is not Persist and type(effect) is not Logged]
-        self._items_read.clear()
-        self._read_at, self._live_frames = read_at, 0
+        self._loaded.clear()
+        self._opened_at = opened_at
+        self._live_frames = 0
         for i, effect in enumerate(sends):
             if persisted and i == (len(sends) + 1) // 2:
                 self._kill.reached("mid-send")
-            self._perform[type(effect)](effect)
+            self._handlers[type(effect)](effect)
         if persisted:
             self._kill.reached("after-send")
 
     def _notice(self, effect: Notice) -> None:
         self._metrics.notice(effect)
-        self.store_went_back = self.store_went_back or effect.event == "store-went-back"
+        if effect.event == "store-went-back":
+            self.store_rolled_back = True
 
     def _deliver(self, effect: Deliver) -> None:
         entries = []
         for position, holder in effect.entries:
             item = self._item(holder) if holder.item is None else holder.item
             if item is None:
-                raise InvariantError(f"({holder.slot}, {holder.n}) is owed to a host and the store has dropped it")
+                raise InvariantError(f"message ({holder.slot}, {holder.n}) is pending for a host but not in the store")
             entries.append((position, item))
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(entries) * len(effect.channels))
@@ -128,13 +130,13 @@ class Dispatcher:
 
     def _send_live(self, effect: SendLive) -> None:
         self._live_frames += 1
-        if effect.frame.left < self._peers.live.now() - self._read_at:
+        if effect.frame.left < self._peers.live.now() - self._opened_at:
             self._metrics.count("live_over")
             return
         if self._live_frames > LIVE_FRAMES_MAX:
             self._metrics.count("live_untaken", len(effect.channels))
             return
-        with self._peers.live.share.used():
+        with self._peers.live.share.timed():
             self._hosts.deliver_live(cast(Sequence[bytes], effect.channels), encode_down(effect.frame))
 
     def _send_peer(self, effect: SendPeer) -> None:
@@ -145,7 +147,7 @@ class Dispatcher:
 
     def _broadcast(self, effect: Broadcast) -> None:
         if isinstance(effect.frame, LiveCast):
-            with self._peers.live.share.used():
+            with self._peers.live.share.timed():
                 self._peers.live.broadcast(encode_peer(effect.frame), effect.to)
             return
         frame = self._with_items(effect.frame)
@@ -157,8 +159,12 @@ class Dispatcher:
         self._hosts.close(cast(bytes, effect.channel), answer=True)
 
     def _with_items(self, frame: PeerFrame) -> PeerFrame | None:
-        """The frame with the bytes that memory gave up; its rows are not changed. None: the tick that made the frame
-        has also dropped them, for everybody has them or their record has gone."""
+        """Return a copy of `frame` with evicted payloads read back from the store, or `frame` if none is evicted.
+
+        The tick that produced the frame may also have collected a payload, because every station has it or its
+        custody record is gone. Batches omit such entries. A part of a spool or snapshot would have a hole, so the
+        result is None and the peer asks again.
+        """
         match frame:
             case DataBatch(rows=rows) if any(row.item is None and not row.lean for row in rows):
                 loaded = [row if row.lean else replace(row, item=self._item(row)) for row in rows]
@@ -174,11 +180,11 @@ class Dispatcher:
                 filled = tuple((position, replace(entry, item=self._item(entry))) for position, entry in spool)
                 return None if any(entry.item is None for _, entry in filled) else replace(frame, entries=filled)
             case Snapshot(rows=placed, values=values):
-                full = tuple((at, row if row.lean else replace(row, item=self._item(row))) for at, row in placed)
-                kept_values = tuple((value, replace(entry, item=self._item(entry))) for value, entry in values)
-                bare = any(row.item is None and not row.lean for _, row in full)
-                lacking = bare or any(kept.item is None for _, kept in kept_values)
-                return None if lacking else replace(frame, rows=full, values=kept_values)
+                entries_at = tuple((at, row if row.lean else replace(row, item=self._item(row))) for at, row in placed)
+                retained = tuple((value, replace(entry, item=self._item(entry))) for value, entry in values)
+                lacks_entry = any(row.item is None and not row.lean for _, row in entries_at)
+                lacks_retained = any(entry.item is None for _, entry in retained)
+                return None if lacks_entry or lacks_retained else replace(frame, rows=entries_at, values=retained)
             case _:
                 return frame
 
@@ -187,7 +193,7 @@ class Dispatcher:
             return holder.item
         if not holder.size:
             return b""
-        ident = (holder.slot, holder.n)
-        if ident not in self._items_read:
-            self._items_read[ident] = self._read_item(*ident)
-        return self._items_read[ident]
+        key = (holder.slot, holder.n)
+        if key not in self._loaded:
+            self._loaded[key] = self._load_item(*key)
+        return self._loaded[key]

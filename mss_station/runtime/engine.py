@@ -1,485 +1,440 @@
-"""The station's one thread: poll, drain, feed the core, one transaction, send.
+"""The engine: it drives the station's core in ticks of read, decide, commit, send (`Engine.run`).
 
-A tick is opened by the first input and closed when `spacing` has passed since the last one, or when it is full: then
-all that it persists goes into one transaction, and only then is anything sent. What the configuration has become in the
-tick reaches the core before it closes. If the transaction fails the core and the node of the LAN update layer are
-thrown away and made again from the store; the inputs of that tick are lost unacknowledged and come again (guard.py).
+The first input opens a tick. The tick closes when it is full, or when the tick spacing has passed since the previous
+one. All its writes go into one transaction, and nothing is sent before that transaction is durable. If the commit
+fails, the core and the participants are rebuilt from the store. The tick's input was never acknowledged, so hosts and
+peers retransmit it. See docs/internals/station-runtime.md.
 
-Sources: overview section 5; hot-path.md rules 1-2.
-
-Bounds the item bytes that committed rows hold in memory: the oldest give theirs up and are read back when needed.
-
-What the station's loop asks of station mail; mail_service.py and mail_desk.py are that.
+Times are monotonic microseconds unless named `wall` (UTC microseconds).
 """
 
 from __future__ import annotations
 
-import time
-from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final, Protocol, cast
+from typing import Any, Final, cast
 
-import zmq
-
-from roamcast.middleware.errors import Error
-from roamcast.middleware.model.config_records import LanAck, LanPacket
-from roamcast.middleware.model.delivery_log import Logged
-from roamcast.middleware.model.effects import Effect, Persist
+from roamcast.middleware.model.config_records import Version
+from roamcast.middleware.model.effects import Effect, Persist, Renew
 from roamcast.middleware.model.host_frames import NoSession, UpFrame
-from roamcast.middleware.model.mail_frames import MailBatch, MailLinkFrame
-from roamcast.middleware.model.rows import Row
-from roamcast.middleware.model.settings import SECOND, Settings
-from roamcast.middleware.model.station_frames import Claims, DataBatch, PeerFrame
-from roamcast.middleware.model.writes import DurableState, PutBody, PutRow, Write
+from roamcast.middleware.model.mail_frames import MailBatch
+from roamcast.middleware.model.settings import MS, Settings
+from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
+from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.peer_link.core import REMEDY
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.config.registry import Change
+from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
-from roamcast.mss_station.errors import StationRetired, StoreNotCommitted, StoreWentBack
+from roamcast.mss_station.errors import StoreNotCommitted, StoreWentBack
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.net.hosts import HostPort
-from roamcast.mss_station.net.peers import PeerPort
-from roamcast.mss_station.runtime.commit import Committer, WaitingHosts
+from roamcast.mss_station.net.live import ClockOffset
+from roamcast.mss_station.net.peers import PeerInput, PeerPort
+from roamcast.mss_station.net.pubsub import claims_request
+from roamcast.mss_station.runtime.bootstrap import CurrentCore, prime_core
+from roamcast.mss_station.runtime.commit import CLOSED, RESERVE, Committer, WaitingHosts
 from roamcast.mss_station.runtime.dispatch import Dispatcher
+from roamcast.mss_station.runtime.item_budget import ItemBudget
+from roamcast.mss_station.runtime.participant import Participant
 from roamcast.mss_station.store import Store, StoreWrite
-from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.control import Client, ControlServer, Json
 from roamcast.mss_station.system.datadir import log_limit
-from roamcast.mss_station.system.loop import WakeUp
-
-ITEM_BYTES_MAX: Final = 64 << 20
-ROW_BYTES: Final = 600
-"""What a row costs here besides its item: rows that are collected meanwhile are kept no longer than this allows."""
-
-
-class ItemBudget:
-    """Rows in the order of their commit; beyond `bytes_max` the oldest lose their `item` (not their `size`)."""
-
-    def __init__(self, bytes_max: int = ITEM_BYTES_MAX) -> None:
-        self._bytes_max = bytes_max
-        self._rows: deque[Row] = deque()
-        self.bytes_held = 0
-
-    def committed(self, writes: Iterable[Write]) -> None:
-        """`writes` are durable: from here on their items can be read back from the store."""
-        for write in writes:
-            if (type(write) is PutRow or type(write) is PutBody) and write.row.item is not None:
-                self.hold(write.row)
-
-    def hold(self, row: Row) -> None:
-        """`row` holds its item, and the store holds it too."""
-        self._rows.append(row)
-        self.bytes_held += row.size + ROW_BYTES
-        while self.bytes_held > self._bytes_max:
-            oldest = self._rows.popleft()
-            self.bytes_held -= oldest.size + ROW_BYTES
-            if oldest.size:
-                oldest.item = None
-
-
-class MailPart(Protocol):
-    """A part of every tick."""
-
-    def begin(self, now: int) -> None:
-        """Open a tick. now: monotonic, microseconds."""
-
-    def receive(self, slot: int, frame: MailLinkFrame) -> None:
-        """A frame of the linked peer `slot`."""
-
-    def link_up(self, slot: int) -> None:
-        """The peer has come to be linked."""
-
-    def tell_obstacles(self) -> None:
-        """Before the core's timers: what keeps this station from being retired."""
-
-    def flush(self) -> tuple[list[StoreWrite], list[Logged]]:
-        """Close the tick: what is to be made durable, and what the delivery log tells of it."""
-
-    def committed(self) -> None:
-        """It is durable: send what stands behind it."""
-
-    def start_again(self) -> None:
-        """It was rolled back: all anew from the store."""
-
-    def next_deadline(self) -> int | None:
-        """When a tick has something to send again."""
-
-    def configure(self) -> None:
-        """The group's settings have changed."""
-
-
-class MailQueue(Protocol):
-    """What waits for a tick."""
-
-    def serve(self, now: int) -> None:
-        """Do what can be done now; may open a tick."""
-
-    def waits_until(self) -> int | None:
-        """When a request is given up."""
-
+from roamcast.mss_station.system.loop import Callback, EventLoop
 
 INPUTS_MAX: Final = 512
+"""The number of inputs at which a tick is full."""
 PEER_INPUTS_MAX: Final = 200
-DRAIN_CHUNK: Final = 64
-DRAIN_US_MAX: Final = 5_000
-SPACING_PER_HOST: Final = 20
-SPACING_MAX: Final = 20_000
-IDLE_US: Final = SECOND
+"""The most frames read from the peers' socket per poll."""
+HOST_CHUNK: Final = 64
+"""The number of host frames read between two checks of the clock."""
+HOST_READ_MAX: Final = 5 * MS
+"""The longest time spent reading host frames per poll."""
+SPACING_MAX: Final = 20 * MS
+"""The upper bound on the tick spacing, which grows with the number of attached hosts."""
+
+
+@dataclass(slots=True)
+class Batch:
+    """The outcome of one tick."""
+
+    writes: list[StoreWrite]
+    """The contents of the tick's transaction."""
+    effects: list[Effect]
+    """The core's effects in order, followed by the participants' delivery log events."""
+    callbacks: list[Callable[[bool], None]]
+    """The tick's `after_commit` callbacks."""
 
 
 class Engine:
-    """The loop of one station process.
+    """The owner of the core and of the tick.
+
+    A service passes input to `core` after calling `open_tick`, and learns the outcome through `after_commit`.
+    It must not keep a reference to the core, because a reload replaces it.
 
     Args:
-        path: the station's directory; its disk bounds the log.
-        image: what the store holds.
-        make_core: a core from what the store holds; called again after a failed commit.
-        greet: inputs of the first tick of each core (names, revocations).
-        spacing_per_host: microseconds between ticks for each attached host.
+        path: The station directory. Free space on its disk limits the message log.
+        replicator: Configuration replication, which is the first participant.
+        participants: The other participants, in the order in which they are called.
+        spacing_per_host: Microseconds of tick spacing for each attached host. A tick costs one send per host, so
+            stations with many hosts batch more.
     """
 
     def __init__(
         self,
         *,
         path: Path,
-        settings: Settings,
-        slot: int,
-        clock: Clock,
-        image: DurableState,
+        loop: EventLoop,
         store: Store,
-        guard: Committer,
+        committer: Committer,
         log: DeliveryLog,
-        make_core: Callable[[DurableState], StationCore],
-        greet: Callable[[StationCore], None],
-        spacing_per_host: int = SPACING_PER_HOST,
-    ) -> None:
-        self.settings = settings
-        self._path = path
-        self._slot = slot
-        self.clock = clock
-        self._store = store
-        self.guard = guard
-        self.log = log
-        self._make_core = make_core
-        self._greet = greet
-        self._spacing_per_host = spacing_per_host
-        self.core = make_core(image)
-        self._greeted = False
-        self.is_linked = False
-        """Peers have answered since the start: numbers may be given."""
-        self._budget = ItemBudget()
-        self._core_due: int | None = 0
-        """The core's next deadline, as it was when the last tick closed: only a tick changes it."""
-        self._tick_open = False
-        self._inputs = self._next_tick = self._house_at = self._read_at = 0
-        self._then: list[Callable[[bool], None]] = []
-        self._stopping = False
-        self._end: Error | None = None
-        self._renewing = False
-        self._log_shut: str | None = None
-        self._sockets: dict[zmq.Socket[bytes] | int, Callable[[], object]] = {}
-        self.wake_up = WakeUp()
-        self.poller = zmq.Poller()
-        self.poller.register(self.wake_up.descriptor, zmq.POLLIN)
-
-    def connect(
-        self,
+        registry: ConfigRegistry,
+        current: CurrentCore,
+        replicator: ConfigReplicator,
+        participants: Sequence[Participant],
         hosts: HostPort,
         peers: PeerPort,
-        lan: ConfigReplicator,
-        mail: MailPart,
-        desk: MailQueue,
-        outputs: Dispatcher,
-        control: ControlServer,
-        handle: Callable[[Client, Json], None],
-        retired: Callable[[str], StationRetired],
-        follow: Callable[[list[Change], bool], None],
-        house: Callable[[], None],
+        dispatcher: Dispatcher,
+        spacing_per_host: int,
     ) -> None:
-        """The rest of the station.
+        self.loop = loop
+        self.clock = loop.clock
+        self.committer = committer
+        self.replicator = replicator
+        self.hosts = hosts
+        self.peers = peers
+        self.settings = registry.settings()
+        self.is_linked = False
+        """Whether enough peers have answered since the start that this station may assign message numbers."""
 
-        Args:
-            handle: takes a command's request.
-            retired: makes the error that ends this process, of what a peer says of the end of its membership.
-            follow: takes what the directory has learned; the flag says whether the core is to be told.
-            house: work once a second.
-        """
-        self.hosts, self.peers, self.lan, self.mail, self._desk = hosts, peers, lan, mail, desk
-        self._outputs, self._retired = outputs, retired
-        self._waiting = WaitingHosts(hosts, self.guard, self._slot)
-        self._control, self._handle, self._follow, self._house = control, handle, follow, house
+        self._path = path
+        self._store = store
+        self._log = log
+        self._registry = registry
+        self._current = current
+        self._dispatcher = dispatcher
+        self._spacing_per_host = spacing_per_host
+        self._participants: tuple[Participant, ...] = (replicator, *participants)
+        self._receivers = {kind: each for each in self._participants for kind in each.frame_types}
+        self._waiting_hosts = WaitingHosts(hosts, committer, current.slot)
+        self._budget = ItemBudget()
+        self._on_first_tick: list[Callback] = []
+        self._on_reload: list[Callable[[DurableState], None]] = []
 
-    def watch(self, polled: zmq.Socket[bytes] | int, read: Callable[[], object]) -> None:
-        """Call `read` when the socket has something to read; sockets have their turn in the order of this call."""
-        self._sockets[polled] = read
-        self.poller.register(polled, zmq.POLLIN)
+        self._tick_open = False
+        self._opened_at = 0
+        self._close_at = 0
+        """The earliest time at which the open or next tick closes, unless it is full."""
+        self._inputs = 0
+        self._after_commit: list[Callable[[bool], None]] = []
+        self._timer_at: int | None = 0
+        """The next deadline of the core and the participants. Only a tick changes it."""
+        self._primed = False
+        """Whether the current core has received the configuration."""
+        self._reload_requested = False
+        self._log_stall: str | None = None
+        """The delivery log's `stall_reason` as last passed to the core."""
 
-    def unwatch(self, polled: zmq.Socket[bytes]) -> None:
-        """The socket is about to be closed. Not to be called by what reads one."""
-        del self._sockets[polled]
-        self.poller.unregister(polled)
-
-    # ---- the loop ----
+        self._begin_log()
+        dispatcher.on(Renew, self._request_reload)
+        loop.add_reader(peers.pubsub.descriptor, self._read_published)
+        loop.add_reader(peers.socket, self._read_peers)
+        loop.add_reader(hosts.socket, self._read_hosts, last=True)
+        loop.after_poll(self._check_not_rolled_back)
+        loop.before_poll(self._flush_output)
+        loop.add_deadline(self._next_deadline)
+        loop.every_second(self._check_disk)
 
     def run(self) -> None:
-        """Work until `stop`.
+        """Run ticks until the loop is stopped.
 
         Raises:
-            StoreWentBack, StationRetired, StoreUnusable, InvariantError: the process must end.
+            StoreWentBack, StationRetired, StoreUnusable, InvariantError: The station must stop.
         """
-        while not self._stopping:
-            ready = dict(self.poller.poll(self._timeout_ms()))
-            self._read(ready)
-            now = self.clock.now()
-            if now >= self._house_at:
-                self._house_at = now + IDLE_US
-                self._keep_house(now)
-            self._advance(self.clock.now())
-            if not self._tick_open:
-                self.peers.flush(self.clock.now())
-            self._control.send()  # what a command was waiting for may be durable now
-            self.log.look()
-            if self._end is not None:
-                raise self._end
+        while self._read():
+            batch = self._decide()
+            committed = self._commit(batch)  # messages become durable here
+            sent = committed and self._send(batch)
+            for callback in batch.callbacks:
+                callback(committed)
+            if not sent or self._reload_requested:
+                self._reload(rolled_back=not sent)
+            self._schedule_timers()
+
+    # ---- interface for services ----
+
+    @property
+    def core(self) -> StationCore:
+        """The current core."""
+        return self._current.core
+
+    def open_tick(self) -> None:
+        """Open a tick unless one is open. Call this before passing input to the core or a participant."""
         if self._tick_open:
-            self._close_tick(self.clock.now())
+            return
+        self._tick_open = True
+        core = self._current.core
+        self._opened_at = now = self.clock.now()
+        wall = self.clock.wall()
+        core.begin(now, wall)
+        core.set_round_trips(self.peers.round_trips)
+        for participant in self._participants:
+            participant.begin(now, wall)
+        if not self._primed:
+            self._prime(core)
+        self.hosts.report(core, now)
 
-    def stop(self) -> None:
-        """Finish the tick and return from `run`; may be called by a signal handler or another thread."""
-        self._stopping = True
-        self.wake_up.ring()
+    def after_commit(self, callback: Callable[[bool], None]) -> None:
+        """Call `callback` with True once the open tick is durable, or with False if the tick is rolled back.
 
-    def maintain_soon(self) -> None:
-        """Run the once-a-second work without waiting for its turn; may be called by another thread."""
-        self._house_at = 0
-        self.wake_up.ring()
+        Without an open tick everything is durable already, and the call is immediate.
+        """
+        if self._tick_open:
+            self._after_commit.append(callback)
+        else:
+            callback(True)
 
-    def end(self, error: Error) -> None:
-        """The process must end for this reason, once the present tick is over."""
-        self._end = error
+    def put_config(self, key: str, value: bytes | None) -> Version:
+        """Write an entry of the replicated configuration in the open or a new tick. None deletes the entry.
 
-    def renew(self) -> None:
-        """Once the present tick is over: a core anew from the store, which has become that of a member."""
-        self._renewing = True
+        Raises:
+            LanRefused: This station accepts no local updates at present.
+        """
+        self.open_tick()
+        return self.replicator.put(key, value)
 
-    def _timeout_ms(self) -> int:
-        """Until the next thing is due. The poller counts in milliseconds: below one, sleep and poll without waiting."""
-        now = self.clock.now()
-        left = (self._next_tick if self._tick_open else self._next_due(now)) - now
-        if left >= 1_000:
-            return left // 1_000
-        if left > 0:
-            time.sleep(left / SECOND)
-        return 0
+    def configure(self, settings: Settings) -> None:
+        """Apply new settings to the core and the host port."""
+        self.settings = settings
+        self.hosts.configure(settings)
+        self._configure_core()
 
-    def _next_due(self, now: int) -> int:
-        if self.guard.state == "closed":
-            return self._house_at
-        links, log, desk = self.peers.next_deadline(), self.log.next_deadline(), self._desk.waits_until()
-        due = [self._house_at, self._core_due, links, log, desk, self.hosts.next_report(now)]
-        if not self._greeted:
-            due.append(now)
-        return min(at for at in due if at is not None)
+    def every_second(self, callback: Callback) -> None:
+        """Register a timer that may open a tick. It is skipped while the store accepts no commits."""
 
-    def _read(self, ready: dict[Any, int]) -> None:
-        if self.wake_up.descriptor in ready:
-            self.wake_up.clear()
-        for polled, read in self._sockets.items():
-            if polled in ready:
-                read()
-        if self.peers.stop_text is not None:
-            raise StoreWentBack(self.peers.stop_text)
-        if self.peers.retired_text is not None:
-            raise self._retired(self.peers.retired_text)
-        self._control.serve(ready, self._handle)
+        def timer() -> None:
+            if self.committer.state != CLOSED:
+                callback()
 
-    def watch_dealer(self, slot: int) -> None:
-        """See what became of the connection to a peer."""
-        self.peers.watch_dealer(slot, self.clock.now())
+        self.loop.every_second(timer)
 
-    def drain_dealer(self, slot: int) -> None:
-        """Take a peer's answers."""
-        self.peers.drain_dealer(slot, self.clock.now(), self.clock.wall(), self.feed_peer)
+    def on_effect(self, effect_type: type, handler: Callable[[Any], None]) -> None:
+        """Pass every effect of `effect_type` to `handler`, once the effect's tick is durable."""
+        self._dispatcher.on(effect_type, handler)
 
-    def drain_peers(self) -> None:
-        """Take what has come from stations."""
+    def on_first_tick(self, callback: Callback) -> None:
+        """Call `callback` in the first tick of each core: after the start and after every reload."""
+        self._on_first_tick.append(callback)
+
+    def on_reload(self, callback: Callable[[DurableState], None]) -> None:
+        """Call `callback` with the contents of the store whenever the core is rebuilt from them."""
+        self._on_reload.append(callback)
+
+    # ---- read ----
+
+    def _read(self) -> bool:
+        """Feed input to the core until the open tick must close. Return False if stopped with no tick open."""
+        while self.loop.run_once():
+            if self._advance(self.clock.now()):
+                return True
+        return self._tick_open
+
+    def _advance(self, now: int) -> bool:
+        """Handle link events and deadlines after a poll. Return whether the open tick must close."""
+        self.peers.expire(now, self.clock.wall())
+        if self.committer.state == CLOSED:
+            self.hosts.feed_live(now, self._ask_to_wait)
+            self._waiting_hosts.repeat(now, self.settings.wait_interval)
+            return False
+        self._handle_new_links(now)
+        if not self._tick_open:
+            due = (self._timer_at, self.hosts.next_report(now))
+            if self._primed and not any(at is not None and at <= now for at in due):
+                return False
+            self.open_tick()
+        self.hosts.feed_live(self._opened_at, self._feed_host)
+        return self._inputs >= INPUTS_MAX or now >= self._close_at
+
+    def _next_deadline(self) -> int | None:
+        """Return when `_advance` or `_flush_output` has work even without input."""
+        if self.committer.state == CLOSED:
+            return None
+        if self._tick_open:
+            return self._close_at
+        if not self._primed:
+            return 0
+        hosts_at = self.hosts.next_report(self.clock.now())
+        due = (self._timer_at, hosts_at, self.peers.next_deadline(), self._log.next_deadline())
+        return min((at for at in due if at is not None), default=None)
+
+    def _read_peers(self) -> None:
         self.peers.drain(PEER_INPUTS_MAX, self.clock.now(), self.clock.wall(), self.feed_peer)
 
-    def drain_hosts(self) -> None:
-        """Take what has come from hosts, for at most 5 ms."""
+    def _read_published(self) -> None:
+        self.peers.pubsub.drain(self.feed_peer)
+
+    def _read_hosts(self) -> None:
         now = self.clock.now()
-        feed = self._feed_waiting if self.guard.state == "closed" else self._feed_host
-        for _ in range(INPUTS_MAX // DRAIN_CHUNK):
-            taken = self.hosts.drain(DRAIN_CHUNK, now, feed)
-            self._inputs += taken
+        feed = self._ask_to_wait if self.committer.state == CLOSED else self._feed_host
+        for _ in range(INPUTS_MAX // HOST_CHUNK):
+            count = self.hosts.drain(HOST_CHUNK, now, feed)
+            self._inputs += count
             full = self._inputs >= INPUTS_MAX or self.hosts.is_flooded
-            if taken < DRAIN_CHUNK or full or self.clock.now() >= now + DRAIN_US_MAX:
+            if count < HOST_CHUNK or full or self.clock.now() >= now + HOST_READ_MAX:
                 return
 
     def _feed_host(self, channel: bytes, number: int, frame: UpFrame) -> None:
         self.open_tick()
-        self.core.receive_host(channel, number, frame)
+        self._current.core.receive_host(channel, number, frame)
 
-    def feed_peer(self, slot: int, frame: PeerFrame | MailLinkFrame) -> None:
-        """Take what a linked peer says."""
-        if self.guard.state == "closed" or (self.guard.state == "reserve" and isinstance(frame, DataBatch | MailBatch)):
-            return  # not acknowledged: it comes again
+    def _ask_to_wait(self, channel: bytes, number: int, frame: UpFrame) -> None:
+        self._waiting_hosts.add(channel, self.clock.now(), self.settings.wait_interval)
+
+    def feed_peer(self, slot: int, frame: PeerInput) -> None:
+        """Route input from the linked peer `slot` to the core or a participant."""
+        state = self.committer.state
+        if state == CLOSED or (state == RESERVE and isinstance(frame, DataBatch | MailBatch)):
+            return  # unacknowledged, so the peer retransmits it
         self.open_tick()
         self._inputs += 1
-        if isinstance(frame, LanPacket | LanAck):
-            self.lan.receive(slot, frame)
-        elif isinstance(frame, MailLinkFrame):
-            self.mail.receive(slot, frame)
+        if (participant := self._receivers.get(type(frame))) is not None:
+            participant.receive(slot, frame)
+        elif type(frame) is ClockOffset:
+            self._current.core.peer_clock(slot, frame.ahead)
         else:
-            self.core.receive_peer(slot, frame)
+            self._current.core.receive_peer(slot, cast(PeerFrame, frame))
 
-    def _feed_waiting(self, channel: bytes, number: int, frame: UpFrame) -> None:
-        self._waiting.spoke(channel, self.clock.now(), self.settings.wait_interval)
-
-    # ---- ticks ----
-
-    def open_tick(self) -> None:
-        """Inputs may be fed to the core now; they are committed and answered when the tick is closed."""
-        if self._tick_open:
-            return
-        self._tick_open = True
-        core = self.core
-        self._read_at = now = self.clock.now()
-        wall = self.clock.wall()
-        core.begin(now, wall)
-        core.set_round_trips(self.peers.round_trips)
-        self.lan.begin(now, wall)
-        self.mail.begin(now)
-        if not self._greeted:
-            self._greeted = True
-            self._greet(core)
-            core.set_uplinks(self._shut())
-            if self.is_linked:
-                core.set_linked()
-        self.hosts.report(core, now)
-
-    def then(self, action: Callable[[bool], None]) -> None:
-        """Call `action` when the open tick is closed, with whether it was committed; at once if none is open."""
-        if self._tick_open:
-            self._then.append(action)
-        else:
-            action(True)
-
-    def configure(self, settings: Settings) -> None:
-        """Other settings hold from now on."""
-        self.settings = settings
-        self.hosts.configure(settings)
-        self.mail.configure()
-        self._configure_core()
-
-    def _configure_core(self) -> None:
-        limit = log_limit(self._path, self.core.ledger.table.bytes_total, self.settings.retain_bytes)
-        self.core.configure(replace(self.settings, retain_bytes=limit))
-
-    def _advance(self, now: int) -> None:
-        self.peers.expire(now, self.clock.wall())
-        if self.guard.state == "closed":
-            self.hosts.take_live(now, self._feed_waiting)
-            self._waiting.repeat(now, self.settings.wait_interval)
-            self._desk.serve(now)
-            return
-        self._greet_peers()
+    def _handle_new_links(self, now: int) -> None:
+        for slot in self.peers.pop_newly_linked():
+            self.open_tick()
+            for participant in self._participants:
+                participant.peer_linked(slot, self.peers.links.ahead(slot))
+            # The peer has missed earlier CLAIMS frames, so act as if it had asked for a full one.
+            self.core.receive_peer(slot, claims_request(self._current.slot))
         if not self.is_linked and self.peers.links.may_number(now):
             self.is_linked = True
             self.open_tick()
             self.core.set_linked()
-        self._desk.serve(now)
-        due = (self._core_due, self.hosts.next_report(now), None if self._greeted else now)
-        if not self._tick_open and any(at is not None and at <= now for at in due):
-            self.open_tick()
-        if self._tick_open:
-            self.hosts.take_live(self._read_at, self._feed_host)
-            if self._inputs >= INPUTS_MAX or now >= self._next_tick:
-                self._close_tick(now)
+            self.loop.wake()  # services may hold requests that waited for this
 
-    def _greet_peers(self) -> None:
-        """A peer that has just been linked missed what was said before: as if it had asked, it is told all claims."""
-        linked, self.peers.newly_linked = self.peers.newly_linked, []
-        for slot in linked:
-            self.open_tick()
-            self.lan.heard(slot, self.peers.links.ahead(slot))
-            self.mail.link_up(slot)
-            self.core.receive_peer(slot, Claims(False, (), (), (), 0, 0, want=(self._slot,)))
+    def _check_not_rolled_back(self) -> None:
+        if self.peers.rollback_reason is not None:
+            raise StoreWentBack(self.peers.rollback_reason)
 
-    def _close_tick(self, now: int) -> None:
+    def _prime(self, core: StationCore) -> None:
+        """Pass a new core the state that it does not load from the store."""
+        self._primed = True
+        prime_core(self._registry, core)
+        for callback in self._on_first_tick:
+            callback()
+        core.set_uplinks(self._backpressure_reason())
+        if self.is_linked:
+            core.set_linked()
+
+    # ---- decide, commit, send ----
+
+    def _decide(self) -> Batch:
+        """Close the tick: run the timers, and collect the writes and effects of the core and the participants."""
+        core = self._current.core
+        now = self.clock.now()
         while self.peers.transferring:
-            self.core.peer_transferring(self.peers.transferring.pop())
-        self.mail.tell_obstacles()
-        self.core.expire()
-        lan_writes, changes = self.lan.flush()
-        self._follow(changes, True)
-        effects = self.core.flush()
-        mail_writes, logged = self.mail.flush()
-        effects += logged
+            core.peer_transferring(self.peers.transferring.pop())
+        for participant in self._participants:
+            participant.before_timers()
+        core.expire()
+        for participant in self._participants:
+            participant.after_timers(self.peers)
+        effects = core.flush()
+        writes: list[StoreWrite] = [write for effect in effects if type(effect) is Persist for write in effect.writes]
+        for participant in self._participants:
+            more_writes, logged = participant.flush()
+            writes += more_writes
+            effects += logged
         self._tick_open = False
         self._inputs = 0
-        self._next_tick = now + min(len(self.core.ledger.channels) * self._spacing_per_host, SPACING_MAX)
-        writes: list[Write] = [write for effect in effects if type(effect) is Persist for write in effect.writes]
-        writes += lan_writes
-        commits = bool(writes or mail_writes)
-        tail = self.log.take(effects, commits)
-        committed = not commits or self.guard.commit([*writes, *mail_writes, *tail], now)
-        self.log.closed(committed, commits)
-        then, self._then = self._then, []
-        if committed:
-            self.lan.committed()
-            self.mail.committed()
-            self._perform(effects, writes, now)
-        for action in then:
-            action(committed)
-        if not committed:
-            self._start_again()
-        elif self._renewing:
-            self._make_again(self._store.load())
-        dues = self.core.next_deadline(), self.lan.next_deadline(), self.mail.next_deadline()
-        self._core_due = min((due for due in dues if due is not None), default=None)
+        self._close_at = now + min(len(core.attached_channels) * self._spacing_per_host, SPACING_MAX)
+        return Batch(writes, effects, self._pop_callbacks())
 
-    def _perform(self, effects: Sequence[Effect], writes: Sequence[Write], now: int) -> None:
+    def _commit(self, batch: Batch) -> bool:
+        """Write the batch and its delivery log events in one transaction. Return False if that is rolled back."""
+        has_writes = bool(batch.writes)
+        log_writes = self._log.stage(batch.effects, has_writes, self._current.core.host_name)
+        committed = not has_writes or self.committer.commit([*batch.writes, *log_writes], self.clock.now())
+        self._log.end_tick(committed, has_writes)
+        return committed
+
+    def _send(self, batch: Batch) -> bool:
+        """Perform the effects of a durable batch. Return False if a payload could not be read back from the store."""
+        for participant in self._participants:
+            participant.committed(self.peers)
         try:
-            self._outputs.perform(effects, bool(writes), self._read_at)
-        except StoreNotCommitted as error:  # an item could not be read back: what was not sent is asked for again
-            self.guard.unreadable(error, now)
-            self._start_again()
-            return
-        self._budget.committed(writes)
-        if self._outputs.store_went_back:
+            self._dispatcher.perform(batch.effects, bool(batch.writes), self._opened_at)
+        except StoreNotCommitted as error:  # hosts and peers ask again for the frames that were not sent
+            self.committer.read_failed(error, self.clock.now())
+            return False
+        self._budget.committed(batch.writes)
+        if self._dispatcher.store_rolled_back:
             raise StoreWentBack(REMEDY)
+        return True
 
-    def _start_again(self) -> None:
-        """The tick was rolled back: a new core from what is durable. Hosts attach again, peers repeat."""
-        for channel in self.core.ledger.channels:
-            self.hosts.send(cast(bytes, channel), NoSession())
+    def _pop_callbacks(self) -> list[Callable[[bool], None]]:
+        callbacks, self._after_commit = self._after_commit, []
+        return callbacks
+
+    def _schedule_timers(self) -> None:
+        due = [participant.next_deadline() for participant in self._participants]
+        due.append(self._current.core.next_deadline())
+        self._timer_at = min((at for at in due if at is not None), default=None)
+
+    def _flush_output(self) -> None:
+        if not self._tick_open:
+            self.peers.flush(self.clock.now())
+        self._log.maintain()
+
+    # ---- reload ----
+
+    def _request_reload(self, effect: Renew) -> None:
+        """Reload after this tick: the snapshot is complete, so the store is that of a full member."""
+        self._reload_requested = True
+
+    def _reload(self, *, rolled_back: bool) -> None:
+        """Rebuild the core from the store. After a rollback, hosts must attach again."""
+        if rolled_back:
+            for channel in self.core.attached_channels:
+                self.hosts.send(cast(bytes, channel), NoSession())
         image = self._store.load()
-        unlearned = self.lan.start_again(image.lan)
-        self._make_again(image)
-        self._follow(unlearned, False)
-
-    def _make_again(self, image: DurableState) -> None:
-        """A new core; what was begun since the tick was closed was meant for the one before."""
-        self.core = self._make_core(image)
-        self.mail.start_again()
-        self._greeted = self._renewing = self._tick_open = False
+        for participant in self._participants:  # first, because the new core reads the registry
+            participant.reload(image, rolled_back=rolled_back)
+        for callback in self._on_reload:
+            callback(image)
+        self._current.reload(image)
+        self._begin_log()
         self._budget = ItemBudget()
-        void, self._then = self._then, []
-        for action in void:
-            action(False)
+        self._primed = False
+        self._reload_requested = False
+        # A handler may have opened the next tick already. Its input went to the discarded core.
+        self._tick_open = False
+        for discarded in self._pop_callbacks():
+            discarded(False)
 
-    def _shut(self) -> str | None:
-        """Why hosts' messages are not taken; None: they are."""
-        return self.guard.reason or self.log.shut
+    def _begin_log(self) -> None:
+        if self._log.is_new and not self.core.is_joining:
+            self.core.begin_log()
 
-    def _keep_house(self, now: int) -> None:
-        if self.guard.probe(now) or self._log_shut != self.log.shut:
-            self._log_shut = self.log.shut
+    # ---- disk ----
+
+    def _check_disk(self) -> None:
+        """Retry a failed store, and update the core's backpressure and size limit."""
+        if self.committer.probe(self.clock.now()) or self._log_stall != self._log.stall_reason:
+            self._log_stall = self._log.stall_reason
             self.open_tick()
-            self.core.set_uplinks(self._shut())
-            self._waiting.call()
+            self.core.set_uplinks(self._backpressure_reason())
+            self._waiting_hosts.release()
         self._configure_core()
-        self._house()
+
+    def _backpressure_reason(self) -> str | None:
+        """Return why messages from hosts cannot be stored, or None if they can."""
+        return self.committer.reason or self._log.stall_reason
+
+    def _configure_core(self) -> None:
+        limit = log_limit(self._path, self.core.stored_bytes, self.settings.retain_bytes)
+        self.core.configure(replace(self.settings, retain_bytes=limit))

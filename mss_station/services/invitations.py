@@ -1,11 +1,11 @@
-"""The invitations of a sponsor: which one-time keys open the door, until when, and for whom.
+"""A sponsor's invitations: the one-time keys that may connect, until when, and for which joining station.
 
-An invitation is for one newcomer, told by the generation and the key of its directory. Its first use is durable before
-anything is answered (the driver commits what `use` returns with the newcomer's membership), and from then on the answer
-to that newcomer is always the same: its first answer may be lost. ZAP sees a key and no frame, so it cannot tell two
-holders of one token: the one-time key opens the door until the invitation is over, and another newcomer under a used
-one is refused by the answer to its Join. Over it is when its time has passed, a day later if it was used, or as soon as
-its newcomer has linked with its own key; then the handshake fails.
+An invitation serves one station, identified by the generation and the key of its directory. Its first use is durable
+before any answer is sent. From then on that station always gets the same answer, because the first one may be lost.
+
+Authentication sees only the key, so it cannot distinguish two holders of one token. The key therefore connects until
+the invitation ends, and a second station is refused in the answer to its Join. An invitation ends when it expires (a
+day later if it was used), or as soon as its station has linked with its own key.
 """
 
 from __future__ import annotations
@@ -36,42 +36,42 @@ from roamcast.transport.wire.invitation import Token, utc
 OPEN_MAX: Final = 16
 VALID: Final = 3_600 * SECOND
 VALID_MAX: Final = 7 * DAY
-ASKING_AGAIN: Final = DAY
-"""A used invitation answers its newcomer for so long after its time."""
+USED_GRACE: Final = DAY
+"""The time after its expiry during which a used invitation still answers its station."""
 
 
 class CannotInvite(Error):
-    """No further invitation can be given out now."""
+    """No invitation can be issued at present."""
 
 
 class Invitations:
     """The open invitations of this station. `wall` is UTC microseconds.
 
-    What a method returns must be committed; if it was not, `start_again` with what the store holds.
+    The caller must commit the writes that a method returns, and call `reload` if that commit fails.
 
     Args:
-        image: what the store holds; it is kept up to date here.
+        image: The stored invitations. This object updates it.
     """
 
     def __init__(self, image: InvitationImage) -> None:
         self._image = image
 
-    def start_again(self, image: InvitationImage) -> None:
-        """The tick was rolled back: the store holds `image`."""
+    def reload(self, image: InvitationImage) -> None:
+        """Replace the invitations by the stored ones."""
         self._image = image
 
     def issue(
         self, sponsor: StationInfo, highest: int, wall: int, valid: int = VALID
     ) -> tuple[Token, tuple[InvitationWrite, ...]]:
-        """A new token. It may be shown when the writes are durable, and must not be kept.
+        """Return a new token and its writes. Show the token only once those are durable, and never store it.
 
         Args:
-            sponsor: this station.
-            highest: highest slot of any station that is or was a member.
-            valid: time until it expires, microseconds.
+            sponsor: This station.
+            highest: The highest slot of any current or former member.
+            valid: The token's lifetime, in microseconds.
 
         Raises:
-            CannotInvite: too many are open, or there is no slot left.
+            CannotInvite: Too many invitations are open, or no slot is left.
         """
         writes = self.expire(wall)
         invitations = self._image.invitations.values()
@@ -80,7 +80,7 @@ class Invitations:
             raise CannotInvite(f"{OPEN_MAX} invitations are open; the first of them ends at {utc(first // SECOND)}")
         slot = 1 + max([highest, *(invitation.slot for invitation in invitations)])
         if slot > SLOT_MAX:
-            raise CannotInvite(f"slot {SLOT_MAX} is the last one, and it has been given or proposed")
+            raise CannotInvite(f"slot {SLOT_MAX} is the last one, and it is assigned or proposed already")
         keys, expires_s = generate(), (wall + min(valid, VALID_MAX)) // SECOND
         token = Token(
             sponsor.group, sponsor.id, slot, sponsor.stations, sponsor.key, sponsor.signing_key, keys, expires_s
@@ -88,26 +88,27 @@ class Invitations:
         return token, (*writes, self._apply(PutInvitation(Invitation(keys.public, slot, expires_s * SECOND))))
 
     def admits(self, key: str, wall: int) -> bool:
-        """Whether a connection under this CURVE key (Z85) may come in, for Join frames alone."""
+        """Return whether a connection with this CURVE key (Z85) is accepted, for Join frames only."""
         invitation = self._image.invitations.get(key)
         return invitation is not None and wall < self._end(invitation)
 
-    def judge(self, key: str, join: Join, wall: int) -> JoinRefused | None:
-        """Whether a Join that came under `key` is refused for the sake of its invitation or its form."""
+    def check(self, key: str, join: Join, wall: int) -> JoinRefused | None:
+        """Return the refusal of a Join that is malformed or has no valid invitation under `key`, else None."""
         invitation = self._image.invitations.get(key)
         if join.version[0] != PROTOCOL_VERSION[0]:
             ours, theirs = (".".join(map(str, version)) for version in (PROTOCOL_VERSION, join.version))
-            return JoinRefused("version", f"version {theirs} is spoken there, {ours} here", False)
+            text = f"the joining station uses protocol version {theirs}; the sponsor uses {ours}"
+            return JoinRefused("version", text, False)
         if invitation is None or wall >= self._end(invitation):
-            return JoinRefused("expired", "the invitation is over; ask for a new token", False)
+            return JoinRefused("expired", "the invitation has expired; ask for a new token", False)
         if invitation.used_by not in (None, _newcomer(join)):
             return JoinRefused("used", "another station has used this token; ask for a new one", False)
         return _malformed(join)
 
     def use(self, key: str, join: Join) -> tuple[InvitationWrite, ...]:
-        """The invitation is its newcomer's now; nothing to write if it was before.
+        """Bind the invitation to the joining station. Return no writes if it is bound already.
 
-        Call it with the first durable step that is taken for the newcomer, after `judge` and `refusal`.
+        Call this with the first durable step of a join, after `check` and `refusal`.
         """
         invitation = self._image.invitations[key]
         if invitation.used_by is not None:
@@ -115,24 +116,24 @@ class Invitations:
         return (self._apply(PutInvitation(replace(invitation, used_by=_newcomer(join)))),)
 
     def arrived(self, generations: Container[int]) -> tuple[InvitationWrite, ...]:
-        """The stations of these generations have linked with their own keys: they ask no more."""
+        """Drop the invitations of the stations with these generations, which have linked with their own keys."""
         return self._drop(
             [one for one in self._image.invitations.values() if one.used_by and one.used_by.generation in generations]
         )
 
     def expire(self, wall: int) -> tuple[InvitationWrite, ...]:
-        """Drop the invitations whose time is over."""
+        """Drop the expired invitations."""
         return self._drop([one for one in self._image.invitations.values() if self._end(one) <= wall])
 
     def status(self) -> list[dict[str, object]]:
-        """Slot proposed, end of its time, and whether it is used, of every open invitation."""
+        """Return the proposed slot, the expiry time and the use of each open invitation."""
         return [
             {"slot": one.slot, "until": utc(one.expires // SECOND), "used": one.used_by is not None}
             for one in sorted(self._image.invitations.values(), key=lambda one: one.slot)
         ]
 
     def _end(self, invitation: Invitation) -> int:
-        return invitation.expires + (ASKING_AGAIN if invitation.used_by else 0)
+        return invitation.expires + (USED_GRACE if invitation.used_by else 0)
 
     def _drop(self, over: list[Invitation]) -> tuple[InvitationWrite, ...]:
         return tuple([self._apply(DropInvitation(one.key)) for one in over])
@@ -143,21 +144,21 @@ class Invitations:
 
 
 def refusal(join: Join, stations: Iterable[StationRecord]) -> JoinRefused | None:
-    """Why the group cannot take this newcomer beside its `stations`, all that are or were members; None: it can.
+    """Return the refusal of a Join that conflicts with one of `stations`, the current and former members, else None.
 
-    A newcomer that is a member already asks again, and is not refused. No id is used twice.
+    A station that is a member already is repeating its request, and is not refused. An id is never reused.
     """
     for known in stations:
         if known.generation == join.generation:
             if known.id == join.id and known.state not in ENDED and join.key in known.keys:
                 continue
-            text = f"this directory is that of {known.id}, slot {known.slot}, {known.state}; take a new one"
+            text = f"this directory belongs to {known.id} (slot {known.slot}, {known.state}); use a new directory"
             return JoinRefused("generation", text, False)
         if known.id == join.id:
-            text = f"{known.id} is {known.state} in this group, and no id is used twice; take another id"
+            text = f"{known.id} is {known.state} in this group, and no id is used twice; choose another id"
             return JoinRefused("id", text, False)
         if join.key in known.keys or join.signing_key in known.signing:
-            return JoinRefused("key", f"a key of this directory is that of {known.id}; take a new one", False)
+            return JoinRefused("key", f"a key in this directory belongs to {known.id}; use a new directory", False)
         if known.state not in ENDED and {known.hosts, known.stations} & {join.hosts, join.stations}:
             text = (
                 f"{known.id} is at one of the endpoints {join.hosts}, {join.stations}; if that station has lost its "
@@ -168,7 +169,7 @@ def refusal(join: Join, stations: Iterable[StationRecord]) -> JoinRefused | None
 
 
 def record_of(join: Join, slot: int) -> StationRecord:
-    """The record of a newcomer that is counted in."""
+    """Return the station record of an admitted station."""
     keys, signing = (join.key,), (join.signing_key,)
     return StationRecord(
         join.id, slot, join.generation, join.hosts, join.stations, keys, signing, host_key=join.host_key
@@ -186,5 +187,5 @@ def _malformed(join: Join) -> JoinRefused | None:
         return JoinRefused("form", str(error), False)
     keys = is_key(join.key) and is_key(join.host_key) and HEX32.fullmatch(join.signing_key)
     if not keys or not 1 <= join.generation <= INT64_MAX:
-        return JoinRefused("form", "a key or the generation is not of the form that it must have", False)
+        return JoinRefused("form", "a key or the generation is malformed", False)
     return None

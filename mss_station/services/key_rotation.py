@@ -1,12 +1,11 @@
-"""A rotation of keys in the running station: begins it, waits for the peers, and lets the new keys take over.
+"""Key rotation in a running station: announce the next keys, wait until every peer accepts them, then install them.
 
-What is durable at which step, and why a process may end at any of them, is told in `rotation`.
-
-Which peers let a new CURVE key in: found out by connecting to them under it (see `rotation`).
+`mss_station/config/keys.py` explains which files each step writes, and why the process may stop at any step.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -17,26 +16,29 @@ import zmq
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import keys as rotation
+from roamcast.mss_station.config.own_record import OwnRecord
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.log.writer import DeliveryLog
+from roamcast.mss_station.net.dialer import Dialer, PeerAddress
+from roamcast.mss_station.net.listeners import Listeners
+from roamcast.mss_station.runtime.bootstrap import LocalConfig
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.monitor import UP, LinkMonitor
-from roamcast.transport.sockets.station import connect_peer
+from roamcast.transport.sockets.station import connect_peer, rekey_router
 
 PAUSE: Final = 10 * SECOND
-"""Until a peer that did not let the key in is asked again."""
+"""The delay before probing a peer again that refused the key."""
 
-PeerAddress = tuple[str | None, str]
-"""(numeric address for stations or None if none is known, CURVE public key under which that is served, Z85)."""
+_log = logging.getLogger("roamcast.station")
 
 
 class KeyProbes:
-    """One connection to each peer until it lets the key in. A peer's ZAP answers from what it has durably.
+    """Test connections that find out which peers accept the new key pair `keys`.
 
-    Args:
-        keys: the new pair.
+    A peer authenticates against its durable configuration, so a successful handshake proves that it stored the key.
     """
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]], keys: CurveKeys) -> None:
@@ -44,125 +46,157 @@ class KeyProbes:
         self._keys = keys
         self._open: dict[str, tuple[zmq.Socket[bytes], LinkMonitor]] = {}
         self._due: dict[str, int] = {}
-        self._let_in: set[str] = set()
+        self._accepted: set[str] = set()
 
-    def look(self, peers: Mapping[str, PeerAddress], now: int) -> list[str]:
-        """Carry on, without waiting; call it about once a second.
+    def poll(self, peers: Mapping[str, PeerAddress], now: int) -> list[str]:
+        """Advance the probes without blocking. Call this about once a second.
 
         Args:
-            peers: every active member but this station, by id.
-            now: monotonic microseconds.
+            peers: The addresses of all active peers, by id.
+            now: Monotonic microseconds.
 
         Returns:
-            Ids of the peers that have not let the key in yet.
+            The ids of the peers that have not accepted the key yet.
         """
         for gone in [id for id in self._open if id not in peers]:
-            self._hang_up(gone)
-        self._let_in &= set(peers)
-        waiting = [id for id in sorted(peers) if id not in self._let_in]
+            self._close_probe(gone)
+        self._accepted &= set(peers)
+        waiting = [id for id in sorted(peers) if id not in self._accepted]
         for id in waiting:
             address, key = peers[id]
             if id in self._open:
-                self._see(id, now)
+                self._check_probe(id, now)
             elif address is not None and now >= self._due.get(id, now):
-                with suppress(zmq.ZMQError):  # out of files; the next look tries again
+                with suppress(zmq.ZMQError):  # no descriptor is free; the next poll tries again
                     self._open[id] = connect_peer(self._context, address, self._keys, key)
-        return [id for id in waiting if id not in self._let_in]
+        return [id for id in waiting if id not in self._accepted]
 
     def close(self) -> None:
-        """Hang up."""
+        """Close all probes."""
         for id in list(self._open):
-            self._hang_up(id)
+            self._close_probe(id)
 
-    def _see(self, id: str, now: int) -> None:
+    def _check_probe(self, id: str, now: int) -> None:
         changes = self._open[id][1].changes()
         if not changes:
             return
-        self._hang_up(id)
+        self._close_probe(id)
         self._due[id] = now + PAUSE
         if UP in changes:
-            self._let_in.add(id)
+            self._accepted.add(id)
 
-    def _hang_up(self, id: str) -> None:
+    def _close_probe(self, id: str) -> None:
         socket, monitor = self._open.pop(id)
         monitor.close()
         socket.close()
 
 
+class KeyInstaller:
+    """The switch of the running station to the keys in its directory."""
+
+    def __init__(
+        self, *, local: LocalConfig, listeners: Listeners, dialer: Dialer, log: DeliveryLog, own_record: OwnRecord
+    ) -> None:
+        self._local = local
+        self._listeners = listeners
+        self._dialer = dialer
+        self._log = log
+        self._own_record = own_record
+
+    def install_station_keys(self) -> None:
+        """Use the new keys for peer links and signatures."""
+        self._log.close_segment()  # a segment is signed with the key that its header names
+        self._local.reload()
+        rekey_router(self._listeners.stations, self._local.config.keys)
+        self._dialer.reconnect()
+        _log.info("keys_rotated: %s now uses its new keys", self._local.config.info.id)
+
+    def rotate_host_key(self) -> None:
+        """Generate a new key for host connections, use it at once, and announce it."""
+        rekey_router(self._listeners.hosts, rotation.rotate_hosts(self._local.path))
+        self._own_record.invalidate()
+
+
 class KeyRotation:
-    """The rotation that is under way here, if any.
+    """The rotation of the station keys. A rotation that an earlier start left unfinished is resumed.
 
     Args:
-        path: the station's directory.
-        probe: makes the probes of a new pair.
-        addresses: every active peer by id, as it is reached now.
-        announce: the station's record may have to say something else.
-        take_over: the new keys are in the directory: use them.
+        path: The station directory.
+        make_probes: Returns the probes for a new key pair.
+        addresses: Returns the current addresses of all active peers, by id.
+        announce: Called when this station's record needs an update.
+        install: Called when the new keys have replaced the old ones in the directory.
     """
 
     def __init__(
         self,
+        *,
         path: Path,
-        directory: ConfigRegistry,
-        probe: Callable[[CurveKeys], KeyProbes],
+        registry: ConfigRegistry,
+        make_probes: Callable[[CurveKeys], KeyProbes],
         addresses: Callable[[], Mapping[str, PeerAddress]],
         announce: Callable[[], None],
-        take_over: Callable[[], None],
+        install: Callable[[], None],
         metrics: Metrics,
     ) -> None:
         self._path = path
-        self._directory = directory
-        self._probe = probe
+        self._registry = registry
+        self._make_probes = make_probes
         self._addresses = addresses
         self._announce = announce
-        self._take_over = take_over
+        self._install = install
         self._metrics = metrics
-        self._coming: str | None = None
-        """The next CURVE key."""
+        self._next_key: str | None = None
+        """The next CURVE public key."""
         self._probes: KeyProbes | None = None
         self._waits_for: list[str] = []
-        coming = rotation.pending(path)
-        if coming is not None:
-            self._wait(coming)
+        if (next_keys := rotation.pending(path)) is not None:
+            self._start_probing(next_keys)
 
     def begin(self) -> None:
-        """`keys rotate`. Raises KeyFileError, WrongUse."""
-        record = self._directory.own_record()
+        """Generate and announce the next keys.
+
+        Raises:
+            KeyFileError: The keys cannot be written.
+            UsageError: A rotation cannot begin at present.
+        """
+        record = self._registry.own_record()
         if record is None:
             raise UsageError("the group does not know this station yet; try again")
-        self._wait(rotation.begin(self._path, record))
+        self._start_probing(rotation.begin(self._path, record))
         self._announce()
 
-    def _wait(self, coming: rotation.NextKeys) -> None:
-        self._coming = coming.curve.public
-        self._probes = self._probe(coming.curve)
+    def _start_probing(self, next_keys: rotation.NextKeys) -> None:
+        self._next_key = next_keys.curve.public
+        self._probes = self._make_probes(next_keys.curve)
         self._waits_for = sorted(self._addresses())
 
-    def look(self, now: int) -> None:
-        """Once a second. now: monotonic microseconds."""
+    def poll(self, now: int) -> None:
+        """Probe the peers, and switch keys once all accept. Call this once a second with the monotonic time."""
         if self._probes is None:
             return
-        record = self._directory.own_record()
-        if record is None or record.keys[0] != self._coming:
-            return  # nobody can know the new key yet
-        self._waits_for = self._probes.look(self._addresses(), now)
+        record = self._registry.own_record()
+        if record is None or record.keys[0] != self._next_key:
+            return  # the new key is not announced yet
+        self._waits_for = self._probes.poll(self._addresses(), now)
         if self._waits_for:
             return
         try:
             rotation.switch(self._path)
-        except KeyFileError as error:  # a full disk: the next look finishes it
+        except KeyFileError as error:  # a full disk; the next poll tries again
             self._metrics.notice(Notice("warning", "keys_not_switched", {"reason": str(error)}))
             return
         self.close()
-        self._take_over()
+        self._install()
         self._announce()
 
     def close(self) -> None:
-        """Ask the peers no more."""
+        """Stop probing."""
         if self._probes is not None:
             self._probes.close()
-        self._probes = self._coming = None
+        self._probes = None
+        self._next_key = None
 
     def waits_for(self) -> list[str] | None:
-        """Ids of the peers that have still to let the new key in; None: no rotation is under way."""
+        """Return the ids of the peers that have yet to accept the new key, or None if no rotation is in progress."""
         return None if self._probes is None else self._waits_for

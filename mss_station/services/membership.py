@@ -1,19 +1,21 @@
-"""What the configuration says of stations goes to the core; what the core has settled of them goes back.
+"""The bridge between the station records in the configuration and the core's membership protocol.
 
-The configuration says who is being retired, has been retired, or is lost; the core is told all of it at every start and
-at every change, and takes what is news to it. Only the station itself says that it has been retired: when its core has
-handed over everything. It goes on until another one answers that it knows. That it was told is kept in the store: a
-later start ends at once. Ground: docs/internals/membership.md.
+The configuration states which stations are retiring, retired or lost. The core receives all of that in its first tick
+and after every change, and ignores what it knows already.
+
+Only a station itself writes that it is retired, once its core has handed everything to its successor. It keeps running
+until a peer confirms that record. The confirmation is stored, so that any later start fails at once.
+See docs/internals/membership.md.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
 from dataclasses import replace
 from typing import Final
 
 from roamcast.middleware.lan_update.errors import LanRefused
-from roamcast.middleware.model.effects import GroupEffect, Halt, HandedOver, Notice, Renew, SlotGiven
+from roamcast.middleware.model.effects import Halt, HandedOver, Notice
 from roamcast.middleware.model.writes import PutView
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -29,221 +31,202 @@ OBSTACLES_SHOWN: Final = 100
 
 
 class MembershipService:
-    """Between the configuration and the membership rules of the core.
+    """The service that passes station records to the core, and publishes the core's membership decisions."""
 
-    Args:
-        own: this station.
-        slot_given: lets the newcomer in whose slot all stations have confirmed.
-    """
-
-    def __init__(
-        self,
-        own: StationInfo,
-        directory: ConfigRegistry,
-        server: Engine,
-        slot_given: Callable[[SlotGiven], None],
-        metrics: Metrics,
-    ) -> None:
-        self._id, self._slot = own.id, own.slot
-        self._directory = directory
-        self._server = server
-        self._slot_given = slot_given
+    def __init__(self, *, own: StationInfo, registry: ConfigRegistry, engine: Engine, metrics: Metrics) -> None:
+        self._own = own
+        self._registry = registry
+        self._engine = engine
         self._metrics = metrics
         self._handed_to: int | None = None
-        """Slot of the heir that holds all that this station had."""
+        """The slot of the successor, once it holds everything that this station had."""
+        engine.on_first_tick(self._prime_core)
+        engine.on_effect(Halt, self._halt)
+        engine.on_effect(HandedOver, self._handed_over)
+        engine.every_second(self._maintain)
+        engine.loop.after_poll(self._check_not_dismissed)
 
-    # ---- from the core ----
+    # ---- the end of this station ----
 
-    def compare_clock(self, slot: int, ahead: int) -> None:
-        """By how much the clock of a peer is ahead of the own one, microseconds, as was just found."""
-        self._server.open_tick()
-        self._server.core.peer_clock(slot, ahead)
+    def _handed_over(self, effect: HandedOver) -> None:
+        self._handed_to = effect.heir
+        self._publish_own_state()
 
-    def perform(self, effect: GroupEffect) -> None:
-        """What the core asks for, once its tick is durable."""
-        match effect:
-            case Renew():
-                self._server.renew()
-            case Halt(text):
-                self._server.end(self.ended(text))
-            case SlotGiven():
-                self._slot_given(effect)
-            case HandedOver(heir):
-                self._handed_to = heir
-                self._publish()
+    def _halt(self, effect: Halt) -> None:
+        self._engine.loop.fail(self._record_end(effect.text))
 
-    def ended(self, text: str) -> StationRetired:
-        """Why the process must end, now that this station was told `text`; kept for its later starts if that goes."""
-        server = self._server
-        view, own = server.core.ledger.view, self._directory.own_record()
-        over = replace(view, closed={**view.closed, self._slot: (view.retiring, ())})
-        server.guard.commit((PutView(over),), server.clock.now())
-        if own is not None and own.state == RETIRED:
-            return RetirementDone(f"{self._id} has been retired; station {own.heir} has taken its place")
+    def _check_not_dismissed(self) -> None:
+        if (text := self._engine.peers.dismissal) is not None:
+            raise self._record_end(text)
+
+    def _record_end(self, text: str) -> StationRetired:
+        """Store, if possible, that this station's membership has ended. Return the error that stops the station."""
+        engine = self._engine
+        view = engine.core.view
+        ended = replace(view, closed={**view.closed, self._own.slot: (view.retiring, ())})
+        engine.committer.commit((PutView(ended),), engine.clock.now())
+        record = self._registry.own_record()
+        if record is not None and record.state == RETIRED:
+            return RetirementDone(f"{self._own.id} has been retired; station {record.heir} has taken its place")
         return StationRetired(text)
 
-    # ---- to the core ----
+    # ---- from the configuration to the core ----
 
-    def greet(self) -> None:
-        """Tell a core in its first tick."""
+    def _prime_core(self) -> None:
         self._handed_to = None
-        self.tell()
+        self.update_core()
 
-    def tell(self) -> None:
-        """Tell the core, in an open tick, what the configuration says; it takes what is news to it."""
-        core = self._server.core
-        core.set_stations(self._stations())
-        for record in self._directory.ended():
-            if core.reservation.reserved.get(record.slot, record.generation) != record.generation:
-                continue  # the slot is not that of this station
+    def update_core(self) -> None:
+        """Pass the state of every station in the configuration to the core. A tick must be open."""
+        core = self._engine.core
+        core.set_stations(self._serving_stations())
+        for record in self._registry.ended():
+            if core.reserved_slots.get(record.slot, record.generation) != record.generation:
+                continue  # the slot went to another station
             if record.state == LOST:
                 core.close_station(record.slot, 0)
                 if record.released:
                     core.release_station(record.slot)
-            elif (heir := self._directory.record(record.heir or "")) is not None:
-                core.close_station(record.slot, heir.slot)
-        own = self._directory.own_record()
-        if own is not None and own.state == RETIRING and core.newcomer is None:
-            able = self._able(own.heir)
-            if able is not None:
-                core.retire(able.slot)
+            elif (successor := self._registry.record(record.heir or "")) is not None:
+                core.close_station(record.slot, successor.slot)
+        own = self._registry.own_record()
+        if own is not None and own.state == RETIRING and not core.is_joining:
+            successor = self._eligible_successor(own.heir)
+            if successor is not None:
+                core.retire(successor.slot)
 
-    def look(self) -> None:
-        """Once a second: what has changed by time, or by the words of other stations."""
-        server = self._server
-        if server.guard.state == "closed":
-            return
-        if self._stations() != server.core.ledger.stations:
-            server.open_tick()
-            server.core.set_stations(self._stations())
-        for record in self._directory.ended():
-            if self._is_overdue(record):
-                server.open_tick()
-                server.core.release_station(record.slot)
-        self._publish()
-        self._repeat_ends()
+    def _maintain(self) -> None:
+        """Apply the changes that come from the passage of time or from the peers' views."""
+        engine = self._engine
+        if self._serving_stations() != engine.core.advertised_stations:
+            engine.open_tick()
+            engine.core.set_stations(self._serving_stations())
+        for record in self._registry.ended():
+            if self._is_release_due(record):
+                engine.open_tick()
+                engine.core.release_station(record.slot)
+        self._publish_own_state()
+        self._republish_endings()
 
-    def _stations(self) -> tuple[tuple[str, int, str, bytes], ...]:
-        """The stations that serve hosts, by slot, as hosts are told; of one that was not heard yet: as if it served."""
-        ledger = self._server.core.ledger
-        view, heard = ledger.view, ledger.fifo.words.views
-        serving = {slot for slot, said in heard.items() if said.serving} | {
-            card.slot for card in self._directory.stations() if card.slot not in heard
-        }
+    def _serving_stations(self) -> tuple[tuple[str, int, str, bytes], ...]:
+        """Return (id, slot, endpoint, key) of the stations that serve hosts. One that has sent no view yet counts."""
+        view, peer_views = self._engine.core.view, self._engine.core.peer_views
+        serving = {slot for slot, peer_view in peer_views.items() if peer_view.serving}
+        serving |= {info.slot for info in self._registry.stations() if info.slot not in peer_views}
         if view.serving and not view.retiring:
-            serving.add(self._slot)
+            serving.add(self._own.slot)
         return tuple(
             (record.id, record.slot, advertised(record.hosts), record.key_for_hosts.encode())
-            for record in self._directory.members()
+            for record in self._registry.members()
             if record.state == ACTIVE and record.slot in serving and record.slot not in view.closed
         )
 
-    def _able(self, id: str | None) -> StationRecord | None:
-        """The station `id`, if it can be an heir."""
-        record = self._directory.record(id or "")
-        able = record is not None and record.state == ACTIVE and self._directory.peer(record.id) is not None
-        return record if able else None
+    def _eligible_successor(self, id: str | None) -> StationRecord | None:
+        """Return the record of the station `id` if that is an active peer, else None."""
+        record = self._registry.record(id or "")
+        eligible = record is not None and record.state == ACTIVE and self._registry.peer(record.id) is not None
+        return record if eligible else None
 
-    def _is_overdue(self, record: StationRecord) -> bool:
-        """Whether the hosts of a lost station have been waited for long enough, by a wall clock that is settled."""
-        server = self._server
-        ledger, settings = server.core.ledger, server.settings
-        if record.state != LOST or record.slot not in ledger.view.closed or record.slot in ledger.view.released:
+    def _is_release_due(self, record: StationRecord) -> bool:
+        """Return whether the group has waited long enough for a lost station's hosts, by a clock that has settled."""
+        engine = self._engine
+        view, settings = engine.core.view, engine.settings
+        if record.state != LOST or record.slot not in view.closed or record.slot in view.released:
             return False
-        lost_at = server.lan.entries[schema.station_key(record.id)].version.time
-        settled = server.clock.now() - ledger.clock_jumped_at >= settings.clock_settle
-        return settled and server.clock.wall() - lost_at >= settings.away_max
+        lost_at = engine.replicator.entries[schema.station_key(record.id)].version.time
+        settled = engine.clock.now() - engine.core.clock_jumped_at >= settings.clock_settle
+        return settled and engine.clock.wall() - lost_at >= settings.away_max
 
-    # ---- to the configuration ----
+    # ---- from the core to the configuration ----
 
-    def _publish(self) -> None:
-        """Put right what the group's record of this station says of its retirement."""
-        own = self._directory.own_record()
-        if own is not None and (wanted := self._wanted(own)) != own:
+    def _publish_own_state(self) -> None:
+        """Make this station's record match the progress of its retirement."""
+        own = self._registry.own_record()
+        if own is not None and (wanted := self._with_progress(own)) != own:
             self._put(wanted)
 
-    def _wanted(self, own: StationRecord) -> StationRecord:
-        """What the record must say where it says `own` now. What the core has begun goes before what was written."""
+    def _with_progress(self, own: StationRecord) -> StationRecord:
+        """Return `own` with the core's retirement state. A retirement that has begun overrides the record."""
         if own.state in ENDED:
             return own
         if self._handed_to is not None:
             return replace(own, state=RETIRED, heir=self._name(self._handed_to))
-        begun = self._server.core.ledger.view.retiring
-        if own.state == ACTIVE and begun:
-            own = replace(own, state=RETIRING, heir=self._name(begun))
-        if own.state == RETIRING and self._able(own.heir) is None:
-            heirs = [card.id for card in self._directory.stations() if self._able(card.id) is not None]
-            return replace(own, heir=heirs[0]) if heirs else own
+        retiring_to = self._engine.core.view.retiring
+        if own.state == ACTIVE and retiring_to:
+            own = replace(own, state=RETIRING, heir=self._name(retiring_to))
+        if own.state == RETIRING and self._eligible_successor(own.heir) is None:
+            others = [info.id for info in self._registry.stations() if self._eligible_successor(info.id) is not None]
+            return replace(own, heir=others[0]) if others else own
         return own
 
-    def _repeat_ends(self) -> None:
-        """An end that is settled is said again where a record was written by a station that had not heard of it yet."""
-        view = self._server.core.ledger.view
-        if self._slot != min(view.living):
+    def _republish_endings(self) -> None:
+        """Correct any record that shows an ended station as active, because its author did not know of the end yet."""
+        view = self._engine.core.view
+        if self._own.slot != min(view.living):
             return
-        for card in self._directory.stations():
-            end, record = view.final.get(card.slot), self._directory.record(card.id)
-            if end is not None and record is not None:
-                how = (RETIRED, self._name(end.heir)) if end.heir else (LOST, None)
-                self._put(replace(record, state=how[0], heir=how[1]))
+        for info in self._registry.stations():
+            ending, record = view.final.get(info.slot), self._registry.record(info.id)
+            if ending is None or record is None:
+                continue
+            if ending.heir:
+                self._put(replace(record, state=RETIRED, heir=self._name(ending.heir)))
+            else:
+                self._put(replace(record, state=LOST, heir=None))
 
     def _put(self, record: StationRecord) -> None:
-        """Write a station's record; refused now, it is tried again."""
-        lan, key = self._server.lan, schema.station_key(record.id)
-        self._server.open_tick()
+        """Write a station record. After a refusal, the next timer tries again."""
+        key = schema.station_key(record.id)
         try:
-            lan.put(key, schema.station_value(record, lan.entries[key].value))
+            self._engine.put_config(key, schema.station_value(record, self._engine.replicator.entries[key].value))
         except LanRefused as error:
             self._metrics.notice(Notice("warning", "record_not_published", {"id": record.id, "reason": str(error)}))
 
     def _name(self, slot: int) -> str:
-        """Id of the station in `slot`."""
-        return next((record.id for record in self._directory.members() if record.slot == slot), f"slot {slot}")
+        """Return the id of the station in `slot`."""
+        return next((record.id for record in self._registry.members() if record.slot == slot), f"slot {slot}")
 
     # ---- status ----
 
     def status(self) -> Json:
-        """What an operator wants to know of the group; plain data."""
-        core = self._server.core
-        view, newcomer = core.ledger.view, core.newcomer
-        held = [self._name(origin) for origin, _ in core.ledger.held.values()]
+        """Return the `group` section of the station status."""
+        core = self._engine.core
+        view = core.view
+        joining = {"sponsor": self._name(view.sponsor), "rows": core.snapshot_rows} if core.is_joining else None
+        retiring = None
+        if view.retiring:
+            obstacles = _truncated(core.retirement_obstacles())
+            retiring = {"heir": self._name(view.retiring), "handing": view.handing, "obstacles": obstacles}
         return {
             "members": list(view.members),
             "serving": view.serving and not view.retiring,
-            "told_to_hosts": [name for name, _, _, _ in core.ledger.stations],
-            "joining": newcomer and {"sponsor": self._name(view.sponsor), "rows": newcomer.rows},
-            "retiring": {
-                "heir": self._name(view.retiring),
-                "handing": view.handing,
-                "obstacles": _shortened(core.heir.obstacles()),
-            }
-            if view.retiring
-            else None,
-            "held": {name: held.count(name) for name in dict.fromkeys(held)},
-            "ended": [self._ended(slot) for slot in sorted(view.closed)],
+            "told_to_hosts": [name for name, _, _, _ in core.advertised_stations],
+            "joining": joining,
+            "retiring": retiring,
+            "held": dict(Counter(map(self._name, core.held_record_origins()))),
+            "ended": [self._ended_status(slot) for slot in sorted(view.closed)],
         }
 
-    def _ended(self, slot: int) -> Json:
-        ledger = self._server.core.ledger
-        view, final = ledger.view, ledger.view.final.get(slot)
-        heir = view.closed[slot][0] if final is None else final.heir
-        said = ledger.fifo.words.views
-        waits = [
+    def _ended_status(self, slot: int) -> Json:
+        core = self._engine.core
+        view, peer_views = core.view, core.peer_views
+        final = view.final.get(slot)
+        successor = view.closed[slot][0] if final is None else final.heir
+        unaware = [
             self._name(peer)
-            for peer in ledger.fifo.peers
-            if peer not in said or slot not in [closing.slot for closing in said[peer].closings]
+            for peer in core.peer_slots
+            if peer not in peer_views or slot not in [closing.slot for closing in peer_views[peer].closings]
         ]
         return {
             "slot": slot,
             "id": self._name(slot),
-            "heir": self._name(heir) if heir else None,
+            "heir": self._name(successor) if successor else None,
             "cut": None if final is None else final.cut,
-            "waits_for": [] if final is not None else waits or [f"messages of {self._name(slot)}"],
+            "waits_for": [] if final is not None else unaware or [f"messages of {self._name(slot)}"],
             "released": slot in view.released,
             "guarded": slot not in view.dropped,
         }
 
 
-def _shortened(lines: list[str]) -> list[str]:
+def _truncated(lines: list[str]) -> list[str]:
     more = len(lines) - OBSTACLES_SHOWN
     return [*lines[:OBSTACLES_SHOWN], f"{more} more"] if more > 0 else lines

@@ -1,4 +1,4 @@
-"""Lets the running station follow what its directory learns: hosts, revocations, topics, settings, peers."""
+"""Applying changes of the replicated configuration to the running station: hosts, topics, settings and peers."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from roamcast.mss_station.config.registry import (
 )
 from roamcast.mss_station.config.settings import LOG_LEVELS, SETTINGS
 from roamcast.mss_station.errors import StationRetired
+from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.net.dialer import Dialer
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.membership import MembershipService
@@ -26,121 +27,130 @@ from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 
 PACKAGE_LOG = logging.getLogger("roamcast")
-EARLY = (TopicsChanged, LayoutChanged, MembersChanged, SettingsChanged)
-"""Changes after which something may be at fault until more have come."""
+ORDER_SENSITIVE = (TopicsChanged, LayoutChanged, MembersChanged, SettingsChanged)
+"""The changes that can leave the configuration inconsistent until related entries arrive."""
 
 
 class Reconciler:
-    """Carries changes to where they count.
+    """The service that routes each configuration change to the parts that it affects.
 
     Args:
-        own: this station.
-        log_level: the setting decides on what is logged; else the command that has started this process.
+        sets_log_level: Whether the setting `log-level` controls the level of the `roamcast` logger.
     """
 
     def __init__(
         self,
+        *,
         own: StationInfo,
-        directory: ConfigRegistry,
-        server: Engine,
-        connections: Dialer,
-        group: MembershipService,
+        registry: ConfigRegistry,
+        engine: Engine,
+        dialer: Dialer,
+        membership: MembershipService,
+        mail: MailService,
         own_record: OwnRecord,
         metrics: Metrics,
-        log_level: bool,
+        sets_log_level: bool,
     ) -> None:
         self._own = own
-        self._directory = directory
-        self._server = server
-        self._connections = connections
-        self._group = group
+        self._registry = registry
+        self._engine = engine
+        self._dialer = dialer
+        self._membership = membership
+        self._mail = mail
         self._own_record = own_record
         self._metrics = metrics
-        self._log_level = log_level
-        self._set_log_level()
-        self._told = frozenset(directory.early_faults())
-        self._faults_due = False
+        self._sets_log_level = sets_log_level
+        self._reported_faults = frozenset(registry.early_faults())
+        self._faults_changed = False
+        self._apply_log_level()
+        engine.replicator.subscribe(self.apply)
+        engine.every_second(self._resume_replication)
+        engine.loop.every_second(self.report_faults)
 
-    def follow(self, changes: list[Change], tell_core: bool) -> None:
-        """Take over the changes, in an open tick if the core is to be told (a new core is greeted with all of it)."""
+    def apply(self, changes: list[Change], rolled_back: bool) -> None:
+        """Apply the changes of the open tick, or those that undo a rolled-back tick.
+
+        After a rollback the core is skipped: its replacement receives the whole configuration in its first tick.
+        """
         for change in changes:
-            self._take(change)
-            if tell_core:
-                self._tell_core(change)
-        if tell_core and MembersChanged() in changes:
-            self._group.tell()
-        self._faults_due = self._faults_due or any(type(change) in EARLY for change in changes)
-        if tell_core and TopicsChanged() in changes:
-            self._server.core.set_topics(self._directory.topics())
-        if tell_core and LayoutChanged() in changes:
-            self._server.core.set_layout(self._directory.layout())
+            self._apply_to_station(change)
+            if not rolled_back:
+                self._apply_to_core(change)
+        if any(type(change) in ORDER_SENSITIVE for change in changes):
+            self._faults_changed = True
+        if rolled_back:
+            return
+        if MembersChanged() in changes:
+            self._membership.update_core()
+        if TopicsChanged() in changes:
+            self._engine.core.set_topics(self._registry.topics())
+        if LayoutChanged() in changes:
+            self._engine.core.set_layout(self._registry.layout())
 
-    def _take(self, change: Change) -> None:
+    def _apply_to_station(self, change: Change) -> None:
         match change:
-            case HostRevoked(card):
-                self._server.hosts.forget(card.number)
-            case HostShut(card):
-                self._server.hosts.hang_up(card.number)
+            case HostRevoked(host):
+                self._engine.hosts.forget(host.number)
+            case HostShut(host):
+                self._engine.hosts.disconnect(host.number)
             case SettingsChanged(settings, name):
-                self._server.configure(settings)
-                self._set_log_level()
-                value = self._directory.value(name)
+                self._engine.configure(settings)
+                self._mail.configure()
+                self._apply_log_level()
+                value = self._registry.value(name)
                 shown = "default" if value is None else SETTINGS[name].show(value)
                 self._metrics.notice(Notice("info", "setting_changed", {"name": name, "value": shown}))
             case StationsChanged(before, after):
-                self._connections.follow(after)
-                self._dismiss([card for card in before if card.slot not in [other.slot for other in after]])
-                changed = sorted({card.id for card in {*before} ^ {*after}})
-                peers = {"changed": ",".join(changed), "peers": ",".join(card.id for card in after)}
-                self._metrics.notice(Notice("info", "stations_changed", peers))
-            case OwnChanged(record, by):
-                self._own_record.due = True
-                if by != self._own.id:
+                self._dialer.set_peers(after)
+                remaining = {info.slot for info in after}
+                self._dismiss([info for info in before if info.slot not in remaining])
+                changed = sorted({info.id for info in {*before} ^ {*after}})
+                fields = {"changed": ",".join(changed), "peers": ",".join(info.id for info in after)}
+                self._metrics.notice(Notice("info", "stations_changed", fields))
+            case OwnChanged(record, author):
+                self._own_record.invalidate()
+                if author != self._own.id:
                     try:
                         check_membership(self._own, record)
                     except StationRetired as error:
-                        self._server.end(error)
+                        self._engine.loop.fail(error)
             case Fault(text):
                 self._metrics.notice(Notice("alarm", "configuration_fault", {"text": text}))
 
-    def _dismiss(self, former: list[StationInfo]) -> None:
-        """Tell these stations, once that is durable, that the group has ended their membership."""
-
-        def tell(committed: bool) -> None:
-            for card in former if committed else ():
-                self._server.peers.dismiss(card.slot, card.id)
-
-        self._server.then(tell)
-
-    def _tell_core(self, change: Change) -> None:
-        core = self._server.core
+    def _apply_to_core(self, change: Change) -> None:
         match change:
-            case HostKnown(card):
-                core.learn_host(card.number, card.name)
-            case HostRevoked(card):
-                core.revoke(card.number)
+            case HostKnown(host):
+                self._engine.core.learn_host(host.number, host.name)
+            case HostRevoked(host):
+                self._engine.core.revoke(host.number)
 
-    def look(self) -> None:
-        """Once a second: the own record, the group, peers that refuse the connection, linked ones that had lapsed."""
-        server = self._server
-        if server.guard.state != "closed":
-            self._own_record.publish()
-            for slot in server.lan.lapsed():
-                if server.peers.links.is_linked(slot):
-                    server.open_tick()
-                    server.lan.heard(slot)
-        self._group.look()
-        self._connections.look()
-        if self._faults_due:
-            self._faults_due = False
-            self._tell_faults()
+    def _dismiss(self, stations: list[StationInfo]) -> None:
+        """Inform these stations that their membership has ended, once that is durable."""
 
-    def _tell_faults(self) -> None:
-        """What is at fault with topics and clusters now and was not: told late, for entries come in any order."""
-        before, self._told = self._told, frozenset(self._directory.early_faults())
-        for text in sorted(self._told - before):
+        def dismiss(committed: bool) -> None:
+            if committed:
+                for info in stations:
+                    self._engine.peers.dismiss(info.slot, info.id)
+
+        self._engine.after_commit(dismiss)
+
+    def _resume_replication(self) -> None:
+        """Resume replication with the peers that missed a packet although they are linked."""
+        engine = self._engine
+        for slot in engine.replicator.lapsed():
+            if engine.peers.links.is_linked(slot):
+                engine.open_tick()
+                engine.replicator.peer_linked(slot)
+
+    def report_faults(self) -> None:
+        """Log new faults of topics and clusters. This runs on a timer, because entries arrive in any order."""
+        if not self._faults_changed:
+            return
+        self._faults_changed = False
+        before, self._reported_faults = self._reported_faults, frozenset(self._registry.early_faults())
+        for text in sorted(self._reported_faults - before):
             self._metrics.notice(Notice("warning", "configuration_fault", {"text": text}))
 
-    def _set_log_level(self) -> None:
-        if self._log_level:
-            PACKAGE_LOG.setLevel(LOG_LEVELS.get(str(self._directory.value("log-level")), logging.NOTSET))
+    def _apply_log_level(self) -> None:
+        if self._sets_log_level:
+            PACKAGE_LOG.setLevel(LOG_LEVELS.get(str(self._registry.value("log-level")), logging.NOTSET))

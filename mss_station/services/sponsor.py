@@ -1,12 +1,11 @@
-"""This station as a sponsor: gives out invitations, and lets newcomers in (docs/internals/membership.md, Added).
+"""This station as a sponsor: it issues invitations and admits joining stations. See docs/internals/membership.md.
 
-What a newcomer is told is durable here before: that the invitation is its own, then, in one commit, its record and that
-it is counted. Nothing else is kept of a join: who was not answered asks again, and is given the same slot.
+Every answer is durable before it is sent. The first commit binds the invitation to the joining station; a second one
+adds its record and its membership together. Nothing else about a join is stored: a station that gets no answer asks
+again and receives the same slot.
 """
 
 from __future__ import annotations
-
-from dataclasses import dataclass
 
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.effects import SlotGiven
@@ -15,158 +14,158 @@ from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import StationRecord
+from roamcast.mss_station.net.join import JoinRequest
+from roamcast.mss_station.runtime.bootstrap import LocalConfig
+from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.invitations import CannotInvite, Invitations, record_of, refusal
-from roamcast.mss_station.system.files import StationInfo
+from roamcast.mss_station.system.control import Json
 from roamcast.transport.wire.invitation import Token
 
 
-@dataclass(frozen=True, slots=True)
-class _Asking:
-    """A newcomer that is not counted yet."""
-
-    channel: bytes
-    """On which it has asked last."""
-    key: str
-    """Of its invitation."""
-    join: Join
-
-
 class Sponsor:
-    """Joins at this station.
+    """The service that handles `mss-station invite` and the Join frames of invited stations."""
 
-    Args:
-        own: this station, with the keys in use; its keys may change.
-    """
-
-    def __init__(self, own: StationInfo, directory: ConfigRegistry, server: Engine, invitations: Invitations) -> None:
-        self.own = own
-        self._directory = directory
-        self._server = server
+    def __init__(
+        self, *, local: LocalConfig, registry: ConfigRegistry, engine: Engine, invitations: Invitations
+    ) -> None:
+        self._local = local
+        self._id = local.config.info.id
+        self._registry = registry
+        self._engine = engine
         self._invitations = invitations
-        self._asking: dict[int, _Asking] = {}
-        """By generation."""
+        self._port = engine.peers.joins
+        self._pending: dict[int, JoinRequest] = {}
+        """By generation: the latest request of each station that is waiting for its slot."""
+        engine.loop.after_poll(self._serve_requests)
+        engine.on_effect(SlotGiven, self._admit)
+        engine.on_reload(lambda image: invitations.reload(image.invitations))
+        engine.every_second(self._expire)
 
     # ---- invitations ----
 
     def invite(self, valid: int) -> Token:
-        """A new token; it may be shown once the open tick is committed. valid: microseconds. Raises CannotInvite."""
-        server = self._server
-        reason = self._hindered() or server.guard.reason
+        """Issue a token that is valid for `valid` microseconds. Show it only after the open tick is committed.
+
+        Raises:
+            CannotInvite: This station cannot act as a sponsor at present.
+        """
+        engine = self._engine
+        reason = self._why_no_sponsor() or engine.committer.reason
         if reason is not None:
-            raise CannotInvite(f"{self.own.id} cannot invite now: {reason}")
-        server.open_tick()
-        ledger, reserved = server.core.ledger, server.core.reservation.reserved
-        highest = max(*ledger.view.members, *reserved, *(record.slot for record in self._directory.members()))
-        token, writes = self._invitations.issue(self.own, highest, server.clock.wall(), valid)
-        ledger.persist(*writes)
+            raise CannotInvite(f"{self._id} cannot invite now: {reason}")
+        engine.open_tick()
+        core = engine.core
+        highest = max(*core.view.members, *core.reserved_slots, *(record.slot for record in self._registry.members()))
+        token, writes = self._invitations.issue(self._local.config.info, highest, engine.clock.wall(), valid)
+        core.persist(*writes)
         return token
 
-    def _hindered(self) -> str | None:
-        """Why nobody may join here."""
-        view = self._server.core.ledger.view
+    def _why_no_sponsor(self) -> str | None:
+        """Return why no station may join through this one, or None."""
+        view = self._engine.core.view
         if view.retiring:
             return "it is being retired; ask another station of the group"
-        return None if view.serving else "it is about to join itself"
+        return None if view.serving else "it is still joining the group"
 
-    def look(self) -> None:
-        """Once a second: end the invitations whose time is over, or whose newcomer is there."""
-        server = self._server
-        if server.guard.state == "closed":
-            return
-        linked = [card.generation for card in self._directory.stations() if server.peers.links.is_linked(card.slot)]
-        wall = server.clock.wall()
+    def _expire(self) -> None:
+        """Drop the invitations that have expired, or whose station has linked with its own key."""
+        links = self._engine.peers.links
+        linked = [info.generation for info in self._registry.stations() if links.is_linked(info.slot)]
+        wall = self._engine.clock.wall()
         self._persist((*self._invitations.expire(wall), *self._invitations.arrived(linked)))
-        for generation, asking in list(self._asking.items()):
-            if not self._invitations.admits(asking.key, wall):
-                del self._asking[generation]
+        for generation, request in list(self._pending.items()):
+            if not self._invitations.admits(request.key, wall):
+                del self._pending[generation]
 
     def _persist(self, writes: tuple[InvitationWrite, ...]) -> None:
         if writes:
-            self._server.open_tick()
-            self._server.core.ledger.persist(*writes)
+            self._engine.open_tick()
+            self._engine.core.persist(*writes)
 
     # ---- joins ----
 
-    def join(self, channel: bytes, key: str, join: Join) -> None:
-        """A newcomer under the one-time key `key` asks to be counted in, perhaps again."""
-        server = self._server
-        refused = self._refusal(key, join)
-        if refused is not None:
-            server.peers.joins.answer(channel, refused)
+    def _serve_requests(self) -> None:
+        while self._port.requests:
+            self._handle(self._port.requests.popleft())
+
+    def _handle(self, request: JoinRequest) -> None:
+        """Start reserving a slot for a joining station, or repeat the answer to an earlier request."""
+        channel, key, join = request
+        if (refused := self._refusal(request)) is not None:
+            self._port.answer(channel, refused)
             return
         if self._record(join.generation) is None:
-            self._asking[join.generation] = _Asking(channel, key, join)
-            server.open_tick()
+            self._pending[join.generation] = request
+            self._engine.open_tick()
             self._persist(self._invitations.use(key, join))
-            server.core.reserve(join.id, join.generation)
-        server.then(lambda committed: self._tell(channel, join) if committed else None)
+            self._engine.core.reserve(join.id, join.generation)
+        self._answer_when_durable(request)
 
-    def slot_given(self, given: SlotGiven) -> None:
-        """Every station has confirmed the slot: count the newcomer in, publish it, and tell it once that is durable."""
-        server = self._server
-        asking = self._asking.pop(given.generation, None)
-        if asking is None:
-            return  # it asks again
-        refused = self._refusal(asking.key, asking.join)
+    def _admit(self, effect: SlotGiven) -> None:
+        """Add the joining station to the configuration and the view, now that every member has confirmed its slot."""
+        request = self._pending.pop(effect.generation, None)
+        if request is None:
+            return  # the station will ask again
+        refused = self._refusal(request)
         if refused is None:
-            server.open_tick()
+            value = schema.station_value(record_of(request.join, effect.slot))
             try:
-                value = schema.station_value(record_of(asking.join, given.slot))
-                server.lan.put(schema.station_key(given.id), value)
+                self._engine.put_config(schema.station_key(effect.id), value)
             except LanRefused as error:
-                refused = JoinRefused("not-now", f"{self.own.id}: {error}", True)
+                refused = JoinRefused("not-now", f"{self._id}: {error}", True)
         if refused is not None:
-            server.peers.joins.answer(asking.channel, refused)
+            self._port.answer(request.channel, refused)
             return
-        server.core.add_station(given.slot)
-        server.then(lambda committed: self._tell(asking.channel, asking.join) if committed else None)
+        self._engine.core.add_station(effect.slot)
+        self._answer_when_durable(request)
 
-    def _refusal(self, key: str, join: Join) -> JoinRefused | None:
-        server = self._server
-        if server.guard.state == "closed":
-            return JoinRefused("store", f"{self.own.id} cannot write its store: {server.guard.reason}", True)
-        hindered = self._hindered()
-        if hindered is not None:
-            return JoinRefused("sponsor", f"{self.own.id} lets nobody in: {hindered}", False)
-        refused = self._invitations.judge(key, join, server.clock.wall())
-        return refused or refusal(join, self._directory.members())
+    def _refusal(self, request: JoinRequest) -> JoinRefused | None:
+        committer = self._engine.committer
+        if committer.state == CLOSED:
+            return JoinRefused("store", f"{self._id} cannot write its store: {committer.reason}", True)
+        if (reason := self._why_no_sponsor()) is not None:
+            return JoinRefused("sponsor", f"{self._id} admits no stations: {reason}", False)
+        refused = self._invitations.check(request.key, request.join, self._engine.clock.wall())
+        return refused or refusal(request.join, self._registry.members())
 
-    def _tell(self, channel: bytes, join: Join) -> None:
-        """What is durable: that the newcomer is counted in, or, as long as the slot is not given, who is missing."""
-        answer: Joined | JoinRefused
-        record = self._record(join.generation)
-        if record is not None:
-            entries = self._server.lan.entries
-            told = [entry for name, entry in sorted(entries.items()) if name.startswith(schema.STATIONS)]
-            answer = Joined(record.slot, self.own.group, tuple(told))
-        elif missing := self._missing(join.generation):
-            answer = JoinRefused("confirming", _confirming(missing), True)
-        else:
-            return  # the slot was given in this tick, and what follows from it is in the next
-        self._server.peers.joins.answer(channel, answer)
+    def _answer_when_durable(self, request: JoinRequest) -> None:
+        def answer(committed: bool) -> None:
+            if committed and (frame := self._progress(request.join)) is not None:
+                self._port.answer(request.channel, frame)
+
+        self._engine.after_commit(answer)
+
+    def _progress(self, join: Join) -> Joined | JoinRefused | None:
+        """Return the answer to `join`: its admission, or the members that have yet to confirm its slot."""
+        if (record := self._record(join.generation)) is not None:
+            entries = self._engine.replicator.entries
+            stations = [entry for key, entry in sorted(entries.items()) if key.startswith(schema.STATIONS)]
+            return Joined(record.slot, self._local.config.info.group, tuple(stations))
+        if unconfirmed := self._unconfirmed(join.generation):
+            return JoinRefused("confirming", _waiting_text(unconfirmed), True)
+        return None  # the slot was confirmed in this tick, and the admission is committed in the next
 
     def _record(self, generation: int) -> StationRecord | None:
-        return next((one for one in self._directory.members() if one.generation == generation), None)
+        return next((record for record in self._registry.members() if record.generation == generation), None)
 
-    def _missing(self, generation: int) -> dict[str, bool]:
-        """Who has not confirmed the slot; and whether it is linked."""
-        slots = self._server.core.reservation.waits_for(generation)
-        names = {record.slot: record.id for record in self._directory.members()}
-        return {names.get(slot, f"slot {slot}"): self._server.peers.links.is_linked(slot) for slot in slots}
+    def _unconfirmed(self, generation: int) -> dict[str, bool]:
+        """Return, by id, whether each member that has not confirmed the slot is linked."""
+        slots = self._engine.core.unconfirmed_peers(generation)
+        names = {record.slot: record.id for record in self._registry.members()}
+        return {names.get(slot, f"slot {slot}"): self._engine.peers.links.is_linked(slot) for slot in slots}
 
-    def status(self) -> dict[str, object]:
-        """Open invitations, and who asks to be counted in and waits for whom; plain data."""
-        asking = [
-            {"id": asking.join.id, "waits_for": list(self._missing(generation))}
-            for generation, asking in sorted(self._asking.items())
+    def status(self) -> list[Json]:
+        """Return the `newcomers` section of the station status: each pending join, and the members it waits for."""
+        return [
+            {"id": request.join.id, "waits_for": list(self._unconfirmed(generation))}
+            for generation, request in sorted(self._pending.items())
         ]
-        return {"invitations": self._invitations.status(), "newcomers": asking}
 
 
-def _confirming(missing: dict[str, bool]) -> str:
-    named = ", ".join(id if linked else f"{id} (not linked)" for id, linked in missing.items())
-    text = f"waiting for {named} to confirm the slot"
-    if all(missing.values()):
+def _waiting_text(unconfirmed: dict[str, bool]) -> str:
+    names = ", ".join(id if linked else f"{id} (not linked)" for id, linked in unconfirmed.items())
+    text = f"waiting for {names} to confirm the slot"
+    if all(unconfirmed.values()):
         return text
-    return f"{text}; one that will never come back is given up with: mss-station stations retire DIR ID --lost"
+    return f"{text}; if a station will never return, declare it lost: mss-station stations retire DIR ID --lost"

@@ -5,25 +5,26 @@ from __future__ import annotations
 import time
 from typing import Final
 
-MOMENT_US: Final = 500
-READINGS_MAX: Final = 5
+SIMULTANEOUS_US: Final = 500
+"""Two clock readings count as simultaneous if they are at most this far apart."""
+ATTEMPTS_MAX: Final = 5
 
 
 class Clock:
-    """The only reader of the clocks: monotonic and UTC, both in microseconds."""
+    """The station's source of monotonic and UTC time, both in microseconds."""
 
     def now(self) -> int:
-        """Monotonic microseconds."""
+        """Return the monotonic time."""
         return time.monotonic_ns() // 1_000
 
     def wall(self) -> int:
-        """UTC microseconds."""
+        """Return the UTC time."""
         return time.time_ns() // 1_000
 
     def both(self) -> tuple[int, int]:
-        """(monotonic, UTC), read at one moment: a process may be stopped between any two calls."""
-        for _ in range(READINGS_MAX):
+        """Return (monotonic, UTC) for one instant, retrying if the process was suspended between the readings."""
+        for _ in range(ATTEMPTS_MAX):
             now, wall = self.now(), self.wall()
-            if self.now() - now <= MOMENT_US:
+            if self.now() - now <= SIMULTANEOUS_US:
                 break
         return now, wall

@@ -1,8 +1,9 @@
-"""The local socket DIR/control by which commands speak to a running station: one JSON object per line, each way.
+"""The control socket DIR/control, through which commands reach a running station: one JSON object per line.
 
-A request is {"command": NAME, ...}; an answer is {"ok": true, ...} or {"ok": false, "error": TEXT}. The socket's mode
-is 0600: who may open it may do everything. Nothing here blocks. A client is read on only when its requests are
-answered and it has taken the answers, so what is kept for it is bounded; one that does nothing is hung up.
+A request is {"command": NAME, ...}. An answer is {"ok": true, ...} or {"ok": false, "error": TEXT}. The socket's mode
+is 0600, and whoever can open it has full control. The server never blocks. It reads a client's next request only after
+answering the previous one and sending most of its output, which bounds the memory per client. It disconnects idle
+clients.
 """
 
 from __future__ import annotations
@@ -11,151 +12,180 @@ import json
 import os
 import socket
 import time
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import zmq
 
 from roamcast.middleware.errors import Error
+from roamcast.mss_station.system.loop import EventLoop
 
 SOCKET_NAME: Final = "control"
 REQUEST_BYTES_MAX: Final = 512 << 10
-"""Above that of the largest station mail, as base64."""
+"""The longest request. It holds the largest station mail in base64."""
 ANSWER_BYTES_MAX: Final = 64 << 20
 PENDING_BYTES_MAX: Final = 1 << 20
-"""The next request of a client is taken when no more than this waits for it."""
+"""A client's next request is handled only while its unsent output is at most this size."""
 CLIENTS_MAX: Final = 16
 BACKLOG: Final = 128
 IDLE_S: Final = 30.0
-"""A client that says nothing for so long, or does not read what it was told, is hung up."""
+"""A client that sends no request, or does not read its answer, for this long is disconnected."""
 CONNECT_TIMEOUT_S: Final = 2.0
 ANSWER_TIMEOUT_S: Final = 30.0
 PATH_BYTES_MAX: Final = 100
-"""A longer path does not fit into the address of a local socket (108 bytes on Linux, 104 elsewhere)."""
+"""The longest path used as a Unix socket address (the limit is 108 bytes on Linux and 104 elsewhere)."""
 
 Json = dict[str, Any]
 
 
 class ControlError(Error):
-    """The local socket cannot be made or used."""
+    """The control socket of a station cannot be created or used."""
 
 
 class NotRunning(ControlError):
-    """No station listens in this directory."""
+    """No station is running in the directory."""
 
 
 class Crowded(Error):
-    """Too many commands are connected to the station: it has not heard what is asked."""
+    """The station has too many control connections and has not read the request."""
 
 
-def _address(directory: Path) -> tuple[str, int | None]:
-    """(address, descriptor to close): by way of /proc where the path itself is too long."""
+@contextmanager
+def _address(directory: Path) -> Iterator[str]:
+    """Yield the address of the control socket. A path that is too long is reached through /proc."""
     path = directory / SOCKET_NAME
     if len(os.fsencode(path)) <= PATH_BYTES_MAX:
-        return str(path), None
-    folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    return f"/proc/self/fd/{folder}/{SOCKET_NAME}", folder
+        yield str(path)
+        return
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        yield f"/proc/self/fd/{descriptor}/{SOCKET_NAME}"
+    finally:
+        os.close(descriptor)
 
 
 class Client:
-    """One connected command."""
+    """The server's state of one control connection."""
 
     def __init__(self, connection: socket.socket, clock: Callable[[], float]) -> None:
         self.connection = connection
         self._clock = clock
         self.received = b""
         self.pending = b""
-        self.is_asking = False
-        """Its request was taken and is not answered yet."""
-        self.stays = False
-        """It may be silent for as long as it likes."""
+        """Output that the socket has not accepted yet."""
+        self.awaits_answer = False
+        """Whether a request is being handled."""
         self.active_at = clock()
-        """When something was last asked, answered or taken."""
-        self.on_end: Callable[[], None] = lambda: None
-        """Called once, when it is hung up."""
+        """The time of the last request, answer or successful send."""
+        self._on_close: Callable[[], None] | None = None
 
     def answer(self, answer: Json) -> None:
-        """Queue `answer` to the request; the loop sends it."""
+        """Queue the answer to the current request. It is sent before the next poll."""
         self.pending += json.dumps(answer).encode() + b"\n"
-        self.is_asking = False
+        self.awaits_answer = False
         self.active_at = self._clock()
+
+    def begin_session(self, on_close: Callable[[], None]) -> None:
+        """Let the client stay silent between requests without a timeout. Call `on_close` when it disconnects."""
+        self._on_close = on_close
+
+    def close(self) -> None:
+        """Close the connection and end its session, if any."""
+        self.connection.close()
+        if self._on_close is not None:
+            self._on_close()
 
     @property
     def has_request(self) -> bool:
-        """Whether the next request is there."""
+        """Whether a complete request has been received."""
         return b"\n" in self.received
 
     @property
-    def is_idle(self) -> bool:
-        """Whether it is for the client to go on."""
-        return bool(self.pending) or not (self.is_asking or self.stays)
+    def may_time_out(self) -> bool:
+        """Whether the server is waiting for the client to read an answer or, outside a session, to send a request."""
+        return bool(self.pending) or not (self.awaits_answer or self._on_close is not None)
 
 
 class ControlServer:
-    """The station's side. The caller holds the directory's lock, so a socket file that is there is a dead one's."""
+    """The station's end of the control socket. The caller holds the directory lock, so an existing socket is stale.
 
-    def __init__(self, directory: Path, poller: zmq.Poller, clock: Callable[[], float] = time.monotonic) -> None:
+    Args:
+        handle: Called with each request. It must call `Client.answer`, at once or later.
+        clock: The monotonic clock, in seconds.
+
+    Raises:
+        ControlError: The socket cannot be created.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        loop: EventLoop,
+        handle: Callable[[Client, Json], None],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         self._path = directory / SOCKET_NAME
-        self._poller = poller
+        self._loop = loop
+        self._handle = handle
         self._clock = clock
         self._clients: dict[int, Client] = {}
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
             self._path.unlink(missing_ok=True)
-            address, folder = _address(directory)
-            mask = os.umask(0o177)
-            try:
-                self._listener.bind(address)
-            finally:
-                os.umask(mask)
-                if folder is not None:
-                    os.close(folder)
+            with _address(directory) as address:
+                mask = os.umask(0o177)
+                try:
+                    self._listener.bind(address)
+                finally:
+                    os.umask(mask)
         except OSError as error:
             self._listener.close()
-            raise ControlError(f"{self._path}: cannot listen here ({error.strerror})") from error
+            raise ControlError(f"{self._path}: cannot create the control socket ({error.strerror})") from error
         self._listener.listen(BACKLOG)
         self._listener.setblocking(False)
-        poller.register(self._listener.fileno(), zmq.POLLIN)
-
-    def serve(self, ready: dict[int, int], handle: Callable[[Client, Json], None]) -> None:
-        """Take what the poller found `ready` (descriptor -> events); `handle` gets each request."""
-        if self._listener.fileno() in ready:
-            self._accept()
-        for client in [client for descriptor, client in self._clients.items() if descriptor in ready]:
-            if not self._read(client, ready[client.connection.fileno()]):
-                self._hang_up(client)
-                continue
-            if client.has_request and not client.is_asking and len(client.pending) <= PENDING_BYTES_MAX:
-                self._take(client, handle)
-            self._write(client)
-        self.send()
-
-    def send(self) -> None:
-        """Send what was answered, as far as the clients read it; hang up those that do not go on."""
-        for client in [client for client in self._clients.values() if client.pending]:
-            self._write(client)
-        latest = self._clock() - IDLE_S
-        for client in [one for one in self._clients.values() if one.active_at < latest and one.is_idle]:
-            self._hang_up(client)
+        loop.add_reader(self._listener.fileno(), self._accept)
+        loop.before_poll(self._flush)
 
     def _accept(self) -> None:
         try:
             connection, _ = self._listener.accept()
-        except OSError:  # gone again, or out of descriptors: the command sees a time-out
+        except OSError:  # the client is gone, or no descriptor is free; the command then times out
             return
         connection.setblocking(False)
         if len(self._clients) >= CLIENTS_MAX:
-            text = f"{CLIENTS_MAX} commands are connected to this station, and no more are served; end some of them"
+            text = f"{CLIENTS_MAX} commands are connected to this station, which is the limit; stop some of them"
             with connection, suppress(OSError):
                 connection.send(json.dumps({"ok": False, "crowded": True, "error": text}).encode() + b"\n")
             return
-        self._clients[connection.fileno()] = Client(connection, self._clock)
-        self._poller.register(connection.fileno(), zmq.POLLIN)
+        client = self._clients[connection.fileno()] = Client(connection, self._clock)
+        self._watch(client, zmq.POLLIN)
+
+    def _watch(self, client: Client, events: int) -> None:
+        self._loop.watch(client.connection.fileno(), events, partial(self._serve, client))
+
+    def _serve(self, client: Client, events: int) -> None:
+        if not self._read(client, events):
+            self._disconnect(client)
+            return
+        if client.has_request and not client.awaits_answer and len(client.pending) <= PENDING_BYTES_MAX:
+            self._handle_next(client)
+        self._write(client)
+
+    def _flush(self) -> None:
+        """Send queued answers, and disconnect the clients that have timed out."""
+        if not self._clients:
+            return
+        for client in [client for client in self._clients.values() if client.pending]:
+            self._write(client)
+        cutoff = self._clock() - IDLE_S
+        for client in [each for each in self._clients.values() if each.active_at < cutoff and each.may_time_out]:
+            self._disconnect(client)
 
     def _read(self, client: Client, events: int) -> bool:
-        """Whether the client is still there and says what can be understood."""
+        """Receive input if the client has nothing outstanding. Return False if it is gone or its line is too long."""
         if client.pending or client.has_request:
             return events != zmq.POLLERR
         try:
@@ -167,64 +197,62 @@ class ControlServer:
         client.received += data
         return bool(data) and (client.has_request or len(client.received) < REQUEST_BYTES_MAX)
 
-    def _take(self, client: Client, handle: Callable[[Client, Json], None]) -> None:
+    def _handle_next(self, client: Client) -> None:
         line, _, client.received = client.received.partition(b"\n")
-        client.is_asking = True
+        client.awaits_answer = True
         client.active_at = self._clock()
         try:
             request = json.loads(line)
         except (ValueError, RecursionError):
             request = None
         if isinstance(request, dict):
-            handle(client, request)
+            self._handle(client, request)
         else:
             client.answer({"ok": False, "error": "one JSON object per line is expected"})
 
     def _write(self, client: Client) -> None:
-        """Send what the client takes; then wait for what is next: room for output, a request, or its end."""
+        """Send as much as the socket accepts, then poll for the next step: more output, a request, or a disconnect."""
         if client.pending:
             try:
                 sent = client.connection.send(client.pending)
             except BlockingIOError:
                 sent = 0
             except OSError:
-                self._hang_up(client)
+                self._disconnect(client)
                 return
             if sent:
                 client.pending = client.pending[sent:]
                 client.active_at = self._clock()
             if len(client.pending) > ANSWER_BYTES_MAX:
-                self._hang_up(client)
+                self._disconnect(client)
                 return
-        if client.pending or (client.has_request and not client.is_asking):
-            events = zmq.POLLOUT
+        if client.pending or (client.has_request and not client.awaits_answer):
+            self._watch(client, zmq.POLLOUT)
         else:
-            events = zmq.POLLERR if client.has_request else zmq.POLLIN
-        self._poller.register(client.connection.fileno(), events)
+            self._watch(client, zmq.POLLERR if client.has_request else zmq.POLLIN)
 
-    def _hang_up(self, client: Client) -> None:
+    def _disconnect(self, client: Client) -> None:
         descriptor = client.connection.fileno()
         if self._clients.pop(descriptor, None) is not None:
-            self._poller.unregister(descriptor)
-            client.connection.close()
-            client.on_end()
+            self._loop.remove(descriptor)
+            client.close()
 
     def close(self) -> None:
-        """Hang up all clients and remove the socket."""
+        """Disconnect all clients and remove the socket."""
         for client in list(self._clients.values()):
-            self._hang_up(client)
-        self._poller.unregister(self._listener.fileno())
+            self._disconnect(client)
+        self._loop.remove(self._listener.fileno())
         self._listener.close()
         self._path.unlink(missing_ok=True)
 
 
 class Conversation:
-    """Requests to the station that runs on `directory`, one after the other, on one connection.
+    """A client connection to the station that runs in `directory`, for a sequence of requests.
 
     Raises:
-        NotRunning: no station listens there.
-        Crowded: too many commands wait for it.
-        ControlError: this user may not ask.
+        NotRunning: No station is running there.
+        Crowded: Too many commands are waiting to connect.
+        ControlError: The socket cannot be opened, for example for lack of permission.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -241,31 +269,36 @@ class Conversation:
         directory = self._directory
         self._connection.settimeout(CONNECT_TIMEOUT_S)
         try:
-            address, folder = _address(directory)
-            try:
+            with _address(directory) as address:
                 self._connection.connect(address)
-            finally:
-                if folder is not None:
-                    os.close(folder)
         except (FileNotFoundError, ConnectionRefusedError):
             raise NotRunning(f"no station runs on {directory}") from None
         except BlockingIOError:
-            raise Crowded(f"too many commands wait for the station on {directory}; end some, or try again") from None
+            raise Crowded(f"too many commands wait for the station on {directory}; stop some, or try again") from None
         except OSError as error:
             raise ControlError(f"{directory / SOCKET_NAME}: {error.strerror or error}") from error
 
     def say(self, request: Json) -> None:
-        """Send a request. Raises ControlError."""
+        """Send a request.
+
+        Raises:
+            ControlError: The station does not read it.
+        """
         self._connection.settimeout(ANSWER_TIMEOUT_S)
         try:
             self._connection.sendall(json.dumps(request).encode() + b"\n")
         except (BrokenPipeError, ConnectionResetError):
-            return  # it has hung up, and may have said why
+            return  # the station has disconnected, and its last answer may give the reason
         except OSError as error:
             raise ControlError(f"the station on {self._directory} does not answer ({error})") from error
 
     def hear(self, timeout_s: float | None = None) -> Json | None:
-        """The next answer; None: there is none within this time. Raises ControlError: there will be none; Crowded."""
+        """Return the next answer, or None if none arrives within `timeout_s` (by default `ANSWER_TIMEOUT_S`).
+
+        Raises:
+            ControlError: The connection has ended.
+            Crowded: The station refused the connection.
+        """
         end = time.monotonic() + (ANSWER_TIMEOUT_S if timeout_s is None else timeout_s)
         while b"\n" not in self._received:
             self._connection.settimeout(max(0.001, end - time.monotonic()))
@@ -276,7 +309,7 @@ class Conversation:
             except OSError as error:
                 raise ControlError(f"the station on {self._directory} does not answer ({error})") from error
             if not data or len(self._received) > ANSWER_BYTES_MAX:
-                raise ControlError(f"the station on {self._directory} hung up")
+                raise ControlError(f"the station on {self._directory} closed the connection")
             self._received += data
         line, _, self._received = self._received.partition(b"\n")
         answer: Json = json.loads(line)
@@ -285,17 +318,17 @@ class Conversation:
         return answer
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._connection.close()
 
 
 def ask(directory: Path, request: Json) -> Json:
-    """Send `request` to the station that runs on `directory` and return its answer.
+    """Send `request` to the station that runs in `directory`, and return the answer.
 
     Raises:
-        NotRunning: no station listens there.
-        Crowded: it serves too many other commands.
-        ControlError: it does not answer, or this user may not ask.
+        NotRunning: No station is running there.
+        Crowded: The station has too many control connections.
+        ControlError: The station does not answer, or the socket cannot be opened.
     """
     with closing(Conversation(directory)) as conversation:
         conversation.say(request)

@@ -1,4 +1,4 @@
-"""What the station counts, and log lines that a flood of one event cannot multiply."""
+"""The station's counters, commit latencies and rate-limited log lines."""
 
 from __future__ import annotations
 
@@ -13,10 +13,12 @@ from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.transport.plain_text import printable
 
 LINE_INTERVAL_S: Final = 10.0
-"""Between two lines of one event; how many were left out is said in the next."""
+"""The minimum time between two lines of one event. The later line reports how many were suppressed."""
 
 KEYS_MAX: Final = 1_024
+"""The most events whose rate limit is tracked."""
 NAMES_MAX: Final = 512
+"""The most distinct counters."""
 FIELD_CHARS_MAX: Final = 200
 LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "alarm": logging.ERROR}
 COMMITS_KEPT: Final = 1_024
@@ -25,58 +27,59 @@ _log = logging.getLogger("roamcast.station")
 
 
 class Metrics:
-    """Counters by name, times of the last commits, and rate-limited log lines."""
+    """Counters by name, the durations of recent commits, and a rate limiter for the log."""
 
     def __init__(self) -> None:
         self.counters: dict[str, int] = {}
         self._commits: deque[float] = deque(maxlen=COMMITS_KEPT)
         self._salt = secrets.token_bytes(16)
         self._lines: dict[str, tuple[float, int]] = {}
+        """By event: the time of its last line, and the number of lines suppressed since."""
 
     def count(self, name: str, by: int = 1) -> None:
-        """Add `by` to the counter `name`; beyond 512 names to "other"."""
+        """Add `by` to the counter `name`, or to "other" if there are too many counters."""
         if name not in self.counters and len(self.counters) >= NAMES_MAX:
             name = "other"
         self.counters[name] = self.counters.get(name, 0) + by
 
     def committed(self, seconds: float) -> None:
-        """One commit took `seconds`."""
+        """Count a commit that took `seconds`."""
         self.count("commits")
         self._commits.append(seconds)
 
     def commit_p99_ms(self) -> float | None:
-        """99th percentile of the last commits, milliseconds; None before the first."""
+        """Return the 99th percentile of recent commit durations in milliseconds, or None before the first commit."""
         if not self._commits:
             return None
         ordered = sorted(self._commits)
         return round(1_000 * ordered[(99 * (len(ordered) - 1)) // 100], 3)
 
     def reject(self, effect: Reject) -> None:
-        """Count a refused frame by its code; one log line per code now and then."""
+        """Count a rejected frame by its code, and log it with a rate limit per code."""
         self.count(f"reject.{effect.code}")
         source = self._label(effect.source) if isinstance(effect.source, bytes) else f"slot {effect.source}"
         self.line(logging.WARNING, "rejected", f"{effect.code}: {effect.text} (from {source})", effect.code)
 
     def _label(self, channel: bytes) -> str:
-        """Tells channels apart in the log without telling their ids, which a hostile client could make use of."""
+        """Return a log label for a channel. It hides the routing id, which a hostile client could reuse."""
         return f"channel {hashlib.blake2b(channel, digest_size=4, key=self._salt).hexdigest()}"
 
     def notice(self, effect: Notice) -> None:
-        """Log a fact; the same one only now and then."""
+        """Count a notice by its event, and log it with a rate limit on identical notices."""
         self.count(f"notice.{effect.event}")
         fields = " ".join(f"{key}={value}"[:FIELD_CHARS_MAX] for key, value in effect.fields.items())
         self.line(LEVELS[effect.level], effect.event, fields, fields)
 
     def line(self, level: int, event: str, text: str, key: object = None) -> None:
-        """Log `text`, at most one line of (`event`, `key`) per interval."""
+        """Log "`event`: `text`", at most once per `LINE_INTERVAL_S` for each pair of `event` and `key`."""
         now = time.monotonic()
         name = event if key is None else f"{event}:{key}"
-        since, left_out = self._lines.get(name, (now - LINE_INTERVAL_S, 0))
+        since, suppressed = self._lines.get(name, (now - LINE_INTERVAL_S, 0))
         if now - since < LINE_INTERVAL_S:
-            self._lines[name] = (since, left_out + 1)
+            self._lines[name] = (since, suppressed + 1)
             return
         if len(self._lines) >= KEYS_MAX:
             self._lines.clear()
         self._lines[name] = (now, 0)
-        more = f" ({left_out} more since the last line)" if left_out else ""
+        more = f" ({suppressed} more since the last line)" if suppressed else ""
         _log.log(level, "%s: %s%s", event, printable(text), more)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, TypeVar
@@ -148,17 +149,15 @@ class Running:
 
     def execute(self, statement: str) -> int:
         """Run SQL on the station's own connection, in its thread; returns the first value."""
-        server, found, done = self.station._running, [0], threading.Event()
-        house = server._house
+        loop, result = self.station._engine.loop, Future()
 
         def once() -> None:
-            server._house = house
-            found[0] = self.station._store._connection.execute(statement).fetchone()[0]
-            done.set()
+            if not result.done():
+                result.set_result(self.station._engine._store._connection.execute(statement).fetchone()[0])
 
-        server._house = once
-        assert done.wait(PATIENCE_S)
-        return found[0]
+        loop.after_poll(once)
+        loop.wake()
+        return result.result(PATIENCE_S)
 
     def join(self) -> BaseException | None:
         """Wait for its end; returns the error that ended it."""

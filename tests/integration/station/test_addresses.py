@@ -75,7 +75,7 @@ def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: st
     assert join(group, addresses(host, bind), "s3") == 0
     group.start("s3")
     until(lambda: link(s1)["published_from"] and link(s2)["published_from"], "PUB/SUB both ways", 40)
-    until(lambda: s2.station._running.peers.live._clocks._peers, "a clock on the live connection")
+    until(lambda: s2.station._engine.peers.live._clocks._peers, "a clock on the live connection")
     card = read_station(s1.path).info
     group.host(group.enrol("ann"), 1, replace(card, hosts=card.hosts.replace(host, numeric))).attach()
     assert main(["keys", "rotate", str(s1.path)]) == 0

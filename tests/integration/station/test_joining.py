@@ -251,18 +251,16 @@ def test_a_token_is_good_once_for_its_time_and_whole(
     until(lambda: running.status()["invitations"] == [])
     shutil.rmtree(other.path)  # a join that has begun leaves the time to its sponsor
     code, _, err = said(capsys, [short if word == "TOKEN" else word for word in command])
-    assert code == 2 and "was valid until" in err
+    assert code == 2 and "the token expired at" in err
 
 
 def test_a_retiring_station_lets_nobody_in(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
-    ann = group.enrol("ann", "s2")
     for name in group.names:
         group.start(name)
     until(lambda: all(link["linked"] for link in group.running["s2"].status()["links"]))
     token = invite(group, "s2")
-    host = group.host(ann, 2)  # it does not do what it is told, and so the retirement takes its time
-    host.say(Ack(1, host.attach().at))
+    group.running["s2"].station.send("s2", b"unread mail keeps the retirement from finishing")
     assert main(["stations", "retire", str(group.path("s1")), "s2"]) == 0
     until(lambda: group.running["s2"].status()["group"]["retiring"])
     assert "being retired" in ask(group.path("s2"), {"command": "invite", "valid": MINUTE_US})["error"]

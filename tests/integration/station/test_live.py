@@ -48,7 +48,7 @@ def group(make_group: Callable[[int], Any], until: Callable[..., Any]) -> Any:
         group.start(name)
     assert main(["config", "set", str(group.path("s1")), "settings/live-delta", "2s"]) == 0
     for running in group.running.values():
-        until(lambda running=running: running.station._running.settings.live_delta == DEADLINE)
+        until(lambda running=running: running.station._engine.settings.live_delta == DEADLINE)
         until(lambda running=running: compared(running) == 2)
         until(lambda name=running.path.name: all(group.knows(name, host) for host in ("ann", "bob", "cat")))
     group.ann, group.bob, group.cat = (Talker(group.host(file, slot)) for slot, file in enumerate(files, start=1))
@@ -57,7 +57,7 @@ def group(make_group: Callable[[int], Any], until: Callable[..., Any]) -> Any:
 
 def compared(running: Any) -> int:
     """Peers whose clocks the station has compared with its own."""
-    return len(running.station._running.core.live.gate._found)
+    return len(running.station._engine.core.live.gate._found)
 
 
 def heard(sender: Talker, hearer: Talker, body: bytes) -> LiveMsg:
@@ -100,7 +100,7 @@ def test_a_station_whose_clock_is_off_has_no_live_service_and_all_else(
 ) -> None:
     heard(group.ann, group.bob, b"warm")
     one = group.running["s1"]
-    clock = one.station._running.clock
+    clock = one.station._engine.clock
     right = clock.wall
     clock.wall = lambda: right() + HOUR
     group.ann.live(b"x")
@@ -122,10 +122,10 @@ def test_a_station_whose_clock_is_off_has_no_live_service_and_all_else(
 
 
 def test_clocks_that_differ_little_do_no_harm(group: Any, until: Callable[..., Any]) -> None:
-    clock = group.running["s1"].station._running.clock
+    clock = group.running["s1"].station._engine.clock
     right = clock.wall
     clock.wall = lambda: right() + 20 * MS
-    gate = group.running["s2"].station._running.core.live.gate
+    gate = group.running["s2"].station._engine.core.live.gate
     until(lambda: len(gate._found) == 2 and 15 * MS < gate._found[1].ahead - gate._found[3].ahead < 25 * MS)
     heard(group.ann, group.bob, b"a")
     heard(group.bob, group.ann, b"b")
@@ -137,7 +137,7 @@ def test_a_station_whose_machine_has_slept_is_not_accused_and_accuses_nobody(
     """Its monotonic clock stands still for a second, UTC is right."""
     heard(group.ann, group.bob, b"warm")
     one = group.running["s1"]
-    clock = one.station._running.clock
+    clock = one.station._engine.clock
     going = clock.now
     asleep = going()
     clock.now = lambda: asleep

@@ -164,7 +164,7 @@ def test_a_station_is_retired_once_its_mail_is_where_it_belongs(make_group: Make
             if "mail" in text
         ]
     )
-    assert any("1 station mails were not taken yet; mss-station messages DIR" in text for text in obstacles)
+    assert any("1 station mails are unread; read them with `mss-station messages DIR" in text for text in obstacles)
     for station, to in ((a, "s2"), (b, "s1")):
         with pytest.raises(MailRefused) as caught:
             station.send(to, b"too late")
@@ -189,7 +189,7 @@ def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
     loss = a.receive(20)
     assert isinstance(loss, MailLoss) and (loss.station, loss.numbers) == ("s3", (1, 2, 3))
     loss.ack()
-    with pytest.raises(MailRefused, match="s3 is no member any more"):
+    with pytest.raises(MailRefused, match="s3 is no longer a member"):
         a.send("s3", b"x")
     a.send("s2", b"go on")
     until(
@@ -226,7 +226,7 @@ def test_a_full_mailbox_is_told_and_nothing_is_lost(make_group: MakeGroup, until
     assert main(["config", "set", str(group.path("s1")), "settings/mail-bytes", "1MiB"]) == 0
     until(lambda: running.status()["mail"]["limits"]["mail_bytes"] == 1 << 20)
     taken = 0
-    with pytest.raises(MailRefused, match="the mailbox of s2 here is full") as caught:
+    with pytest.raises(MailRefused, match="the mailbox for s2 is full") as caught:
         while taken < 100:
             running.station.send("s2", bytes(100_000))
             taken += 1

@@ -139,7 +139,7 @@ def test_all_requests_of_topics_are_answered_by_a_running_station(
     path = group.path("s1")
     group.start("s1", alone=True)
     for line, said in (
-        ("topics add news --send x", "topic news is made"), ("topics grant news send y", "who may send on news: x, y"),
+        ("topics add news --send x", "topic news is created"), ("topics grant news send y", "who may send on news: x, y"),
         ("topics revoke news send x", "who may send on news: y"), ("groups set crew x", "hosts of group crew: x"),
         ("groups add crew y", "hosts of group crew: x, y"), ("groups drop crew x", "hosts of group crew: y"),
         ("config set topics/news/receive @crew", "topics/news/receive is @crew"), ("groups delete crew", "is deleted"),

@@ -41,7 +41,7 @@ class Port:
     def live(self, now: int = 0) -> list[tuple[bytes, int, UpFrame]]:
         """Live messages that are taken in one tick."""
         self.fed.clear()
-        self.port.take_live(now, lambda *fed: self.fed.append(fed))
+        self.port.feed_live(now, lambda *fed: self.fed.append(fed))
         return list(self.fed)
 
     def told(self) -> list[tuple[bytes, DownFrame]]:

@@ -1,11 +1,10 @@
-"""What a station has between itself and its peers, on real sockets with CURVE and ZAP, and nothing else."""
+"""Peer ports without a station: one on fake sockets, and one on real sockets with CURVE and ZAP."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any, cast
 
 import zmq
@@ -25,40 +24,50 @@ from roamcast.transport.sockets.station import STATIONS, bind_stations, connect_
 from roamcast.transport.sockets.zap import ZapResponder
 
 
-def unpublished(links: Links, metrics: Metrics) -> PublishPort:
-    """Of a station that never publishes and has nobody to subscribe to."""
-    loop: Any = SimpleNamespace(clock=Clock(), watch=lambda *_: None)
-    return PublishPort(links, metrics, loop, cast(PublishSockets, None), 1, lambda: 1_000, frozenset)
+def make_peer_port(socket: Any, links: Links, metrics: Metrics, **options: Any) -> PeerPort:
+    """Return a port that knows no stations and never publishes, unless `options` override its arguments."""
+    arguments = {"slot_of": {}.get, "dismissal_of": {}.get, "remember": lambda slot, seen: None, **options}
+    if "pubsub" not in arguments:
+        arguments["pubsub"] = PublishPort(
+            links=links,
+            metrics=metrics,
+            clock=Clock(),
+            sockets=cast(PublishSockets, None),
+            own=1,
+            threshold=lambda: 1_000,
+            peer_keys=frozenset,
+        )
+    return PeerPort(socket=socket, links=links, metrics=metrics, live=LivePort(links, metrics, Clock()), **arguments)
 
 
-LOOK_S = 0.1
-"""Ten times as often as a station does."""
+MAINTAIN_S = 0.05
+"""The interval of PUB/SUB maintenance, much shorter than a station's."""
 
 
 class Rig:
-    """One end: a ROUTER, a PublishPort, DEALERs to the peers that `meet` names.
+    """One station's sockets: a ROUTER, a PublishPort, and DEALERs to the peers passed to `meet`.
 
     Args:
-        slot: its id is "s" and the slot.
-        above: with more peers than this it publishes.
-        starts: counts its lives.
-        endpoint: where its ROUTER is bound.
+        slot: The station's slot. Its id is "s" followed by the slot.
+        threshold: The number of peers above which it publishes.
+        starts: Its start count.
+        endpoint: The address of its ROUTER.
     """
 
     def __init__(
         self,
         slot: int,
-        above: int = 0,
+        threshold: int = 0,
         keys: CurveKeys | None = None,
         starts: int = 1,
         endpoint: str = "tcp://127.0.0.1:*",
         publish_port: int | None = None,
     ) -> None:
-        self.slot, self.above = slot, above
+        self.slot, self.threshold = slot, threshold
         self.keys = keys or generate()
         self.context = new_context()
         self.members: dict[str, int] = {}
-        """CURVE keys that are let in, with their slots."""
+        """The slots of the accepted peers, by CURVE key."""
         self.zap = ZapResponder(self.context, self._allow, lambda *_: None)
         self.router = bind_stations(self.context, endpoint, self.keys)
         self.endpoint = self.router.getsockopt_string(zmq.LAST_ENDPOINT)
@@ -71,24 +80,26 @@ class Rig:
         me = Identity("g", card.id, slot, card.generation, 1_000 * starts + slot, starts)
         self.links = Links(me, [], {}, lambda slot: 0, False)
         sockets = PublishSockets(self.context, lambda: self.config, self.router.addresses)
-        keys_of_peers = lambda: frozenset(self.members)  # noqa: E731
-        self.published = PublishPort(self.links, self.metrics, self, sockets, slot, lambda: self.above, keys_of_peers)
-        live = LivePort(self.links, self.metrics, self.clock)
-        self.port = PeerPort(
+        self.pubsub = PublishPort(
+            links=self.links,
+            metrics=self.metrics,
+            clock=self.clock,
+            sockets=sockets,
+            own=slot,
+            threshold=lambda: self.threshold,
+            peer_keys=lambda: frozenset(self.members),
+        )
+        self.port = make_peer_port(
             self.router,
             self.links,
             self.metrics,
-            lambda id: int(id[1:]) if int(id[1:]) in self.members.values() else None,
-            lambda id: None,
-            lambda slot, seen: None,
-            lambda *_: None,
-            live,
-            self.published,
+            slot_of=lambda id: int(id[1:]) if int(id[1:]) in self.members.values() else None,
+            pubsub=self.pubsub,
         )
-        self.published.feed = self.feed
+        self.watch(self.pubsub.descriptor, lambda: self.pubsub.drain(self.feed))
         self.watch(self.zap.socket, self.zap.answer)
         self.watch(self.router, self._drain)
-        self._looked = 0.0
+        self._maintained_at = 0.0
         self._open: list[tuple[Any, Any, Any]] = []
 
     def watch(self, polled: Any, read: Callable[[], object]) -> None:
@@ -99,7 +110,7 @@ class Rig:
         return f"station:s{self.members[key]}" if domain in (STATIONS, PUBLISH) and key in self.members else None
 
     def feed(self, slot: int, frame: Any) -> None:
-        """A frame of a linked peer."""
+        """Record a frame from a linked peer."""
         self.fed.append((slot, frame))
 
     def _drain(self) -> None:
@@ -116,7 +127,7 @@ class Rig:
             self._open.append((monitor, dealer, live))
             self.port.add(slot, dealer, monitor)
             self.port.live.add(slot, live)
-            self.published.add(slot, endpoint, key)
+            self.pubsub.add(slot, endpoint, key)
             self.watch(monitor.socket, lambda slot=slot: self.port.watch_dealer(slot, self.clock.now()))  # type: ignore[misc]
             self.watch(dealer, lambda slot=slot: self._drain_dealer(slot))  # type: ignore[misc]
 
@@ -124,31 +135,35 @@ class Rig:
         self.port.drain_dealer(slot, self.clock.now(), self.clock.wall(), self.feed)
 
     def leave(self, key: str) -> None:
-        """The peer with this key is no member any more."""
-        self.published.remove(self.members.pop(key))
-        self.published.check()
+        """End the membership of the peer with this key."""
+        self.pubsub.remove(self.members.pop(key))
+        self.pubsub.update_publisher()
 
     def rekey(self, keys: CurveKeys) -> None:
-        """Other keys from now on, for what is opened next."""
+        """Use `keys` for the sockets that are opened from now on."""
         self.keys, self.config = keys, replace(self.config, keys=keys)
 
     def turn(self, timeout_ms: int = 5) -> None:
-        """One round of the loop."""
+        """Run one iteration of the event loop."""
         ready = dict(self.poller.poll(timeout_ms))
         for polled, read in list(self._read.items()):
             if polled in ready:
                 read()
         self.port.expire(self.clock.now(), self.clock.wall())
         self.port.flush(self.clock.now())
-        if time.monotonic() - self._looked >= LOOK_S:
-            self._looked = time.monotonic()
-            self.published.look()
+        if time.monotonic() - self._maintained_at >= MAINTAIN_S:
+            self._maintained_at = time.monotonic()
+            self.maintain()
+
+    def maintain(self) -> None:
+        """Send offers and heartbeats, and update the subscriptions."""
+        self.pubsub.maintain(self.port.send, self.port.round_trips)
 
     def close(self) -> None:
-        """End it at once, as a killed process ends."""
+        """Close all sockets at once, like a killed process."""
         for slot in list(self.members.values()):
-            self.published.remove(slot)
-        self.published.close()
+            self.pubsub.remove(slot)
+        self.pubsub.close()
         for monitor, dealer, live in self._open:
             monitor.close()
             dealer.close(0)
@@ -159,6 +174,6 @@ class Rig:
 
 
 def introduce(*rigs: Rig) -> None:
-    """All of these know each other."""
+    """Connect every rig to every other one."""
     for rig in rigs:
         rig.meet({other.slot: (other.endpoint, other.keys.public) for other in rigs if other is not rig})

@@ -31,7 +31,9 @@ class Home:
         self.refuses = False
         self.puts = 0
         self.metrics = Metrics()
-        self.own = OwnRecord(path, self.config.info, self.read, lambda: None, self.put, self.metrics)
+        self.own = OwnRecord(
+            path=path, own=lambda: self.config.info, read=self.read, put=self.put, metrics=self.metrics
+        )
 
     def read(self) -> tuple[bytes | None, StationRecord | None]:
         return self.value, None if self.value is None else schema.read_station("stations/hill", self.value)
@@ -65,7 +67,7 @@ def test_a_first_record_says_what_the_files_say(home: Home) -> None:
 
 def test_nothing_is_put_while_it_is_true(home: Home) -> None:
     home.own.publish()
-    home.own.due = True
+    home.own.invalidate()
     home.own.publish()
     home.own.publish()
     assert home.puts == 1
@@ -76,7 +78,7 @@ def test_a_new_address_is_told_and_the_rest_is_kept(home: Home) -> None:
     assert home.value is not None
     moved = decode_map(home.value) | {"stations": "tcp://old:2", "clusters": [1], "heir": None}
     home.value = encode_map(moved)
-    home.own.due = True
+    home.own.invalidate()
     home.own.publish()
     assert home.record().stations == STATIONS and decode_map(home.value)["clusters"] == [1]
 
@@ -105,7 +107,7 @@ def test_the_keys_of_a_rotation_are_announced_newest_first(home: Home) -> None:
         ({"state": "retired"}, "it is retired"),
         ({"state": "lost"}, "it is lost"),
         ({"generation": 77}, "two stations have joined under one id"),
-        ({"slot": 9}, "slot 9 under another generation"),
+        ({"slot": 9}, "slot 9 with a different generation"),
     ],
     ids=str,
 )
@@ -129,7 +131,7 @@ def test_a_station_that_has_handed_over_runs_until_it_was_heard(home: Home) -> N
         check_membership(card, replace(record, state="lost"), handed)
 
 
-@pytest.mark.parametrize(("state", "said"), [("retired", "it is retired"), ("active", "it is no member any more")])
+@pytest.mark.parametrize(("state", "said"), [("retired", "it is retired"), ("active", "it is no longer a member")])
 def test_a_station_that_was_told_of_its_end_must_not_run(home: Home, state: str, said: str) -> None:
     home.own.publish()
     told = View((3, 4), {3: (4, ())}, retiring=4, handing=True)

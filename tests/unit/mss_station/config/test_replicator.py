@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from roamcast.middleware.model.config_records import Entry, LanAck, LanImage, LanPacket, LanWrite, Version
 from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.hosts import HostKnown
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, SettingsChanged
@@ -50,20 +51,19 @@ class Station:
         self.in_transit = False
         self.now = 0
         self.port = ConfigReplicator(
-            card,
-            self.copy(),
-            Signer(SECRETS[id], "g"),
-            self.directory,
-            self.metrics,
-            self.send,
-            lambda slot: self.in_transit,
+            own=card, image=self.copy(), signer=Signer(SECRETS[id], "g"), registry=self.directory, metrics=self.metrics
         )
+        self.changes: list[Change] = []
+        self.port.subscribe(lambda changes, rolled_back: self.changes.extend(changes))
+
+    def is_lan_in_transit(self, slot: int) -> bool:
+        return self.in_transit
 
     def copy(self) -> LanImage:
         disk = self.disk
         return LanImage(dict(disk.entries), disk.alive, list(disk.found), {k: dict(v) for k, v in disk.history.items()})
 
-    def send(self, slot: int, data: bytes) -> bool | None:
+    def send_lan(self, slot: int, data: bytes) -> bool | None:
         frame = decode_peer(data)
         assert slot != self.slot and isinstance(frame, LanPacket | LanAck)
         if self.takes:
@@ -78,19 +78,23 @@ class Station:
         before = len(self.sent)
         for each in inputs:
             each(self.port)
-        writes, changes = self.port.flush()
+        self.changes = changes = []
+        self.port.after_timers(self)
+        writes, _ = self.port.flush()
         assert len(self.sent) == before, "nothing is sent before the commit"
         if commit:
             for write in writes:
                 self.disk.apply(write)
-            self.port.committed()
+            self.port.committed(self)
         return writes, changes
 
     def hear(self, slot: int, frame: LanPacket | LanAck, commit: bool = True) -> tuple[list[LanWrite], list[Change]]:
         return self.tick(lambda port: port.receive(slot, frame), commit=commit)
 
-    def start_again(self) -> list[Change]:
-        return self.port.start_again(self.copy())
+    def roll_back(self) -> list[Change]:
+        self.changes = []
+        self.port.reload(DurableState(lan=self.copy()), rolled_back=True)
+        return self.changes
 
     def taken(self) -> list[LanPacket | LanAck]:
         sent, self.sent = self.sent, []
@@ -150,7 +154,7 @@ def test_a_packet_is_acknowledged_only_when_it_is_durable(pair: Pair) -> None:
     (packet,) = pair.one.taken()
     _, changes = pair.other.hear(1, packet, commit=False)
     assert changes == [HostKnown(ANN)] and pair.other.taken() == []
-    pair.other.start_again()
+    pair.other.roll_back()
     assert pair.other.directory.hosts() == [], "unlearned"
     pair.other.tick()
     assert not any(isinstance(frame, LanAck) for frame in pair.other.sent)
@@ -162,7 +166,7 @@ def test_a_packet_is_acknowledged_only_when_it_is_durable(pair: Pair) -> None:
 def test_a_put_of_a_tick_that_was_rolled_back_never_was(pair: Pair) -> None:
     pair.one.tick(lambda port: port.put("settings/window-entries", schema.setting_value(7)), commit=False)
     assert pair.one.directory.settings().window_entries == 7
-    (change,) = pair.one.start_again()
+    (change,) = pair.one.roll_back()
     assert isinstance(change, SettingsChanged) and change.settings.window_entries == 512
     pair.one.tick()
     assert pair.settle() == [] and "settings/window-entries" not in pair.other.disk.entries
@@ -173,7 +177,7 @@ def test_a_packet_for_a_peer_that_is_not_linked_waits_for_the_link(pair: Pair) -
     pair.one.tick(lambda port: port.put("hosts/ann", schema.host_value(ANN)))
     assert pair.one.taken() == [] and pair.one.port.lapsed() == []
     pair.one.takes = True
-    pair.one.tick(lambda port: port.heard(2))
+    pair.one.tick(lambda port: port.peer_linked(2))
     assert HostKnown(ANN) in pair.settle()
 
 
@@ -185,7 +189,7 @@ def test_a_packet_that_a_full_link_did_not_take_has_failed_and_comes_again(pair:
     pair.one.tick()
     assert pair.one.port.lapsed() == [2]
     pair.one.now += 3 * SECOND
-    pair.one.tick(lambda port: port.heard(2))
+    pair.one.tick(lambda port: port.peer_linked(2))
     assert HostKnown(ANN) in pair.settle() and pair.one.port.lapsed() == []
 
 

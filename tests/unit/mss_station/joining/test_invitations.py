@@ -12,8 +12,8 @@ from roamcast.middleware.model.join_frames import Join, JoinRefused
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.schema import LOST, RETIRED, StationRecord
 from roamcast.mss_station.services.invitations import (
-    ASKING_AGAIN,
     OPEN_MAX,
+    USED_GRACE,
     VALID,
     VALID_MAX,
     CannotInvite,
@@ -54,7 +54,7 @@ class Sponsor:
         return token
 
     def code(self, token: Token, join: Join = JOIN, wall: int = NOW) -> str | None:
-        refused = self.invitations.judge(token.keys.public, join, wall)
+        refused = self.invitations.check(token.keys.public, join, wall)
         return refused and refused.code
 
 
@@ -89,7 +89,7 @@ def test_a_used_token_is_its_newcomers_alone_also_after_a_restart_and_its_time(s
     (write,) = sponsor.commit(sponsor.invitations.use(key, JOIN))
     assert isinstance(write, PutInvitation)
     sponsor.restart()
-    late = token.expires_s * SECOND + ASKING_AGAIN - 1
+    late = token.expires_s * SECOND + USED_GRACE - 1
     assert sponsor.invitations.expire(late) == () and sponsor.invitations.admits(key, late)
     assert sponsor.code(token, wall=late) is None and sponsor.invitations.use(key, JOIN) == ()
     assert sponsor.code(token, replace(JOIN, generation=78)) == "used"
@@ -129,8 +129,10 @@ def test_a_token_is_good_for_a_week_at_most(sponsor: Sponsor) -> None:
 
 def test_a_newcomer_that_speaks_another_protocol_is_told_both_versions(sponsor: Sponsor) -> None:
     token = sponsor.issue()
-    refused = sponsor.invitations.judge(token.keys.public, replace(JOIN, version=(9, 0)), NOW)
-    assert refused == JoinRefused("version", "version 9.0 is spoken there, 1.1 here", False)
+    refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(9, 0)), NOW)
+    assert refused == JoinRefused(
+        "version", "the joining station uses protocol version 9.0; the sponsor uses 1.1", False
+    )
 
 
 @pytest.mark.parametrize(

@@ -30,8 +30,8 @@ def home(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Path:
     for number in range(3):
         with open_store(path, config) as opened:
             log = make_log(path, config.info, signer, opened, Clock(), Metrics())
-            opened.store.commit(log.take([Logged(CLOSED, (number, 0, 0))], True))
-            log.closed(True, True)
+            opened.store.commit(log.stage([Logged(CLOSED, (number, 0, 0))], True))
+            log.end_tick(True, True)
             log.close()
     with stopped_station(path) as station:
         assert log.head is not None

@@ -44,15 +44,23 @@ class Life:
 
     def start(self) -> None:
         clock: Any = self
-        self.log = DeliveryLog(self.directory, CARD, Signer(SECRET, "g"), self.tail, self.heads, clock, self.metrics)
-        self.log.keep = lambda: 40 * 366 * DAY  # files have the time of this machine
+        self.log = DeliveryLog(
+            self.directory,
+            CARD,
+            Signer(SECRET, "g"),
+            self.tail,
+            lambda: self.heads,
+            clock,
+            self.metrics,
+            keep=lambda: 40 * 366 * DAY,  # the files carry this machine's real time
+        )
 
     def tick(self, *numbers: int, commits: bool = True, committed: bool = True) -> None:
         """A tick that tells these numbers."""
-        writes = self.log.take([Logged(CLOSED, (number, 0, 0)) for number in numbers], commits)
+        writes = self.log.stage([Logged(CLOSED, (number, 0, 0)) for number in numbers], commits)
         if committed:
             self._commit(writes)
-        self.log.closed(committed, commits)
+        self.log.end_tick(committed, commits)
 
     def _commit(self, writes: list[TailWrite]) -> None:
         for write in writes:

@@ -44,7 +44,7 @@ def blocks(life: Life, *numbers: int) -> None:
     for number in numbers:
         life.tick(number)
         life.time += 2 * SECOND
-        life.log.look()
+        life.log.maintain()
     life.tick()
 
 
@@ -80,9 +80,9 @@ def test_the_last_entries_of_a_killed_station_are_missed(life: Life, gone: int, 
     assert life.metrics.counters["notice.log_incomplete"] == 1
     life.tick(100)
     life.time += 2 * SECOND
-    life.log.look()
+    life.log.maintain()
     second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
-    assert second.header.note == f"segment 1: events {20 - gone} to 19 are not here any more"
+    assert second.header.note == f"segment 1: events {20 - gone} to 19 are missing"
     if gone < 20:
         assert problems(life)[1].startswith("it was not closed: intact up to byte")
     assert list(second.columns("closed")["slot"]) == [100] and set(problems(life)) <= {1, 2}
@@ -114,7 +114,7 @@ def test_the_last_segments_of_a_stopped_station_are_missed(life: Life, gone: int
 def test_a_segment_that_ended_by_its_age_is_missed_too(life: Life) -> None:
     blocks(life, 1)
     life.time += SEGMENT_AGE
-    life.log.look()
+    life.log.maintain()
     life.tick()
     segment_path(life.directory, 1).unlink()
     assert problems(life) == {1: "the file is missing"}
@@ -167,7 +167,7 @@ def test_fifty_rotations_at_a_high_rate(life: Life, monkeypatch: pytest.MonkeyPa
         life.tick(*range(number, number + 100))
         number += 100
         life.time += 1_000
-        life.log.look()
+        life.log.maintain()
     stop(life)
     assert life.logged() == list(range(number)) and number > 10_000
     assert not problems(life)
@@ -202,18 +202,18 @@ def test_a_tool_that_cuts_the_file_that_is_written(life: Life, tool: Callable[[P
     path = segment_path(life.directory, 1)
     tool(path)
     life.time += 2 * SECOND
-    life.log.look()
+    life.log.maintain()
     if waiting:
         assert segments(life.directory) in ([1], []) and life.log.next_deadline() is None
         assert decode_tail(life.tail[0].events)[0] == 1
         life.tick()  # what waits is durable under its new number before the file is there
         assert [decode_tail(each.events)[:2] for each in life.tail] == [(2, 0)]
-        life.log.look()
+        life.log.maintain()
     blocks(life, 4)
     stop(life)
     assert life.metrics.counters["notice.log_incomplete"] == 1
     second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
-    assert second.status == "closed" and "was cut or replaced by something else" in second.header.note
+    assert second.status == "closed" and "was cut or replaced by another process" in second.header.note
     assert list(second.columns("closed")["slot"]) == ([3, 4] if waiting else [4])
     if path.exists():
         data = path.read_bytes()
@@ -238,10 +238,10 @@ def test_a_crash_between_the_new_tail_and_the_new_file(life: Life) -> None:
     life.tick(2)
     copy_and_truncate(segment_path(life.directory, 1))
     life.time += 2 * SECOND
-    life.log.look()
+    life.log.maintain()
     life.tick(3)
     life.start()
     life.time += 2 * SECOND
-    life.log.look()
+    life.log.maintain()
     second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
     assert list(second.columns("closed")["slot"]) == [2, 3]

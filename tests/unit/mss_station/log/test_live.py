@@ -24,15 +24,11 @@ HOST_NUMBER = 3 << 32 | 1
 class LiveLife(Life):
     """With ticks that tell of live messages."""
 
-    def start(self) -> None:
-        super().start()
-        self.log.name_of = lambda number: "ann"
-
     def told(self, *events: Logged, commits: bool = False, committed: bool = True) -> None:
-        writes = self.log.take(events, commits)
+        writes = self.log.stage(events, commits, lambda number: "ann")
         if committed:
             self._commit(writes)
-        self.log.closed(committed, commits)
+        self.log.end_tick(committed, commits)
 
     def logged(self) -> list[int]:
         return [number for seq in segments(self.directory) for number in self.columns(CLOSED, seq)["slot"]]
@@ -68,7 +64,7 @@ def test_it_goes_behind_what_is_durable_and_into_no_tail(life: LiveLife) -> None
     life.told(taken(50), handed(49), Logged(CLOSED, (1, 0, 0)), commits=True)
     assert [event[0].event for part in life.tail for event in decode_tail(part.events).events] == [CLOSED]
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     assert life.columns(CLOSED)["seq"] == [0]
     assert life.columns(HOST)["name"] == ["ann"]
     assert life.columns(LIVE)["past"] == [2, 49]
@@ -81,19 +77,19 @@ def test_it_goes_behind_what_is_durable_and_into_no_tail(life: LiveLife) -> None
 def test_nothing_is_synced_or_committed_for_its_sake(life: LiveLife, syncs: list[int]) -> None:
     life.tick(1)
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     before, tail = len(syncs), list(life.tail)
     for stamp in range(1, 4):
         life.told(taken(stamp), handed(stamp))
         assert life.log.next_deadline() == life.time + SECOND
         life.time += SECOND
-        life.log.look()
+        life.log.maintain()
     assert life.columns(HANDED)["stamp"] == [1, 2, 3]
     assert len(syncs) == before
     assert life.tail == tail
     life.tick(2)
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     assert len(syncs) == before + 1
     life.log.close()
     assert life.logged() == [1, 2]
@@ -106,13 +102,13 @@ def test_a_machine_that_loses_unsynced_blocks_loses_no_fact(
     """The tail says of facts where they were to stand: behind what is lost."""
     life.tick(1)
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     path = segment_path(life.directory, 1)
     synced = path.stat().st_size
     life.tick()  # what is synced goes from the tail
     life.told(taken(5), handed(4))
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     assert path.stat().st_size > synced
     if with_tail:
         life.tick(2)
@@ -125,7 +121,7 @@ def test_a_machine_that_loses_unsynced_blocks_loses_no_fact(
         life.start()
         life.tick()
         life.time += SECOND
-        life.log.look()
+        life.log.maintain()
     life.log.close()
     assert life.logged() == [1, *([2, 3] if with_tail else []), 4]
 
@@ -133,16 +129,16 @@ def test_a_machine_that_loses_unsynced_blocks_loses_no_fact(
 def test_a_log_that_was_cut_below_what_is_synced_is_told(life: LiveLife, caplog: pytest.LogCaptureFixture) -> None:
     life.tick(1)
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     life.told(handed(4))
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     life.tick(2)
     path = segment_path(life.directory, 1)
     ends = [end for _, end, _ in scanned(path)]
     os.truncate(path, ends[0])
     life.start()
-    assert "events 0 to 1 are not here any more" in caplog.text
+    assert "events 0 to 1 are missing" in caplog.text
     life.tick(3)
     life.log.close()
 
@@ -155,7 +151,7 @@ def test_a_flood_is_counted(life: LiveLife) -> None:
     for stamp in range(3 * PER_SECOND):
         life.told(handed(stamp), Logged(MISSED, (6, 2, 1)), Logged(MISSED, (11, 0, 2)))
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     assert life.columns(HANDED)["stamp"] == list(range(PER_SECOND))
     assert life.columns(UNTOLD)["handed"] == [2 * PER_SECOND]
     assert life.columns(MISSED)["cause"] == [6, 11]
@@ -185,11 +181,11 @@ def test_a_disk_that_takes_no_block_stops_nothing(life: LiveLife, monkeypatch: p
         for stamp in range(PER_SECOND + 100):
             life.told(handed(second * 10_000 + stamp))
         life.time += SECOND
-        life.log.look()
-    assert life.log.problem and life.log.shut is None
+        life.log.maintain()
+    assert life.log.problem and life.log.stall_reason is None
     monkeypatch.setattr(os, "write", real)
     life.time += 10 * SECOND
-    life.log.look()
+    life.log.maintain()
     there, lacking = life.columns(HANDED)["stamp"], life.columns(UNTOLD)["handed"]
     assert len(there) + lacking[0] == 10 * (PER_SECOND + 100)
     assert len(there) <= 4 * PER_SECOND

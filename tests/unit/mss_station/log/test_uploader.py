@@ -31,7 +31,7 @@ class Watched:
         self.newest: int | None = None
         self.metrics = Metrics()
         clock: Any = self
-        self.uploader = Uploader(home, LogUpload(destination, 3_600 * SECOND), lambda: self.newest, clock, self.metrics)
+        self.uploader = Uploader(home, LogUpload(destination, 3_600 * SECOND), clock, self.metrics)
         self.done = threading.Semaphore(0)
         upload = self.uploader._upload
         monkeypatch.setattr(running, "FIRST_S", 0)
@@ -55,14 +55,14 @@ class Watched:
     def ran(self) -> None:
         """One upload is over, and what it has found is told."""
         assert self.done.acquire(timeout=WAIT_S)
-        while self.uploader._heard is not None:
+        while self.uploader._progress_at is not None:
             self.done.acquire(timeout=0.001)
-        self.uploader.look()
+        self.uploader.poll(self.newest)
 
     def again(self) -> None:
         """A segment was closed."""
         self.newest = (self.newest or 0) + 1
-        self.uploader.look()
+        self.uploader.poll(self.newest)
         self.ran()
 
 
@@ -126,10 +126,10 @@ def test_a_destination_that_does_not_answer_holds_nobody(home: Path, to: Path, m
     monkeypatch.setattr(running, "STOP_S", 0.01)
     watched.uploader.start()
     assert asked.wait(WAIT_S) and watched.uploader._thread.daemon
-    watched.uploader.look()
+    watched.uploader.poll(watched.newest)
     assert watched.uploader.status()["problem"] is None
     watched.time = SILENT + SECOND
-    watched.uploader.look()
+    watched.uploader.poll(watched.newest)
     assert watched.uploader.status()["problem"] == f"{to}: no answer for 901 s"
     assert watched.metrics.counters["notice.upload_failed"] == 1
     watched.uploader.stop()

@@ -30,10 +30,10 @@ def life(tmp_path: Path) -> Life:
 
 def test_a_block_is_written_after_a_second_and_the_tail_goes_with_the_next_commit(life: Life) -> None:
     life.tick(1, 2)
-    life.log.look()
+    life.log.maintain()
     assert not segments(life.directory) and len(life.tail) == 1
     life.time = SECOND
-    life.log.look()
+    life.log.maintain()
     assert life.logged() == [1, 2] and len(life.tail) == 1
     life.tick(3)
     assert len(life.tail) == 1
@@ -51,7 +51,7 @@ def test_a_log_is_new_until_something_was_logged(life: Life) -> None:
 
 def test_many_events_do_not_wait(life: Life) -> None:
     life.tick(*range(BLOCK_EVENTS))
-    life.log.look()
+    life.log.maintain()
     assert life.logged() == list(range(BLOCK_EVENTS))
 
 
@@ -59,10 +59,10 @@ def test_an_end_within_a_tick_logs_nothing_of_it(life: Life) -> None:
     """The store has failed for good: whether the tick was committed is for its tail to say."""
     life.tick(1)
     life.time = SECOND
-    life.log.look()
+    life.log.maintain()
     for committed in (False, True):
         number = life.logged()[-1] + 1
-        writes = life.log.take([Logged(CLOSED, (number, 0, 0))], True)
+        writes = life.log.stage([Logged(CLOSED, (number, 0, 0))], True)
         assert life.log.close() == []
         if committed:
             life._commit(writes)
@@ -96,7 +96,7 @@ def test_segments_end_with_their_time_and_with_the_day(life: Life) -> None:
         if time != MIDNIGHT:
             life.tick(time)
             life.time += SECOND
-        life.log.look()
+        life.log.maintain()
         closed.append(life.log.head and life.log.head[0])
     assert closed == [None, None, 1, 1, 2]
     assert len(life.logged()) == 4
@@ -104,23 +104,23 @@ def test_segments_end_with_their_time_and_with_the_day(life: Life) -> None:
 
 def test_a_day_without_events_leaves_a_segment(life: Life) -> None:
     """Also the day of a start, if the last life ended before it; a log that never held anything proves nothing."""
-    life.log.look()
+    life.log.maintain()
     life.time = MIDNIGHT
-    life.log.look()
+    life.log.maintain()
     assert not segments(life.directory)
     life.tick(1)
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     for day in (1, 2, 3):
         for after in (0, 1, DAY // 2):
             life.time = MIDNIGHT + day * DAY + after
-            life.log.look()
+            life.log.maintain()
         assert life.log.head is not None and life.log.head[0] == day
     life.log.close()
     life.time += DAY
     life.start()
-    life.log.look()
-    life.log.look()
+    life.log.maintain()
+    life.log.maintain()
     found = [read_segment(segment_path(life.directory, seq).read_bytes(), verify) for seq in segments(life.directory)]
     assert [(one.events, one.trailer and (one.trailer.closed - WALL - MIDNIGHT) // DAY) for one in found] == [
         (1, 1), (0, 2), (0, 3), (0, 4),
@@ -131,14 +131,14 @@ def test_a_day_without_events_leaves_a_segment(life: Life) -> None:
 def test_a_full_disk_at_midnight_delays_the_segment(life: Life, monkeypatch: pytest.MonkeyPatch) -> None:
     life.tick(1)
     life.time = SECOND
-    life.log.look()
+    life.log.maintain()
     life.time = MIDNIGHT
     with monkeypatch.context() as patch:
         patch.setattr(os, "fsync", lambda _: (_ for _ in ()).throw(OSError(28, "No space left on device")))
-        life.log.look()
+        life.log.maintain()
         assert life.log.problem and life.log.head is None
     life.time += writing.RETRY
-    life.log.look()
+    life.log.maintain()
     assert life.log.problem is None and life.log.head is not None and life.logged() == [1]
 
 
@@ -150,7 +150,7 @@ def test_old_segments_go_and_the_newest_stays(life: Life) -> None:
     for seq in segments(life.directory):
         os.utime(segment_path(life.directory, seq), (1, 1))
     life.time = writing.PRUNE_INTERVAL
-    life.log.look()
+    life.log.maintain()
     assert segments(life.directory) == [3]
 
 
@@ -163,15 +163,15 @@ def test_a_full_disk_keeps_all_and_is_told_once(life: Life, monkeypatch: pytest.
         for number in range(3):
             life.tick(number)
             life.time += 10 * SECOND
-            life.log.look()
+            life.log.maintain()
         assert life.log.status()["problem"] == "No space left on device"
         assert life.metrics.counters["notice.log_failed"] == 1
         patch.setattr(writing, "WAITING_MAX", 3)
-        assert life.log.shut == "the delivery log cannot be written: No space left on device"
+        assert life.log.stall_reason == "the delivery log cannot be written: No space left on device"
     assert len(life.tail) == 3
     life.time += 10 * SECOND
-    life.log.look()
-    assert life.logged() == [0, 1, 2] and life.log.shut is None
+    life.log.maintain()
+    assert life.logged() == [0, 1, 2] and life.log.stall_reason is None
 
 
 @pytest.mark.parametrize("count", [0, 10, 150])
@@ -223,7 +223,7 @@ def test_any_deaths_and_rollbacks(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
                 committed = list(told)
             doomed[:] = [rng] if rng.random() < 0.1 else []
             try:
-                life.log.look()
+                life.log.maintain()
                 if rng.random() < 0.05:
                     life.log.close()
                     raise Died
@@ -242,10 +242,10 @@ def test_any_deaths_and_rollbacks(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 def test_a_segment_is_signed_by_the_key_that_it_names(life: Life) -> None:
     """One that another key would have to close stays open."""
     life.tick(1)
-    life.log.cut()
+    life.log.close_segment()
     life.tick(2)
     life.time += SECOND
-    life.log.look()
+    life.log.maintain()
     life.log._signer.renew(Ed25519PrivateKey.from_private_bytes(bytes(32)))
     life.log.close()
     found = [read_segment(segment_path(life.directory, seq).read_bytes(), verify).status for seq in (1, 2)]
@@ -257,11 +257,10 @@ def test_a_segment_is_signed_by_the_key_that_it_names(life: Life) -> None:
 
 
 def test_hosts_are_named_before_they_are_mentioned(life: Life) -> None:
-    life.log.name_of = {7: "ann"}.get
     for c in (1, 2):
-        writes = life.log.take([Logged(ACK, (7, 1, 1, c))], True)
+        writes = life.log.stage([Logged(ACK, (7, 1, 1, c))], True, {7: "ann"}.get)
         life._commit(writes)
-        life.log.closed(True, True)
+        life.log.end_tick(True, True)
     life.log.close()
     segment = read_segment(segment_path(life.directory, 1).read_bytes())
     assert segment.columns("host")["name"] == ["ann"]

@@ -1,4 +1,4 @@
-"""A station's mail without a station: a real store, service, desk and door; the loop and the sockets are fakes."""
+"""Station mail without a station: a real store, service, request handler and mailbox; a fake engine and sockets."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.station_frames import StationFrame
 from roamcast.middleware.model.view import Ending, View
+from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.mail.api import Mailbox, Offer
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.mail.service import MailService
@@ -64,54 +66,57 @@ class Peers:
 
 
 class Loop:
-    """The station's loop as station mail sees it, in the test's hands: `tick` closes a tick."""
+    """A fake of the engine, its event loop and its current core. `tick` closes a tick."""
 
     def __init__(self, own: int, slots: int, store: Store) -> None:
         self.now = 0
         self.store = store
         self.clock = SimpleNamespace(now=lambda: self.now, wall=lambda: 1_000_000 + self.now)
-        self.guard = SimpleNamespace(state="open", reason=None)
+        self.committer = SimpleNamespace(state="open", reason=None)
         self.is_linked = True
         self.peers = Peers()
-        fifo = SimpleNamespace(peers=[slot for slot in range(1, slots + 1) if slot != own])
-        ledger = SimpleNamespace(view=View(tuple(range(1, slots + 1))), fifo=fifo)
         self.obstacles: tuple[str, ...] = ()
-        heir = SimpleNamespace(set_elsewhere=lambda obstacles: setattr(self, "obstacles", obstacles))
-        self.core = SimpleNamespace(ledger=ledger, newcomer=None, heir=heir)
+        self.core = SimpleNamespace(
+            view=View(tuple(range(1, slots + 1))),
+            peer_slots=[slot for slot in range(1, slots + 1) if slot != own],
+            is_joining=False,
+            set_external_obstacles=lambda obstacles: setattr(self, "obstacles", obstacles),
+        )
+        self.loop = Mock()
         self.ended: list[Exception] = []
         self.logged: list[Logged] = []
         self.is_open = False
         self._then: list[Callable[[bool], None]] = []
         self.mail: MailService
-        self.desk: MailRequestHandler
+        self.handler: MailRequestHandler
 
     def open_tick(self) -> None:
         if not self.is_open:
             self.is_open = True
-            self.mail.begin(self.now)
+            self.mail.begin(self.now, self.clock.wall())
 
-    def then(self, action: Callable[[bool], None]) -> None:
+    def after_commit(self, action: Callable[[bool], None]) -> None:
         self._then.append(action)
 
-    def end(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> None:
         self.ended.append(error)
 
     def tick(self, fails: bool = False) -> None:
-        """As Server does: serve, close the tick in one transaction, then what stands behind it."""
-        self.desk.serve(self.now)
+        """Serve requests and close a tick in the engine's order, with a commit or a rollback."""
+        self.handler.serve()
         self.open_tick()
-        self.mail.tell_obstacles()
+        self.mail.before_timers()
         writes, logged = self.mail.flush()
         self.is_open = False
         then, self._then = self._then, []
         if not fails:
             self.store.commit(writes)
             self.logged += logged
-            self.mail.committed()
+            self.mail.committed(self.peers)
         for action in then:
             action(not fails)
         if fails:
-            self.mail.start_again()
+            self.mail.reload(DurableState(), rolled_back=True)
 
 
 class Station:
@@ -134,15 +139,21 @@ class Station:
         if self.store is not None:
             self.store.close()
         self.store = Store.open(self.home, self.identity, durability="process")
-        self.loop, self.door, self.metrics = Loop(self.own, self.slots, self.store), Mailbox(), Metrics()
-        self.loop.core.ledger.view = self.view
-        directory: Any = self.directory
-        server: Any = self.loop
-        self.mail = MailService(self.info, directory, server, self.store, self.door, self.metrics)
-        self.desk = MailRequestHandler(self.mail, server, self.door)
-        self.loop.mail, self.loop.desk = self.mail, self.desk
-        self.door.open(lambda: None)
-        self.door._thread = None  # the test is the program's thread and the station's
+        self.loop, self.mailbox, self.metrics = Loop(self.own, self.slots, self.store), Mailbox(), Metrics()
+        self.loop.core.view = self.view
+        self.mail = MailService(
+            own=self.info,
+            registry=self.directory,
+            store=self.store,
+            current=self.loop,
+            loop=self.loop,
+            mailbox=self.mailbox,
+            metrics=self.metrics,
+        )
+        self.handler = MailRequestHandler(mail=self.mail, engine=self.loop, mailbox=self.mailbox)
+        self.loop.mail, self.loop.handler = self.mail, self.handler
+        self.mailbox.open(lambda: None)
+        self.mailbox._thread = None  # the test is the program's thread and the station's
         self.loop.tick()
 
     def send(self, to: str, body: bytes) -> None:
@@ -159,15 +170,15 @@ class Station:
         return [(slot, frame) for slot, frame in self.loop.peers.take() if isinstance(frame, kind)]
 
     def offered(self) -> list[Offer]:
-        return list(self.door._offers)
+        return list(self.mailbox._offers)
 
     def close_station(self, slot: int, final: bool = False) -> None:
         """The group's view: the station has ended."""
-        view = self.loop.core.ledger.view
+        view = self.loop.core.view
         view = replace(view, closed={**view.closed, slot: (0, ())})
         if final:
             view = replace(view, final={**view.final, slot: Ending(0, 0, ())})
-        self.view = self.loop.core.ledger.view = view
+        self.view = self.loop.core.view = view
 
     def logged(self, event: str) -> list[tuple[Any, ...]]:
         return [tuple(each.values) for each in self.loop.logged if each.event == event]

@@ -14,7 +14,7 @@ from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.mail_records import Mail
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.errors import MailReaderBusy
-from roamcast.mss_station.mail.api import PROGRAM, Sending, Taking
+from roamcast.mss_station.mail.api import PROGRAM, AckRequest, SendRequest
 
 
 class Client:
@@ -24,10 +24,14 @@ class Client:
         self.answers: list[dict[str, Any]] = []
         self.on_end = lambda: None
         self.stays = False
-        self._commands = station.desk.commands
+        self._commands = station.handler.commands
 
     def answer(self, answer: dict[str, Any]) -> None:
         self.answers.append(answer)
+
+    def begin_session(self, on_close: Any) -> None:
+        self.stays = True
+        self.on_end = on_close
 
     def say(self, command: str, **fields: Any) -> None:
         self._commands[command](self, fields)
@@ -47,8 +51,8 @@ def client(station: Any) -> Client:
 
 
 def ask(station: Any, to: str = "s2", body: bytes = b"x") -> Future[int]:
-    sending = Sending(to, body, Future())
-    station.door.requests.append(sending)
+    sending = SendRequest(to, body, Future())
+    station.mailbox.requests.append(sending)
     return sending.result
 
 
@@ -67,7 +71,7 @@ def bodies(answer: dict[str, Any]) -> list[bytes]:
 
 def test_a_mail_is_answered_for_when_it_is_durable(station: Any) -> None:
     first, second = ask(station), ask(station, "s3")
-    station.desk.serve(0)
+    station.handler.serve()
     assert not first.done() and station.loop.is_open
     station.loop.tick()
     assert (first.result(0), second.result(0)) == (1, 2)
@@ -75,7 +79,7 @@ def test_a_mail_is_answered_for_when_it_is_durable(station: Any) -> None:
 
 def test_a_mail_of_a_tick_that_failed_is_refused_and_its_number_is_given_again(station: Any) -> None:
     first = ask(station)
-    station.loop.guard.reason = "no room"
+    station.loop.committer.reason = "no room"
     station.loop.tick(fails=True)
     with pytest.raises(MailRefused, match="no room") as caught:
         first.result(0)
@@ -91,19 +95,23 @@ def test_no_mail_is_numbered_before_a_peer_has_answered_and_one_may_be_given_up_
     first, given_up = ask(station), ask(station)
     for _ in range(2):
         station.loop.tick()
-    assert not first.done() and station.door.hindrance is not None and "no peer has answered" in station.door.hindrance
+    assert (
+        not first.done()
+        and station.mailbox.delay_reason is not None
+        and "no peer has answered" in station.mailbox.delay_reason
+    )
     assert given_up.cancel()
     station.loop.is_linked = True
     last = ask(station)
     station.loop.tick()
-    assert (first.result(0), last.result(0)) == (1, 2) and station.door.hindrance is None
+    assert (first.result(0), last.result(0)) == (1, 2) and station.mailbox.delay_reason is None
 
 
 @pytest.mark.parametrize("state", ["reserve", "closed"])
 def test_while_the_store_takes_nothing_mail_is_refused_at_once(station: Any, state: str) -> None:
-    station.loop.guard.state, station.loop.guard.reason = state, "the disk is full"
+    station.loop.committer.state, station.loop.committer.reason = state, "the disk is full"
     result = ask(station)
-    station.desk.serve(0)
+    station.handler.serve()
     with pytest.raises(MailRefused, match="the disk is full"):
         result.result(0)
 
@@ -121,8 +129,8 @@ def test_what_is_refused_takes_no_number(station: Any) -> None:
 
 def test_what_a_program_has_taken_does_not_come_again_although_the_tick_failed(station: Any) -> None:
     arrive(station, 1, 2)
-    taking = Taking(1, 0, Future())
-    station.door.requests.append(taking)
+    taking = AckRequest(1, 0, Future())
+    station.mailbox.requests.append(taking)
     station.loop.tick(fails=True)
     assert not taking.result.done() and [one.position for one in station.offered()] == [2]
     station.loop.tick()
@@ -133,12 +141,12 @@ def test_what_a_program_has_taken_does_not_come_again_although_the_tick_failed(s
 
 def test_while_the_store_is_closed_nothing_is_taken_and_then_it_is(station: Any) -> None:
     arrive(station, 1)
-    taking = Taking(1, 0, Future())
-    station.door.requests.append(taking)
-    station.loop.guard.state = "closed"
-    station.desk.serve(0)
+    taking = AckRequest(1, 0, Future())
+    station.mailbox.requests.append(taking)
+    station.loop.committer.state = "closed"
+    station.handler.serve()
     assert not station.loop.is_open and not taking.result.done()
-    station.loop.guard.state = "open"
+    station.loop.committer.state = "open"
     station.loop.tick()
     assert taking.result.done()
 
@@ -159,12 +167,12 @@ def test_message_is_answered_when_it_is_durable(station: Any, client: Client) ->
 def test_message_is_given_up_after_its_time(station: Any, client: Client) -> None:
     station.loop.is_linked = False
     client.say("message", to="s2", body="", wait=2.5)
-    assert station.desk.waits_until() == round(2.5 * SECOND)
+    assert station.handler.next_deadline() == round(2.5 * SECOND)
     station.loop.now = round(2.5 * SECOND)
-    station.desk.serve(station.loop.now)
+    station.handler.serve()
     answer = client.take()
     assert answer["code"] == "not-now" and "no peer has answered" in answer["error"] and not answer["wrong_use"]
-    assert station.desk.waits_until() is None
+    assert station.handler.next_deadline() is None
 
 
 @pytest.mark.parametrize("body", ["x", "=", "\u00e9"])
@@ -224,7 +232,7 @@ def test_one_reads_at_a_time_and_a_second_one_is_told_who(station: Any, client: 
     other.read(process=78)
     assert bodies(other.take()) == [b"m1"]
     other.on_end()
-    station.door.become_reader(station.door, PROGRAM)
+    station.mailbox.become_reader(station.mailbox, PROGRAM)
     with pytest.raises(MailReaderBusy, match="the program in which this station runs"):
         client.read()
 
@@ -272,6 +280,6 @@ def test_what_was_not_given_cannot_be_taken(station: Any, client: Client) -> Non
     client.take()
     with pytest.raises(Error, match="was not given"):
         client.say("messages taken", upto=7, lost=[])
-    station.loop.guard.state = "closed"
+    station.loop.committer.state = "closed"
     with pytest.raises(Error, match="nothing can be changed"):
         client.say("messages taken", upto=0, lost=[])

@@ -12,8 +12,8 @@ from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
 from roamcast.middleware.model.mail_records import Mail, MailAcks, PutCount
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.mss_station.errors import StoreWentBack
-from roamcast.mss_station.mail.api import Taking
-from roamcast.mss_station.mail.service import _frames
+from roamcast.mss_station.mail.api import AckRequest
+from roamcast.mss_station.mail.service import _batches
 
 
 def mail(src: int, number: int, body: bytes = b"x", records: Any = (), **counts: int) -> Mail:
@@ -56,11 +56,11 @@ def test_what_is_under_way_goes_in_one_frame_and_the_rest_when_that_is_acknowled
 
 def test_acknowledgements_are_cut_and_frames_stay_below_a_mebibyte() -> None:
     said = [MailAcks(tuple(range(1, 5_001))), *(Mail(1, 2, ((1, n),), (), bytes(262_144)) for n in range(1, 6))]
-    frames = list(_frames(1, 2, said))
+    frames = list(_batches(1, 2, said))
     assert [len(frame.numbers) for frame in frames if isinstance(frame, MailAcks)] == [4_096, 904]
     assert [len(frame.mails) for frame in frames if isinstance(frame, MailBatch)] == [3, 2]
     many = [Mail(1, 2, ((1, n),), (), b"") for n in range(1, 2_000)]
-    assert [len(frame.mails) for frame in _frames(1, 2, many) if isinstance(frame, MailBatch)] == [1_024, 975]
+    assert [len(frame.mails) for frame in _batches(1, 2, many) if isinstance(frame, MailBatch)] == [1_024, 975]
 
 
 def test_nothing_is_sent_to_a_station_that_is_not_linked_and_all_of_it_when_it_is(station: Any) -> None:
@@ -69,7 +69,7 @@ def test_nothing_is_sent_to_a_station_that_is_not_linked_and_all_of_it_when_it_i
     assert station.loop.peers.sent == []
     station.loop.peers.unlinked.clear()
     station.loop.open_tick()
-    station.mail.link_up(2)
+    station.mail.peer_linked(2, 0)
     station.loop.tick()
     assert [frame.mails[0].body for _, frame in station.sent(MailBatch)] == [b"x"]
     assert station.mail.next_deadline() is not None
@@ -109,7 +109,7 @@ def test_what_was_offered_is_not_offered_again_after_a_roll_back_but_after_a_sta
     station.loop.tick()
     assert [one.position for one in station.offered()] == [1, 2]
     station.loop.open_tick()
-    station.mail.take(Taking(1, 0, None))  # type: ignore[arg-type]
+    station.mail.acknowledge(AckRequest(1, 0, None))  # type: ignore[arg-type]
     station.loop.tick()
     assert [one.position for one in station.offered()] == [2]
     station.start()
@@ -175,7 +175,7 @@ def test_mail_to_a_lost_station_is_given_up_when_its_end_is_final_and_that_is_to
     assert [one.numbers for one in station.offered()] == [(1, 2)], "it was not acknowledged"
     assert station.mail.status()["lost"] == {"s2": 2} and station.metrics.counters == {}
     station.loop.open_tick()
-    station.mail.take(Taking(0, 2, None))  # type: ignore[arg-type]
+    station.mail.acknowledge(AckRequest(0, 2, None))  # type: ignore[arg-type]
     station.loop.tick()
     assert station.offered() == []
     station.start()
@@ -186,11 +186,13 @@ def test_a_newcomer_that_has_not_joined_completely_takes_nothing_and_then_counts
     make_station: Any,
 ) -> None:
     newcomer = make_station(1, 3)
-    newcomer.loop.core.newcomer = object()
+    newcomer.loop.core.is_joining = True
     newcomer.hear(2, batch(2, mail(2, 1)))
     newcomer.loop.tick()
-    assert newcomer.loop.peers.sent == [] and newcomer.mail.hindrance() == "this station has not joined completely"
-    newcomer.loop.core.newcomer = None
+    assert (
+        newcomer.loop.peers.sent == [] and newcomer.handler._delay_reason() == "this station is still joining the group"
+    )
+    newcomer.loop.core.is_joining = False
     newcomer.close_station(3, final=True)
     newcomer.hear(2, batch(2, mail(2, 1, s3=7)))
     newcomer.loop.tick()
@@ -216,14 +218,14 @@ def test_why_a_mail_is_refused_is_said_with_names(station: Any) -> None:
         return caught.value.code, str(caught.value)
 
     assert refused("s9")[0] == "unknown-station"
-    assert refused("s5") == ("retired", "station s5 is no member any more: it is lost")
-    assert refused("s3") == ("retired", "station s3 is being retired: no mail is taken for it any more")
+    assert refused("s5") == ("retired", "station s5 is no longer a member: it is lost")
+    assert refused("s3") == ("retired", "station s3 is being retired and accepts no more mail")
     assert refused("s4")[0] == "not-now"
     assert refused("s2", bytes(262_145))[0] == "too-large"
     for _ in range(3):
         station.mail.send("s2", bytes(262_144))
     code, text = refused("s2", bytes(262_144))
-    assert code == "mailbox-full" and "the mailbox of s2 here is full" in text and "mail-bytes" in text
+    assert code == "mailbox-full" and "the mailbox for s2 is full" in text and "mail-bytes" in text
     station.directory.values["mail-bytes"] = 2 * MIB
     station.mail.configure()
     assert station.mail.send("s2", bytes(262_144)) == 4
@@ -241,7 +243,7 @@ def test_a_full_inbox_is_told_to_its_own_program_and_leaves_others_mail_with_the
     station.loop.tick()
     assert station.loop.peers.sent == [] and station.mail.status()["postponed"] == 1
     station.loop.open_tick()
-    station.mail.take(Taking(1, 0, None))  # type: ignore[arg-type]
+    station.mail.acknowledge(AckRequest(1, 0, None))  # type: ignore[arg-type]
     station.hear(2, batch(2, mail(2, 1)))
     station.loop.tick()
     assert station.sent(MailAcks) == [(2, MailAcks((1,)))]
@@ -251,8 +253,8 @@ def test_a_full_inbox_is_told_to_its_own_program_and_leaves_others_mail_with_the
 
 
 def retire(station: Any) -> None:
-    view = station.loop.core.ledger.view
-    station.loop.core.ledger.view = type(view)(view.members, retiring=2)
+    view = station.loop.core.view
+    station.loop.core.view = type(view)(view.members, retiring=2)
 
 
 def test_a_station_that_is_retired_waits_for_all_its_mail_and_says_for_what(station: Any) -> None:
@@ -262,25 +264,27 @@ def test_a_station_that_is_retired_waits_for_all_its_mail_and_says_for_what(stat
     retire(station)
     station.loop.tick()
     assert station.loop.obstacles == (
-        "1 station mails to s2 are not acknowledged by it",
-        "1 station mails wait here for others that come before them",
-        "1 station mails were not taken yet; mss-station messages DIR prints and takes it",
-        "s2 has not said yet that it has no station mail for this one",
-        "s3 has not said yet that it has no station mail for this one",
+        "1 station mails to s2 are not acknowledged",
+        "1 station mails are waiting for their causal predecessors",
+        "1 station mails are unread; read them with `mss-station messages DIR`",
+        "s2 has not confirmed that it holds no station mail for this station",
+        "s3 has not confirmed that it holds no station mail for this station",
     )
     with pytest.raises(MailRefused, match="is being retired"):
-        station.mail.hindrance()
+        station.handler._delay_reason()
+    assert station.sent(MailQuery) == [(2, MailQuery()), (3, MailQuery())]
+    assert station.mail.next_deadline() <= SECOND
     station.loop.open_tick()
-    station.mail.link_up(3)
+    station.mail.peer_linked(3, 0)
     station.loop.tick()
     assert station.sent(MailQuery) == [(3, MailQuery())], "at once"
-    station.mail.look()
+    station.loop.now += SECOND
     station.hear(2, MailAcks((1,)))
     station.hear(3, batch(3, mail(3, 1)))
     station.loop.tick()
     assert station.sent(MailQuery) == [(2, MailQuery()), (3, MailQuery())]
     station.loop.open_tick()
-    station.mail.take(Taking(3, 0, None))  # type: ignore[arg-type]
+    station.mail.acknowledge(AckRequest(3, 0, None))  # type: ignore[arg-type]
     for slot in (2, 3):
         station.hear(slot, MailNone())
     station.loop.tick()
@@ -304,7 +308,7 @@ def test_a_station_says_that_it_has_no_mail_only_when_it_takes_none_any_more_and
     station.directory.states["s2"] = "retiring"
     assert asked() == [(2, MailNone())]
     station.loop.open_tick()
-    station.mail.link_up(2)
+    station.mail.peer_linked(2, 0)
     station.loop.tick()
     assert station.sent(MailNone) == [(2, MailNone())], "it may have asked before it could be answered"
 
@@ -364,7 +368,7 @@ def test_what_was_acknowledged_is_not_given_again_after_a_crash_right_behind_it(
     station.hear(2, batch(2, *(mail(2, n) for n in range(1, 51))))
     station.loop.tick()
     station.loop.open_tick()
-    station.mail.take(Taking(50, 0, None))  # type: ignore[arg-type]
+    station.mail.acknowledge(AckRequest(50, 0, None))  # type: ignore[arg-type]
     station.loop.tick()
     station.start()
     assert station.offered() == []

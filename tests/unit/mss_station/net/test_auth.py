@@ -68,15 +68,15 @@ def test_what_is_published_is_for_active_peers_alone(door: Door) -> None:
 
 def test_a_station_comes_in_with_its_next_key_and_the_one_before(door: Door) -> None:
     assert [door.ask(STATIONS, key) for key in (DALES_NEXT, DALE)] == ["station:dale"] * 2
-    assert door.access.slot_of("dale") == 4 and door.access.retired("dale") is None
+    assert door.access.slot_of("dale") == 4 and door.access.dismissal_of("dale") is None
 
 
 def test_a_retired_station_comes_in_to_be_told(door: Door) -> None:
     assert door.ask(STATIONS, CREEK) == "station:creek"
     assert door.access.slot_of("creek") is None
-    told = door.access.retired("creek")
+    told = door.access.dismissal_of("creek")
     assert told is not None and "creek: it is retired" in told
-    assert door.access.retired("nobody") is None
+    assert door.access.dismissal_of("nobody") is None
 
 
 def test_an_invitation_opens_the_door_of_stations_for_a_join_until_it_is_over(door: Door) -> None:

@@ -13,20 +13,17 @@ import pytest
 from roamcast.middleware.peer_link.core import PROBE, PROBES_MAX, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, SayLink
 from roamcast.mss_station.net.dialer import PAUSE, Dialer
-from roamcast.mss_station.net.live import LivePort
-from roamcast.mss_station.net.peers import PeerPort
-from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
-from tests.unit.mss_station.peer_rig import unpublished
+from tests.unit.mss_station.peer_rig import make_peer_port
 
 DALE = StationInfo("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")
 CREEK = StationInfo("creek", 5, "g", 105, "tcp://127.0.0.5:1", "tcp://127.0.0.5:2", "key-c", "")
 
 
 class Loop:
-    """What the server is to the connections: a clock, and sockets that are polled."""
+    """A fake event loop: a manual clock, and the list of polled sockets."""
 
     def __init__(self) -> None:
         self.time = 0
@@ -34,13 +31,16 @@ class Loop:
         self.watched: list[Any] = []
         self.clock = SimpleNamespace(now=lambda: self.time)
 
-    def watch(self, polled: Any, read: Callable[[], object]) -> None:
+    def add_reader(self, polled: Any, read: Callable[[], object]) -> None:
         self.watched.append(polled)
 
-    def maintain_soon(self) -> None:
+    def every_second(self, callback: Callable[[], object]) -> None:
+        pass
+
+    def run_timers_soon(self) -> None:
         self.woken.set()
 
-    def unwatch(self, polled: Any) -> None:
+    def remove(self, polled: Any) -> None:
         self.watched.remove(polled)
 
 
@@ -52,23 +52,19 @@ class Wires:
         self.loop = Loop()
         links = Links(Identity("g", "hill", 3, 1, 1, 1), [], {}, lambda slot: 0, False)
         metrics = Metrics()
-        live = LivePort(links, metrics, Clock())
-        published = unpublished(links, metrics)
-        self.peers = PeerPort(
-            router, links, metrics, {}.get, {}.get, lambda slot, seen: None, lambda *_: None, live, published
-        )
+        self.peers = make_peer_port(router, links, metrics)
         self.keys = {"dale": ("key-1",), "creek": ("key-c",)}
         self.made: list[tuple[str, str, Any, Any]] = []
         self.live: list[tuple[str, str, Any]] = []
-        self.connections = Dialer(
-            self.loop,  # type: ignore[arg-type]
-            self.peers,
-            self.connect,
-            self.connect_live,
-            routes,
-            {},
-            lambda id: self.keys[id],
-            metrics,
+        self.dialer = Dialer(
+            loop=self.loop,
+            peers=self.peers,
+            feed=lambda slot, frame: None,
+            sockets=self,
+            routes=routes,
+            seen={},
+            keys_of=lambda id: self.keys[id],
+            metrics=metrics,
         )
 
     def connect(self, endpoint: str, key: str) -> tuple[Any, Any]:
@@ -101,74 +97,74 @@ def make_wires(router: Any, make_connection: Callable[[], tuple[Any, Any]]) -> C
 
 def test_peers_come_and_go(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
-    wires.connections.follow([DALE])
-    wires.connections.follow([DALE, CREEK])
+    wires.dialer.set_peers([DALE])
+    wires.dialer.set_peers([DALE, CREEK])
     assert (
         wires.where() == [("tcp://127.0.0.4:2", "key-1"), ("tcp://127.0.0.5:2", "key-c")]
         and len(wires.loop.watched) == 4
     )
     assert [link["id"] for link in wires.peers.links.status(0)] == ["dale", "creek"]
-    wires.connections.follow([CREEK])
+    wires.dialer.set_peers([CREEK])
     assert wires.closed() == [True, False] and len(wires.loop.watched) == 2
     assert [link["id"] for link in wires.peers.links.status(0)] == ["creek"]
-    wires.connections.close()
+    wires.dialer.close()
     assert wires.closed() == [True, True] and wires.loop.watched == []
 
 
 def test_a_peer_that_has_moved_is_connected_anew(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
-    wires.connections.follow([DALE, CREEK])
-    wires.connections.follow([replace(DALE, stations="tcp://127.0.0.6:2"), CREEK])
+    wires.dialer.set_peers([DALE, CREEK])
+    wires.dialer.set_peers([replace(DALE, stations="tcp://127.0.0.6:2"), CREEK])
     assert wires.where()[2:] == [("tcp://127.0.0.6:2", "key-1")] and wires.closed() == [True, False, False]
 
 
 def test_another_station_in_its_slot_is_connected_anew(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
-    wires.connections.follow([DALE])
+    wires.dialer.set_peers([DALE])
     wires.keys["glen"] = ("key-1",)
-    wires.connections.follow([replace(DALE, id="glen")])
+    wires.dialer.set_peers([replace(DALE, id="glen")])
     assert len(wires.made) == 2 and wires.closed() == [True, False]
 
 
 def test_an_announced_key_breaks_no_link(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
-    wires.connections.follow([DALE])
+    wires.dialer.set_peers([DALE])
     wires.keys["dale"] = ("key-2", "key-1")
-    wires.connections.follow([replace(DALE, key="key-2")])
+    wires.dialer.set_peers([replace(DALE, key="key-2")])
     wires.hear(4, UP)
     wires.loop.time = 10 * PAUSE
-    wires.connections.look()
+    wires.dialer.retry()
     assert len(wires.made) == 1
     wires.keys["dale"] = ("key-2",)
-    wires.connections.follow([replace(DALE, key="key-2")])
+    wires.dialer.set_peers([replace(DALE, key="key-2")])
     assert wires.where()[1:] == [("tcp://127.0.0.4:2", "key-2")]
 
 
 def test_a_peer_under_another_key_is_tried_with_its_other_keys(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.keys["dale"] = ("key-2", "key-1")
-    wires.connections.follow([replace(DALE, key="key-2")])
+    wires.dialer.set_peers([replace(DALE, key="key-2")])
     for _ in range(2):
         wires.hear(4, WRONG_KEY)
         wires.loop.time += PAUSE
-        wires.connections.look()
+        wires.dialer.retry()
     assert [key for _, key in wires.where()] == ["key-2", "key-1", "key-2"]
 
 
 def test_a_linked_peer_that_answers_no_more_is_called_anew(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
-    wires.connections.follow([DALE])
+    wires.dialer.set_peers([DALE])
     wires.hear(4, UP)
     (said,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).expire(0, 0)
     assert isinstance(said, SayLink)
     wires.peers.links.answered(4, said.frame, 0, 0)
     for i in range(1, PROBES_MAX + 2):
-        wires.connections.look()
+        wires.dialer.retry()
         assert len(wires.made) == 1 and wires.peers.links.is_linked(4)
         wires.peers.expire(i * PROBE, 0)
-    wires.connections.look()
+    wires.dialer.retry()
     assert wires.where() == [("tcp://127.0.0.4:2", "key-1")] * 2 and wires.closed() == [True, False]
-    wires.connections.look()
+    wires.dialer.retry()
     assert len(wires.made) == 2
 
 
@@ -177,16 +173,16 @@ def test_a_peer_that_refuses_is_called_again_and_one_that_is_away_calls_itself(
 ) -> None:
     """libzmq connects again by itself, but never after its key was refused."""
     wires = make_wires()
-    wires.connections.follow([DALE])
+    wires.dialer.set_peers([DALE])
     wires.hear(4, UNREACHABLE)
     wires.loop.time = PAUSE
-    wires.connections.look()
+    wires.dialer.retry()
     assert len(wires.made) == 1
     wires.hear(4, UNKNOWN_KEY)
-    wires.connections.look()
+    wires.dialer.retry()
     assert len(wires.made) == 2 and wires.closed() == [True, False]
     wires.hear(4, UNKNOWN_KEY)
-    wires.connections.look()
+    wires.dialer.retry()
     assert len(wires.made) == 2, "not at once"
 
 
@@ -194,18 +190,18 @@ def test_every_key_is_tried_at_every_address(make_wires: Callable[..., Wires], d
     dns.records["dale.test"] = ["::1", "127.0.0.1"]
     wires = make_wires(dale="tcp://dale.test:2")
     wires.keys["dale"] = ("key-2", "key-1")
-    wires.connections.follow([DALE])
+    wires.dialer.set_peers([DALE])
     assert wires.loop.woken.wait(20)
-    wires.connections.look()
+    wires.dialer.retry()
     for _ in range(3):
         wires.hear(4, WRONG_KEY)
         wires.loop.time += PAUSE
-        wires.connections.look()
+        wires.dialer.retry()
     assert len(set(wires.where())) == 4
 
 
 def test_a_route_of_this_station_goes_before_the_record(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires(dale="tcp://127.0.0.1:7999")
-    wires.connections.follow([DALE])
-    wires.connections.follow([replace(DALE, stations="tcp://127.0.0.6:2")])
+    wires.dialer.set_peers([DALE])
+    wires.dialer.set_peers([replace(DALE, stations="tcp://127.0.0.6:2")])
     assert wires.where() == [("tcp://127.0.0.1:7999", "key-1")]

@@ -9,8 +9,8 @@ import pytest
 
 from roamcast.middleware.model.host_frames import Ack, Data, LiveData, LiveRefused, UpFrame
 from roamcast.middleware.model.settings import SECOND, Settings
-from roamcast.mss_station.net.hosts import SHED_MAX, TAKEN_BEFORE_MAX
-from roamcast.mss_station.net.live_admission import HOST_FRAMES_MAX, TAKEN_MAX
+from roamcast.mss_station.net.hosts import LIVE_BEFORE_DURABLE_MAX, SHED_MAX
+from roamcast.mss_station.net.live_admission import HOST_FRAMES_MAX, PER_TICK_MAX
 from roamcast.transport.wire.host import encode_up
 from tests.unit.mss_station.host_rig import A, B, Port, hello
 
@@ -25,7 +25,7 @@ LIVE = encode_up(LiveData(1, 0, None, False, 500_000, b"here"))
 
 def use_up(port: Port) -> None:
     """All the time there is for live messages, and more."""
-    with port.port._share.used():
+    with port.port._share.timed():
         port.time += SECOND
 
 
@@ -62,7 +62,7 @@ def test_a_burst_is_taken_in_the_next_ticks_by_turns(make_port: Callable[..., Po
     while told := bodies(port.live()):
         ticks.append(told)
         port.port._share.next_tick()
-    assert max(map(len, ticks)) <= TAKEN_MAX and b"bob" in ticks[0]
+    assert max(map(len, ticks)) <= PER_TICK_MAX and b"bob" in ticks[0]
     assert [body for tick in ticks for body in tick if body != b"bob"] == [b"%d" % i for i in range(20)]
 
 
@@ -93,11 +93,11 @@ def test_a_drain_ends_where_much_was_dropped_in_it(make_port: Callable[..., Port
 
 def test_what_a_host_sent_before_something_durable_goes_first_or_never(make_port: Callable[..., Port]) -> None:
     port = make_port()
-    for i in range(TAKEN_BEFORE_MAX + 2):
+    for i in range(LIVE_BEFORE_DURABLE_MAX + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
     port.router.arrive(B, "host:bob", live(b"bob"))
     port.router.arrive(A, "host:ann", encode_up(Data(1, 1, 0, None, b"durable")))
-    first = [b"%d" % i for i in range(TAKEN_BEFORE_MAX)]
+    first = [b"%d" % i for i in range(LIVE_BEFORE_DURABLE_MAX)]
     assert bodies(port.drain()) == [*first, "Data"]
     assert port.metrics.counters["live_shed"] == 2
     assert bodies(port.live()) == [b"bob"]
@@ -105,11 +105,11 @@ def test_what_a_host_sent_before_something_durable_goes_first_or_never(make_port
 
 def test_what_says_only_what_a_host_has_received_drops_nothing(make_port: Callable[..., Port]) -> None:
     port = make_port()
-    for i in range(TAKEN_BEFORE_MAX + 2):
+    for i in range(LIVE_BEFORE_DURABLE_MAX + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
     port.router.arrive(A, "host:ann", encode_up(Ack(1, 7)))
     assert bodies(port.drain()) == ["Ack"]
-    assert len(port.live()) == TAKEN_BEFORE_MAX + 2
+    assert len(port.live()) == LIVE_BEFORE_DURABLE_MAX + 2
 
 
 def test_the_wait_counts(make_port: Callable[..., Port]) -> None:

@@ -36,7 +36,7 @@ def test_another_hosts_name_is_refused_and_counted(make_port: Callable[..., Port
     port = make_port()
     port.router.arrive(A, "host:ann", hello("bob"))
     assert port.drain() == []
-    assert port.told() == [(A, Refused("name", "the name of HELLO is not that of the key"))]
+    assert port.told() == [(A, Refused("name", "the name in HELLO does not belong to this key"))]
     assert port.metrics.counters["reject.name"] == 1
 
 
@@ -100,7 +100,7 @@ def test_another_major_version_is_told_both_versions(make_port: Callable[..., Po
     port.router.arrive(B, "host:bob", b"\x83\x01\x82\x09\x00\x61x")
     assert port.drain() == []
     for _, frame in port.told():
-        assert isinstance(frame, Refused) and frame.code == "version" and "1.1 here" in frame.text
+        assert isinstance(frame, Refused) and frame.code == "version" and "this station uses 1.1" in frame.text
     assert "2.0" in port.told()[0][1].text and "9.0" in port.told()[1][1].text  # type: ignore[union-attr]
 
 
@@ -184,7 +184,7 @@ def test_a_host_that_is_shut_out_is_hung_up_and_the_core_is_told(make_port: Call
     port.router.arrive(A, "host:ann", hello("ann"))
     port.router.arrive(B, "host:bob", hello("bob"))
     port.drain()
-    port.port.hang_up(11)
+    port.port.disconnect(11)
     assert port.port.failed == {A: Failure(True, None)}
     port.router.arrive(A, "host:ann", encode_up(Ack(1, 1)))
     port.router.arrive(B, "host:bob", encode_up(Ack(1, 2)))
@@ -196,8 +196,6 @@ class Core:
 
     def __init__(self) -> None:
         self.heard: list[tuple[Any, ...]] = []
-        self.ledger = self.downlink = self
-        self.channels = {A: "ann's", B: "bob's"}
 
     def channel_full(self, channel: bytes, prev: int | None) -> None:
         self.heard.append(("full", channel, prev))
@@ -205,8 +203,8 @@ class Core:
     def channel_lost(self, channel: bytes) -> None:
         self.heard.append(("lost", channel))
 
-    def window_opened(self, record: str) -> None:
-        self.heard.append(("again", record))
+    def channel_writable(self, channel: bytes) -> None:
+        self.heard.append(("again", channel))
 
 
 def test_who_does_not_take_a_live_message_is_not_given_it_and_all_else_goes_on(make_port: Callable[..., Port]) -> None:
@@ -247,10 +245,10 @@ def test_a_full_queue_is_tried_again_soon_and_then_ever_less_often(make_port: Ca
             break
         times.append(due - now)
         port.port.report(core, due - 1)  # type: ignore[arg-type]
-        assert core.heard.count(("again", "ann's")) == tries
+        assert core.heard.count(("again", A)) == tries
         now, tries = due, tries + 1
         port.port.report(core, now)  # type: ignore[arg-type]
-        assert core.heard.count(("again", "ann's")) == tries
+        assert core.heard.count(("again", A)) == tries
     assert times[0] == 2_000 and all(later == 2 * one for one, later in pairwise(times)) and times[-1] < SECOND
     port.port.deliver([A], b"row", prev=7)
     port.port.report(core, now)  # type: ignore[arg-type]

@@ -9,7 +9,7 @@ from roamcast.mss_station.net.live_admission import (
     BYTES_MAX,
     FRAME_BYTES,
     HOST_FRAMES_MAX,
-    PART,
+    SHARE_DIVISOR,
     LiveQueue,
     LiveShare,
     Waiting,
@@ -25,9 +25,9 @@ def message(host: int, data: bytes = b"", channel: bytes = b"", since: int = 0) 
 def taken(queue: LiveQueue) -> list[tuple[int, bytes]]:
     """All, in the order in which they are taken."""
     found = []
-    while (waiting := queue.take()) is not None:
+    while (waiting := queue.pop()) is not None:
         found.append((waiting.owner.number, waiting.data))
-    assert queue.size == 0 and not queue._lines and not queue._new and not queue._old, "nothing is left of them"
+    assert queue.size == 0 and not queue._queues and not queue._new and not queue._old, "nothing is left of them"
     return found
 
 
@@ -42,7 +42,7 @@ def test_who_has_had_no_turn_goes_first() -> None:
     queue = LiveQueue()
     for host in (1, 1, 2, 2):
         queue.put(message(host))
-    assert [queue.take().owner.number for _ in range(2)] == [1, 2]  # type: ignore[union-attr]
+    assert [queue.pop().owner.number for _ in range(2)] == [1, 2]  # type: ignore[union-attr]
     queue.put(message(3))
     assert [host for host, _ in taken(queue)] == [3, 1, 2]
 
@@ -52,7 +52,7 @@ def test_of_a_full_queue_the_oldest_goes() -> None:
     dropped = [queue.put(message(1, bytes([i]))) for i in range(HOST_FRAMES_MAX + 3)]
     assert sum(dropped) == 3
     assert queue.put(message(2)) == 0, "another host has a queue of its own"
-    assert queue.take_of(1) == message(1, bytes([3]))
+    assert queue.pop_of(1) == message(1, bytes([3]))
 
 
 def test_bytes_are_bounded_and_no_host_has_them_all() -> None:
@@ -79,7 +79,7 @@ def test_a_host_goes_with_its_messages_or_those_of_one_channel() -> None:
         queue.put(message(1, channel, channel))
     queue.put(message(2, b"two"))
     assert (queue.drop(1, b"old"), queue.drop(3)) == (2, 0)
-    assert (queue.take_of(1), queue.take_of(1)) == (message(1, b"new", b"new"), None)
+    assert (queue.pop_of(1), queue.pop_of(1)) == (message(1, b"new", b"new"), None)
     assert queue.drop(2) == 1
     assert taken(queue) == []
 
@@ -90,7 +90,7 @@ def test_who_asks_for_less_than_a_fair_share_is_given_all(flooding: int, cost: i
     """`flooding` hosts whose messages never end, beside one that sends some; a message takes `cost` microseconds."""
     now, sent, given, end = 0, 0, 0, 5_000_000
     share, queue = LiveShare(lambda: now, Metrics()), LiveQueue()
-    fair = end // PART // cost // (flooding + 1)
+    fair = end // SHARE_DIVISOR // cost // (flooding + 1)
     period = max(113_331, end // max(1, fair // 2))
     while now < end:
         if sent * period <= now:
@@ -98,10 +98,10 @@ def test_who_asks_for_less_than_a_fair_share_is_given_all(flooding: int, cost: i
             queue.put(message(0, since=now))
         for host in range(1, flooding + 1):
             queue.put(message(host))
-        while share.admits() and (waiting := queue.take()) is not None:
-            with share.used():
+        while share.admits() and (waiting := queue.pop()) is not None:
+            with share.timed():
                 now += cost
-            share.took()
+            share.count_accepted()
             given += waiting.owner.number == 0
         share.next_tick()
         now += 1_000

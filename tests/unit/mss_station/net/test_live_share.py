@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from roamcast.mss_station.net.live_admission import KEPT_US_MAX, PART, PEERS_US, REST_US, TAKEN_MAX, LiveShare
+from roamcast.mss_station.net.live_admission import (
+    BURST_US,
+    OVERDRAFT_US,
+    PER_TICK_MAX,
+    REST_US,
+    SHARE_DIVISOR,
+    LiveShare,
+)
 from roamcast.mss_station.system.metrics import Metrics
 
 
@@ -16,7 +23,7 @@ class Thread:
 
     def work(self, us: int) -> None:
         """A live message that takes so long."""
-        with self.share.used():
+        with self.share.timed():
             self.time += us
 
     def flood(self, us: int, until: int, *, of_peer: bool = False) -> int:
@@ -26,7 +33,7 @@ class Thread:
             self.share.next_tick()
             if self.share.admits_peer() if of_peer else self.share.admits():
                 self.work(us)
-                self.share.took()
+                self.share.count_accepted()
                 taken += 1
             else:
                 self.time += 1
@@ -36,24 +43,24 @@ class Thread:
 def test_a_flood_has_its_part_of_the_time() -> None:
     thread = Thread()
     taken = thread.flood(100, 1_000_000)
-    fair = 1_000_000 // PART // 100
-    assert fair <= taken <= fair + KEPT_US_MAX // 50
+    fair = 1_000_000 // SHARE_DIVISOR // 100
+    assert fair <= taken <= fair + BURST_US // 50
     assert not thread.metrics.counters, "what is not taken waits"
 
 
 def test_what_was_not_used_is_kept_for_a_burst_and_no_more() -> None:
     thread = Thread()
     thread.time = 3_600_000_000
-    taken = thread.flood(100, thread.time + KEPT_US_MAX)
-    assert KEPT_US_MAX // 100 - 1 <= taken <= KEPT_US_MAX // 100 + 1, "the burst fills all of its time"
+    taken = thread.flood(100, thread.time + BURST_US)
+    assert BURST_US // 100 - 1 <= taken <= BURST_US // 100 + 1, "the burst fills all of its time"
 
 
 def test_what_stations_have_taken_already_comes_first() -> None:
     thread = Thread()
-    thread.work(KEPT_US_MAX + PEERS_US)
+    thread.work(BURST_US + OVERDRAFT_US)
     thread.share.next_tick()
     assert (thread.share.admits(), thread.share.admits_peer()) == (False, True)
-    thread.work(2 * PEERS_US)
+    thread.work(2 * OVERDRAFT_US)
     assert not thread.share.admits_peer()
     assert thread.metrics.counters == {"live_shed_of_peers": 1}
 
@@ -61,16 +68,16 @@ def test_what_stations_have_taken_already_comes_first() -> None:
 def test_hosts_and_stations_together_have_one_part() -> None:
     thread = Thread()
     stations, hosts = (thread.flood(100, 1_000_000 * i, of_peer=i == 1) for i in (1, 2))
-    assert 100 * (stations + hosts) <= 2_000_000 // PART + KEPT_US_MAX * 2 + PEERS_US
+    assert 100 * (stations + hosts) <= 2_000_000 // SHARE_DIVISOR + BURST_US * 2 + OVERDRAFT_US
 
 
 def test_of_hosts_no_more_is_taken_in_a_tick_than_their_queues_take() -> None:
     thread = Thread()
     taken = 0
     while thread.share.admits():
-        thread.share.took()
+        thread.share.count_accepted()
         taken += 1
-    assert taken == TAKEN_MAX and thread.share.admits(TAKEN_MAX + 1)
+    assert taken == PER_TICK_MAX and thread.share.admits(PER_TICK_MAX + 1)
     assert thread.share.admits_peer()
     thread.share.next_tick()
     assert thread.share.admits()
@@ -98,7 +105,7 @@ def test_one_that_takes_long_is_paid_back() -> None:
 def test_it_counts_if_the_work_fails_too() -> None:
     thread = Thread()
     try:
-        with thread.share.used():
+        with thread.share.timed():
             thread.time += 50_000
             raise ValueError
     except ValueError:

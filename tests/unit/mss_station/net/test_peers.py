@@ -27,14 +27,12 @@ from roamcast.middleware.model.station_frames import (
 from roamcast.middleware.peer_link.core import RETRY_MIN, UNSENT_RETRY, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, Seen
 from roamcast.mss_station.net.join import BAD_FRAMES_MAX, JOINS_BURST
-from roamcast.mss_station.net.live import LivePort
-from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP
 from roamcast.transport.wire.join import decode_join_answer, encode_join
 from roamcast.transport.wire.peer import decode_peer, encode_peer
-from tests.unit.mss_station.peer_rig import unpublished
+from tests.unit.mss_station.peer_rig import make_peer_port
 
 CHANNEL = b"\0peer"
 FRAME = Nack(1, 1, 2)
@@ -53,18 +51,10 @@ class Port:
         links = Links(me, [Member(2, "s2", 102)], {}, lambda slot: 0, False)
         slots = {"s2": 2}
         over = self.over = {"s9": "the group has retired s9"}
-        self.joins: list[tuple[bytes, str, Join]] = []
-        self.port = PeerPort(
-            router,
-            links,
-            self.metrics,
-            slots.get,
-            over.get,
-            lambda slot, seen: self.kept.update({slot: seen}),
-            lambda *join: self.joins.append(join),
-            LivePort(links, self.metrics, Clock()),
-            unpublished(links, self.metrics),
+        self.port = make_peer_port(
+            router, links, self.metrics, slot_of=slots.get, dismissal_of=over.get, remember=self.kept.__setitem__
         )
+        self.joins = self.port.joins.requests
         self.port.add(2, *connection)
 
     def drain(self, now: int = 0) -> list[tuple[int, PeerFrame]]:
@@ -149,7 +139,7 @@ def test_what_is_no_frame_is_counted_and_the_next_one_counts(port: Port, data: b
 def test_link_frames_do_not_belong_on_a_linked_channel(port: Port) -> None:
     port.arrive(their_link())
     port.arrive(WentBack(9, 9))
-    assert port.drain() == [] and port.port.stop_text is None
+    assert port.drain() == [] and port.port.rollback_reason is None
     assert port.metrics.counters["reject.unexpected"] == 1
 
 
@@ -157,7 +147,7 @@ def test_nothing_is_sent_to_a_peer_that_is_not_linked(port: Port) -> None:
     port.port.broadcast(b"data")
     assert port.dealer.sent == [] and port.metrics.counters == {"unsent.unlinked": 1}
     port.link()
-    assert port.port.newly_linked == [2]
+    assert port.port.pop_newly_linked() == [2] and port.port.pop_newly_linked() == []
     port.port.broadcast(b"data")
     assert port.dealer.sent[1:] == [b"data"]
     port.dealer.full = True
@@ -185,7 +175,7 @@ def test_connections_are_watched_and_a_new_reason_is_told_once(port: Port) -> No
 def test_being_told_that_the_store_went_back_is_the_end(port: Port) -> None:
     port.port.expire(0, 0)
     assert port.answered(WentBack(8, 0)) == []
-    assert port.port.stop_text is not None and "newer directory" in port.port.stop_text
+    assert port.port.rollback_reason is not None and "newer directory" in port.port.rollback_reason
 
 
 def test_a_retired_station_is_told_so_and_counts_no_more(port: Port) -> None:
@@ -208,7 +198,7 @@ def test_a_linked_station_that_is_retired_is_told_at_once_and_once(port: Port) -
 
 def test_being_told_that_the_group_has_retired_this_station_is_the_end(port: Port) -> None:
     assert port.answered(Refusal("retired", "the group has retired s1")) == []
-    assert port.port.retired_text == "the group has retired s1"
+    assert port.port.dismissal == "the group has retired s1"
 
 
 def test_the_configuration_reaches_a_peer_that_cannot_be_reached(port: Port) -> None:
@@ -258,7 +248,7 @@ def newcomer_says(port: Port, *parts: bytes, channel: bytes = NEW, key: str = KE
 
 def test_a_newcomer_says_join_and_is_answered_where_it_asked(port: Port) -> None:
     assert newcomer_says(port, encode_join(JOIN)) == 1
-    assert port.joins == [(NEW, KEY, JOIN)] and port.router.sent == []
+    assert list(port.joins) == [(NEW, KEY, JOIN)] and port.router.sent == []
     refused = JoinRefused("confirming", "waiting for s3", True)
     port.port.joins.answer(NEW, refused)
     ((channel, data),) = port.router.sent
@@ -363,19 +353,16 @@ def test_when_the_share_is_used_up_they_are_dropped_unread(port: Port) -> None:
 
 
 def test_clocks_are_told_and_compared(port: Port, live: Any) -> None:
-    found: list[tuple[int, int]] = []
-    port.port.live.compared = lambda slot, ahead: found.append((slot, ahead))
     port.link()
-    port.port.live.look()
-    port.port.live.look()
+    port.port.live.send_clocks()
+    port.port.live.send_clocks()
     told = [decode_peer(data) for data in live.sent]
     assert [type(frame) for frame in told] == [LiveClock], "not twice within a moment"
     clock, hour = Clock(), 3_600 * SECOND
     for yours in (None, 0):
         port.arrive(LiveClock(clock.wall() + hour, clock.now(), yours, clock.now()), channel=LIVE_CHANNEL)
-        port.drain()
-    (((slot, ahead)),) = found
-    assert slot == 2 and hour - SECOND < ahead < hour + SECOND
+    ((slot, offset),) = port.drain()
+    assert slot == 2 and hour - SECOND < offset.ahead < hour + SECOND
 
 
 def test_a_fragment_from_another_connection_does_not_continue_a_frame(port):

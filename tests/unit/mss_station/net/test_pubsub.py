@@ -48,7 +48,7 @@ class World:
         self.until(lambda: all(link["linked"] for rig in rigs for link in rig.links.status(0)))
 
     def heard(self, *rigs: Rig) -> None:
-        self.until(lambda: all(len(set(rig.published.status()[1])) == len(rigs) - 1 for rig in rigs))
+        self.until(lambda: all(len(set(rig.pubsub.status()[1])) == len(rigs) - 1 for rig in rigs))
 
     def end(self, rig: Rig) -> None:
         self.rigs.remove(rig)
@@ -64,7 +64,7 @@ def world() -> Iterator[World]:
 
 
 def publication(rig: Rig) -> Publication:
-    found = rig.published._publication
+    found = rig.pubsub._publication
     assert found is not None
     return found
 
@@ -84,7 +84,7 @@ def test_a_frame_is_published_once_for_all_who_hear_it(world: World) -> None:
     world.until(lambda: two.fed and three.fed)
     assert counted(one, "published") == 0, "nobody has said yet that it hears"
     world.heard(one, two, three)
-    assert one.published.status()[1:] == ({2, 3}, {2, 3})
+    assert one.pubsub.status()[1:] == ({2, 3}, {2, 3})
     one.port.broadcast(rows(2))
     world.until(lambda: numbers(two) == numbers(three) == [1, 2])
     assert counted(one, "published") == 1 and counted(two, "heard_published") == counted(three, "heard_published") == 1
@@ -95,7 +95,7 @@ def test_a_beat_goes_out_where_no_frame_has(world: World) -> None:
     world.linked(one, two)
     world.heard(one, two)
     world.rigs.remove(two)  # it reads no more
-    subscription = two.published._peers[1].open
+    subscription = two.pubsub._peers[1].subscription
     assert subscription is not None
     while subscription.socket.poll(50):
         subscription.socket.recv()
@@ -103,7 +103,7 @@ def test_a_beat_goes_out_where_no_frame_has(world: World) -> None:
     for frames in (0, 2, 0):
         for n in range(frames):
             one.port.broadcast(rows(n + 1))
-        one.published.look()
+        one.maintain()
         while subscription.socket.poll(200):
             lengths.append(len(subscription.socket.recv()))
     beat, frame = len(prefix(0, 0)), len(prefix(0, 0)) + len(rows(1))
@@ -112,7 +112,7 @@ def test_a_beat_goes_out_where_no_frame_has(world: World) -> None:
 
 
 def test_a_small_audience_is_sent_to_one_by_one_and_a_larger_one_has_its_own_subscription(world: World) -> None:
-    one, two, three, four = everybody = [world.make(slot, above=1) for slot in (1, 2, 3, 4)]
+    one, two, three, four = everybody = [world.make(slot, threshold=1) for slot in (1, 2, 3, 4)]
     world.linked(*everybody)
     world.heard(*everybody)
     one.port.broadcast(rows(1), (2,))
@@ -130,14 +130,14 @@ def test_a_small_audience_is_sent_to_one_by_one_and_a_larger_one_has_its_own_sub
 
 
 def test_few_peers_are_published_to_by_nobody_and_the_setting_counts_at_once(world: World) -> None:
-    one, two = (world.make(slot, above=1) for slot in (1, 2))
+    one, two = (world.make(slot, threshold=1) for slot in (1, 2))
     world.linked(one, two)
-    assert one.published.status()[0] is None
+    assert one.pubsub.status()[0] is None
     for rig in (one, two):
-        rig.above = 0
+        rig.threshold = 0
     world.heard(one, two)
-    one.above = 1
-    one.published.check()
+    one.threshold = 1
+    one.pubsub.update_publisher()
     one.port.broadcast(rows(1))
     world.until(lambda: numbers(two) == [1])
     assert counted(two, "heard_published") == 0
@@ -147,8 +147,8 @@ def test_who_falls_silent_is_not_heard_and_gets_all_otherwise(world: World) -> N
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
     world.heard(one, two)
-    one.published.look = lambda: None  # type: ignore[method-assign]  # no beat any more
-    world.until(lambda: not one.published.status()[1])
+    one.maintain = lambda: None  # type: ignore[method-assign]  # no beat any more
+    world.until(lambda: not one.pubsub.status()[1])
     asked = [frame.want for slot, frame in one.fed if slot == 2]
     assert asked == [(1,)], "the core is asked for all claims: some may have been missed"
     one.port.broadcast(rows(1))
@@ -158,14 +158,14 @@ def test_who_falls_silent_is_not_heard_and_gets_all_otherwise(world: World) -> N
 
 def test_a_blocked_port_leaves_all_as_it_was(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
-    publish = one.published._sockets.subscribe
-    one.published._sockets.subscribe = lambda endpoint, key, offer: publish("tcp://127.0.0.1:1", key, offer)  # type: ignore[method-assign]
-    two.published._sockets.bind = lambda: (two.context.socket(zmq.PUB), 1)  # type: ignore[method-assign]
+    publish = one.pubsub._sockets.subscribe
+    one.pubsub._sockets.subscribe = lambda endpoint, key, offer: publish("tcp://127.0.0.1:1", key, offer)  # type: ignore[method-assign]
+    two.pubsub._sockets.bind = lambda: (two.context.socket(zmq.PUB), 1)  # type: ignore[method-assign]
     world.linked(one, two)
-    world.until(lambda: two.published.status()[2] == {1})
+    world.until(lambda: two.pubsub.status()[2] == {1})
     two.port.broadcast(rows(1))
     world.until(lambda: one.fed)
-    assert two.published.status() == (1, frozenset(), {1}) and counted(two, "published") == 0
+    assert two.pubsub.status() == (1, frozenset(), {1}) and counted(two, "published") == 0
 
 
 def test_a_killed_publisher_comes_back_with_another_token(world: World) -> None:
@@ -177,8 +177,8 @@ def test_a_killed_publisher_comes_back_with_another_token(world: World) -> None:
     again = world.make(1, keys=keys, starts=2, endpoint=endpoint)
     again.meet({2: (two.endpoint, two.keys.public)})
     world.until(lambda: two.links.status(0)[0]["starts"] == 2)
-    assert not two.published.status()[2], "what the former life has published counts no more"
-    world.until(lambda: again.published.status()[1] == {2} and two.published.status()[2] == {1})
+    assert not two.pubsub.status()[2], "what the former life has published counts no more"
+    world.until(lambda: again.pubsub.status()[1] == {2} and two.pubsub.status()[2] == {1})
     assert publication(again).token != token
     again.port.broadcast(rows(7))
     world.until(lambda: numbers(two) == [7])
@@ -202,13 +202,13 @@ def test_what_a_former_life_has_published_is_not_taken_in_the_next(world: World)
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
     world.heard(one, two)
-    two.published.lives_anew(1)
+    two.pubsub.peer_restarted(1)
     one.port.broadcast(rows(1))
-    two_sees = two.published._peers[1]
-    world.until(lambda: counted(two, "published_without_link") or two_sees.open is None)
+    two_sees = two.pubsub._peers[1]
+    world.until(lambda: counted(two, "published_without_link") or two_sees.subscription is None)
     assert numbers(two) == []
-    one.published.begins_anew(2)
-    world.until(lambda: two.published.status()[2] == {1})
+    one.pubsub.peer_reconnected(2)
+    world.until(lambda: two.pubsub.status()[2] == {1})
     one.port.broadcast(rows(2))
     world.until(lambda: 2 in numbers(two))
     assert numbers(two) == [2]
@@ -221,7 +221,7 @@ def test_a_link_that_is_asked_after_forgets_nothing(world: World) -> None:
     asked = two.links._peers[1]
     asked.due = 0
     world.until(lambda: asked.due and not asked.unanswered)
-    assert set(one.published.status()[1]) == {2}
+    assert set(one.pubsub.status()[1]) == {2}
 
 
 def test_nothing_counts_without_the_link(world: World) -> None:
@@ -253,7 +253,7 @@ def test_more_frames_than_one_turn_takes_all_come(world: World, monkeypatch: pyt
     monkeypatch.setattr(pubsub, "FRAMES_MAX", 3)
     for n in range(1, many + 1):
         one.port.broadcast(rows(n))
-    two.published.look = lambda: None  # type: ignore[method-assign]
+    two.maintain = lambda: None  # type: ignore[method-assign]
     world.until(lambda: len(two.fed) == many)
     assert numbers(two) == list(range(1, many + 1))
 
@@ -301,8 +301,8 @@ def test_a_withdrawn_key_is_cut_off_and_a_new_one_is_in(world: World) -> None:
     token, new = publication(one).token, generate()
     one.members = {new.public: 2}
     two.rekey(new)
-    one.published.check()
-    assert publication(one).token != token and not one.published.status()[1]
+    one.pubsub.update_publisher()
+    assert publication(one).token != token and not one.pubsub.status()[1]
 
 
 def test_a_port_in_use_is_told_and_all_goes_one_by_one(world: World, caplog: pytest.LogCaptureFixture) -> None:
@@ -314,7 +314,7 @@ def test_a_port_in_use_is_told_and_all_goes_one_by_one(world: World, caplog: pyt
     one.port.broadcast(rows(1))
     world.until(lambda: numbers(two) == [1])
     taken.close(0)
-    world.until(lambda: one.published.status()[:2] == (port, {2}))
+    world.until(lambda: one.pubsub.status()[:2] == (port, {2}))
     context.destroy(0)
 
 
@@ -327,7 +327,7 @@ def test_many_sockets_cost_one(world: World) -> None:
     sub.connect(f"tcp://127.0.0.1:{port}")
     read: list[bytes] = []
 
-    def drain() -> bool:
+    def drain(tag: str) -> bool:
         try:
             read.append(sub.recv(zmq.NOBLOCK))
         except zmq.Again:
@@ -335,23 +335,23 @@ def test_many_sockets_cost_one(world: World) -> None:
         return False
 
     many = ManySockets()
-    many.add(sub, drain)
+    many.add(sub, "sub")
     poller = zmq.Poller()
     poller.register(many.descriptor, zmq.POLLIN)
     end = time.monotonic() + 10
     while not read:
         pub.send(prefix(1, 0))
         if poller.poll(20):
-            many.read()
+            many.read(drain)
         assert time.monotonic() < end
     for _ in range(5):
         pub.send(prefix(1, 0))
     count = len(read) + 5
     while len(read) < count:
         assert poller.poll(5_000)
-        many.read()
+        many.read(drain)
     many.remove(sub)
-    many.read()  # it had been left in the midst
+    many.read(drain)  # it had been left in the midst
     pub.send(prefix(1, 0))
     assert poller.poll(50) == [] and len(read) == count
     many.close()

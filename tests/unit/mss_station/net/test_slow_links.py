@@ -18,14 +18,11 @@ from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity, Member
-from roamcast.mss_station.net.live import LivePort
-from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.runtime.dispatch import Dispatcher
-from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import CLOSED, UP
-from tests.unit.mss_station.peer_rig import unpublished
+from tests.unit.mss_station.peer_rig import make_peer_port
 
 SLOTS = (1, 2, 3)
 BYTES_PER_S = 32_000
@@ -55,7 +52,7 @@ class Line:
 
 
 class Node:
-    """The broadcast of one station, driven in the same order as the server drives it."""
+    """The broadcast of one station, driven in the same order as the engine drives it."""
 
     def __init__(self, slot: int, router: Any, make_connection: Callable[[], Any]) -> None:
         self.router = router
@@ -65,12 +62,11 @@ class Node:
         members = [Member(peer, f"s{peer}", peer) for peer in self.connections]
         links = Links(Identity("g", f"s{slot}", slot, slot, slot, 1), members, {}, lambda _: 0, False)
         metrics = Metrics()
-        live, published = LivePort(links, metrics, Clock()), unpublished(links, metrics)
-        self.port = PeerPort(router, links, metrics, lambda id: int(id[1]), {}.get, ignore, ignore, live, published)
+        self.port = make_peer_port(router, links, metrics, slot_of=lambda id: int(id[1]))
         for peer, connection in self.connections.items():
             self.port.add(peer, *connection)
         self.fifo.timing.round_trips = self.port.round_trips
-        self._outputs = Dispatcher(None, self.port, metrics, KillPoint(), ignore, ignore)
+        self._outputs = Dispatcher(None, self.port, metrics, KillPoint(), ignore)
 
     def tick(self, now: int) -> None:
         fifo, port = self.fifo, self.port
@@ -163,7 +159,7 @@ def network(router: Any, make_connection: Callable[[], Any]) -> Iterator[Network
     made = Network({slot: Node(slot, type(router)(), make_connection) for slot in SLOTS})
     yield made
     for node in made.nodes.values():
-        node.port.published.close()
+        node.port.pubsub.close()
 
 
 @pytest.mark.parametrize(("count", "size"), BACKLOGS)

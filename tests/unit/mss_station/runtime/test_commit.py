@@ -27,7 +27,7 @@ def store(tmp_path: Path) -> Iterator[Store]:
         yield store
 
 
-def guard_of(store: Store) -> Committer:
+def committer_of(store: Store) -> Committer:
     return Committer(store, 3, Metrics(), KillPoint(), lambda: 77)
 
 
@@ -41,52 +41,52 @@ def limit_pages(store: Store, more: int) -> None:
 
 
 def test_a_commit_that_goes_through_is_timed(store: Store) -> None:
-    guard = guard_of(store)
-    assert guard.commit([row(1)], 0)
-    assert (guard.state, guard.reason) == ("open", None)
-    assert not guard.probe(10 * SECOND)
+    committer = committer_of(store)
+    assert committer.commit([row(1)], 0)
+    assert (committer.state, committer.reason) == ("open", None)
+    assert not committer.probe(10 * SECOND)
 
 
 def test_no_room_gives_up_the_reserve_and_comes_back_when_it_can_be_made_again(store: Store) -> None:
-    guard = guard_of(store)
+    committer = committer_of(store)
     limit_pages(store, 2)
-    assert not guard.commit([row(1, 100_000)], 0)
-    assert guard.state == "reserve" and "full" in str(guard.reason) and guard.since == 77
+    assert not committer.commit([row(1, 100_000)], 0)
+    assert committer.state == "reserve" and "full" in str(committer.reason) and committer.since == 77
     assert not store.has_reserve()
-    assert guard.commit([PutStart(3)], 1), "what is small still commits"
-    assert not guard.probe(SECOND - 1)
-    assert guard.probe(SECOND), "the volume has room, so the reserve is made again"
-    assert guard.state == "open" and guard.reason is None and store.has_reserve()
+    assert committer.commit([PutStart(3)], 1), "what is small still commits"
+    assert not committer.probe(SECOND - 1)
+    assert committer.probe(SECOND), "the volume has room, so the reserve is made again"
+    assert committer.state == "open" and committer.reason is None and store.has_reserve()
 
 
 def test_no_room_in_spite_of_the_reserve_closes(store: Store) -> None:
-    guard = guard_of(store)
+    committer = committer_of(store)
     limit_pages(store, 2)
-    assert not guard.commit([row(1, 100_000)], 0)
-    assert not guard.commit([row(1, 100_000)], 1)
-    assert guard.state == "closed"
+    assert not committer.commit([row(1, 100_000)], 0)
+    assert not committer.commit([row(1, 100_000)], 1)
+    assert committer.state == "closed"
     limit_pages(store, 100)
-    assert guard.probe(SECOND + 1) and guard.state == "open"
-    assert guard.commit([row(1, 100_000)], SECOND + 2)
+    assert committer.probe(SECOND + 1) and committer.state == "open"
+    assert committer.commit([row(1, 100_000)], SECOND + 2)
 
 
 def test_another_writer_closes_and_the_operator_is_told_at_once_and_every_ten_seconds(
     store: Store, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    guard = guard_of(store)
+    committer = committer_of(store)
     other = sqlite3.connect(tmp_path / "station.db", isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     with caplog.at_level(logging.WARNING, "roamcast.station"):
-        assert not guard.commit([row(1)], 0)
-        assert guard.state == "closed"
+        assert not committer.commit([row(1)], 0)
+        assert committer.state == "closed"
         assert len(caplog.records) == 1
         for second in range(1, 4):
-            assert not guard.probe(second * SECOND)
+            assert not committer.probe(second * SECOND)
         assert len(caplog.records) == 1
-        assert not guard.probe(10 * SECOND)
+        assert not committer.probe(10 * SECOND)
         assert len(caplog.records) == 2 and "lock" in caplog.text
         other.execute("ROLLBACK")
         other.close()
-        assert guard.probe(11 * SECOND)
+        assert committer.probe(11 * SECOND)
         assert "works_again" in caplog.text
-    assert guard.commit([row(1)], 12 * SECOND)
+    assert committer.commit([row(1)], 12 * SECOND)

@@ -34,16 +34,13 @@ from roamcast.middleware.model.writes import LastValue
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity, Member
 from roamcast.mss_station.net.hosts import HostPort
-from roamcast.mss_station.net.live import LivePort
-from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.runtime.dispatch import LIVE_FRAMES_MAX, Dispatcher
-from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import decode_down
 from roamcast.transport.wire.host_fast import encode_item
 from roamcast.transport.wire.peer import decode_peer, encode_peer
-from tests.unit.mss_station.peer_rig import unpublished
+from tests.unit.mss_station.peer_rig import make_peer_port
 
 A, B = b"\0aaaa", b"\0bbbb"
 
@@ -65,18 +62,16 @@ class Bench:
         self.stored = {(1, n): item(n) for n in range(1, 5)}
         members = [Member(slot, f"s{slot}", slot) for slot in (2, 3, 4)]
         links = Links(Identity("g", "s1", 1, 1, 1, 1), members, {}, lambda slot: 9, False)
-        self.live = live = LivePort(links, self.metrics, Clock())
-        published = unpublished(links, self.metrics)
-        peers = PeerPort(
-            router, links, self.metrics, {}.get, {}.get, lambda slot, seen: None, lambda *_: None, live, published
-        )
-        self.peers = peers
+        self.peers = peers = make_peer_port(router, links, self.metrics)
+        self.live = live = peers.live
         self.link(2, connection)
         hosts = HostPort(router, Settings(), self.metrics, {}.get, lambda name, until: None, live.share)
         self.hosts = hosts
         self.reads: list[int] = []
         self.asked: list[GroupEffect] = []
-        self.outputs = Dispatcher(hosts, peers, self.metrics, KillPoint(), self.load, self.asked.append)
+        self.outputs = Dispatcher(hosts, peers, self.metrics, KillPoint(), self.load)
+        for effect_type in (Renew, SlotGiven, HandedOver, Halt):
+            self.outputs.on(effect_type, self.asked.append)
 
     def link(self, slot: int, connection: tuple[Any, Any]) -> None:
         self.peers.add(slot, *connection)
@@ -219,6 +214,11 @@ def test_what_the_core_asks_for_in_matters_of_the_group_is_passed_on(bench: Benc
     asked = [Renew(), SlotGiven("s3", 77, 3), HandedOver(2), Halt("over")]
     bench.perform(*asked)
     assert bench.asked == asked
+
+
+def test_an_effect_type_has_only_one_handler(bench: Bench) -> None:
+    with pytest.raises(InvariantError, match="Halt"):
+        bench.outputs.on(Halt, print)
 
 
 def test_a_message_that_many_spools_wait_for_is_read_once_in_a_tick(bench: Bench) -> None:

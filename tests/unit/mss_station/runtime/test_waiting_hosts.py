@@ -19,7 +19,7 @@ A, B = b"\0aaaa", b"\0bbbb"
 INTERVAL = 5 * SECOND
 
 
-class Door:
+class Rig:
     """The waiting hosts of slot 3, whose store is closed for want of room."""
 
     def __init__(self, router: Any) -> None:
@@ -28,8 +28,8 @@ class Door:
         self.port = HostPort(
             router, Settings(), metrics, {}.get, lambda name, until: None, LiveShare(lambda: 0, metrics)
         )
-        guard: Any = SimpleNamespace(reason="no room", since=77)
-        self.waiting = WaitingHosts(self.port, guard, 3)
+        committer: Any = SimpleNamespace(reason="no room", since=77)
+        self.waiting = WaitingHosts(self.port, committer, 3)
 
     def told(self) -> list[tuple[bytes, Any]]:
         told = [(channel, decode_down(data)) for channel, data in self.router.sent]
@@ -38,34 +38,34 @@ class Door:
 
 
 @pytest.fixture
-def door(router: Any) -> Door:
-    return Door(router)
+def rig(router: Any) -> Rig:
+    return Rig(router)
 
 
-def test_a_host_is_told_why_and_again_before_its_patience_ends(door: Door) -> None:
+def test_a_host_is_told_why_and_again_before_its_patience_ends(rig: Rig) -> None:
     for now in (0, 1, INTERVAL - 1):
-        door.waiting.spoke(A, now, INTERVAL)
-    assert door.told() == [(A, Wait("no room", 3, 77))]
-    door.waiting.repeat(INTERVAL - 1, INTERVAL)
-    assert door.told() == []
-    door.waiting.repeat(INTERVAL, INTERVAL)
-    assert door.told() == [(A, Wait("no room", 3, 77))]
+        rig.waiting.add(A, now, INTERVAL)
+    assert rig.told() == [(A, Wait("no room", 3, 77))]
+    rig.waiting.repeat(INTERVAL - 1, INTERVAL)
+    assert rig.told() == []
+    rig.waiting.repeat(INTERVAL, INTERVAL)
+    assert rig.told() == [(A, Wait("no room", 3, 77))]
 
 
-def test_all_are_called_once_when_it_works_again(door: Door) -> None:
-    door.waiting.spoke(A, 0, INTERVAL)
-    door.waiting.spoke(B, 0, INTERVAL)
-    door.told()
-    door.waiting.call()
-    assert door.told() == [(A, NoSession()), (B, NoSession())]
-    door.waiting.call()
-    assert door.told() == []
+def test_all_are_called_once_when_it_works_again(rig: Rig) -> None:
+    rig.waiting.add(A, 0, INTERVAL)
+    rig.waiting.add(B, 0, INTERVAL)
+    rig.told()
+    rig.waiting.release()
+    assert rig.told() == [(A, NoSession()), (B, NoSession())]
+    rig.waiting.release()
+    assert rig.told() == []
 
 
-def test_a_host_that_has_gone_is_told_no_more(door: Door) -> None:
-    door.waiting.spoke(A, 0, INTERVAL)
-    door.told()
-    door.port.failed[A] = Failure(True, None)
-    door.waiting.repeat(INTERVAL, INTERVAL)
-    door.waiting.repeat(2 * INTERVAL, INTERVAL)
-    assert door.told() == []
+def test_a_host_that_has_gone_is_told_no_more(rig: Rig) -> None:
+    rig.waiting.add(A, 0, INTERVAL)
+    rig.told()
+    rig.port.failed[A] = Failure(True, None)
+    rig.waiting.repeat(INTERVAL, INTERVAL)
+    rig.waiting.repeat(2 * INTERVAL, INTERVAL)
+    assert rig.told() == []

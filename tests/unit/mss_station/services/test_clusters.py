@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +15,7 @@ from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import Beyond, Claims
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState
+from roamcast.middleware.station.topology import Topology
 from roamcast.mss_station.cli.status import cluster_lines
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -42,11 +43,11 @@ class Bench:
             self.put(schema.station_key(id), schema.station_value(record))
         table = MessageTable(tuple(NAMES), DurableState())
         self.fifo = FifoEntity(own, self.view, Settings(), table)
-        server: Any = SimpleNamespace(
-            core=SimpleNamespace(ledger=SimpleNamespace(fifo=self.fifo)), clock=SimpleNamespace(now=lambda: self.now)
-        )
+        engine = Mock()
+        engine.clock.now = lambda: self.now
+        engine.core.topology = lambda now: Topology(self.fifo, now)
         self.metrics = Metrics()
-        self.port = ClusterMonitor(self.directory, server, self.metrics)
+        self.monitor = ClusterMonitor(registry=self.directory, engine=engine, metrics=self.metrics)
 
     def put(self, key: str, value: bytes) -> None:
         self.directory.apply(Entry(key, Version(1, 0, "ann", 7), value))
@@ -68,18 +69,18 @@ class Bench:
         self.fifo.follow(self.view)
 
     def status(self) -> Any:
-        told = self.port.status()
+        told = self.monitor.status()
         assert told is not None
         return told
 
     def text(self) -> str:
-        return "\n".join(cluster_lines(self.port.status()))
+        return "\n".join(cluster_lines(self.monitor.status()))
 
 
 def test_a_flat_group_has_nothing_to_tell() -> None:
     bench = Bench(1)
-    bench.port.look()
-    assert bench.port.status() is None and bench.text() == ""
+    bench.monitor.poll()
+    assert bench.monitor.status() is None and bench.text() == ""
 
 
 @pytest.mark.parametrize(
@@ -115,20 +116,20 @@ def test_a_standby_that_has_taken_over_is_told_in_status_and_log() -> None:
     bench = Bench(3)
     bench.split()
     bench.hear(1, 2, 4, 5)
-    bench.port.look()
+    bench.monitor.poll()
     bench.now += 14 * SECOND
     bench.hear(1, 4, 5)
-    bench.port.look()
+    bench.monitor.poll()
     assert "notice.gateway_changed" not in bench.metrics.counters
     bench.now += 2 * SECOND
-    bench.port.look()
+    bench.monitor.poll()
     told = bench.status()
     assert (told["role"], told["forwards"], told["joints"][0]["forwards"]) == ("standby", True, "cap")
     assert "this station is a standby in north and south, and has taken over" in bench.text()
     assert "bay, cap (standby); cap forwards" in bench.text() and "bay is silent" in bench.text()
     assert bench.metrics.counters["notice.gateway_changed"] == 1
     bench.hear(2)
-    bench.port.look()
+    bench.monitor.poll()
     assert not bench.status()["forwards"] and bench.metrics.counters["notice.gateway_changed"] == 2
 
 
@@ -144,7 +145,7 @@ def test_who_forwards_between_other_clusters_is_known_from_gateways_that_see_the
         for gateway in (2, 3):
             bench.hear(gateway, beyond=Beyond(bench.fifo.place.mark, (), (), (), down))
         assert forwards() == {"a b": "bay", "a c": "cap", "b c": leader}
-        bench.port.look()
+        bench.monitor.poll()
     assert "notice.gateway_changed" not in bench.metrics.counters, "that is told by those who see it"
 
 

@@ -38,8 +38,8 @@ class Peers:
         self.asked += 1
         return self.door
 
-    def look(self) -> list[str]:
-        return self.probes.look(self.addresses, self.now)
+    def poll(self) -> list[str]:
+        return self.probes.poll(self.addresses, self.now)
 
     def turn(self, done: Callable[[], object], waiting: list[str], passing: int = 0) -> None:
         """Look until `done` and just these are waited for; each time `passing` microseconds later."""
@@ -47,7 +47,7 @@ class Peers:
             self._zap.socket.poll(5)
             self._zap.answer()
             self.now += passing
-            left = self.look()
+            left = self.poll()
             if done() and left == waiting:
                 return
         raise AssertionError(f"asked {self.asked} times, still waiting for {left}")
@@ -68,7 +68,7 @@ def test_all_peers_are_waited_for_until_they_let_the_key_in(peers: Peers) -> Non
     peers.turn(lambda: True, [], PAUSE)
     asked = peers.asked
     peers.now += 10 * PAUSE
-    assert peers.look() == [] and peers.asked == asked, "who has let it in is not asked any more"
+    assert peers.poll() == [] and peers.asked == asked, "who has let it in is not asked any more"
 
 
 @pytest.mark.parametrize("door", [None, TRY_LATER])
@@ -91,14 +91,14 @@ def test_a_peer_that_is_not_there_is_waited_for(peers: Peers) -> None:
 
 def test_members_come_and_go_while_it_waits(peers: Peers) -> None:
     glen = peers.addresses.pop("glen")
-    peers.look()
+    peers.poll()
     peers.addresses = {"glen": glen}
     peers.door = "station:hill"
     peers.turn(lambda: True, [])
     peers.addresses["dale"] = peers.address(0)
-    assert peers.look() == ["dale"]
+    assert peers.poll() == ["dale"]
     peers.turn(lambda: True, [], PAUSE)
 
 
 def test_a_station_without_peers_waits_for_nobody(peers: Peers) -> None:
-    assert peers.probes.look({}, 0) == []
+    assert peers.probes.poll({}, 0) == []

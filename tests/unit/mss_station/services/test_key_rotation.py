@@ -24,11 +24,11 @@ class Probes:
 
     def __init__(self) -> None:
         self.missing = ["dale", "glen"]
-        self.looks = 0
+        self.polls = 0
         self.closed = False
 
-    def look(self, peers: object, now: int) -> list[str]:
-        self.looks += 1
+    def poll(self, peers: object, now: int) -> list[str]:
+        self.polls += 1
         return list(self.missing)
 
     def close(self) -> None:
@@ -45,27 +45,27 @@ class Rotating:
         )
         self.directory = ConfigRegistry(self.config.info, {})
         self.due = False
-        self.taken_over = 0
+        self.installed = 0
         self.metrics = Metrics()
         self.start()
 
     def start(self) -> None:
         self.probes = Probes()
         self.rotation = KeyRotation(
-            self.path,
-            self.directory,
-            lambda keys: self.probes,  # type: ignore[arg-type, return-value]
-            lambda: {"glen": ("tcp://g:2", "k"), "dale": ("tcp://d:2", "k")},
-            self.announce,
-            self.take_over,
-            self.metrics,
+            path=self.path,
+            registry=self.directory,
+            make_probes=lambda keys: self.probes,
+            addresses=lambda: {"glen": ("tcp://g:2", "k"), "dale": ("tcp://d:2", "k")},
+            announce=self.announce,
+            install=self.install,
+            metrics=self.metrics,
         )
 
     def announce(self) -> None:
         self.due = True
 
-    def take_over(self) -> None:
-        self.taken_over += 1
+    def install(self) -> None:
+        self.installed += 1
         self.config = read_station(self.path)
 
     def publish(self) -> None:
@@ -92,22 +92,22 @@ def test_peers_are_asked_once_they_can_know_the_key_and_the_switch_waits_for_all
     assert rotating.rotation.waits_for() is None
     rotating.rotation.begin()
     assert rotating.due and rotating.rotation.waits_for() == ["dale", "glen"]
-    rotating.rotation.look(0)
-    assert rotating.probes.looks == 0, "the record is not durable yet"
+    rotating.rotation.poll(0)
+    assert rotating.probes.polls == 0, "the record is not durable yet"
     rotating.publish()
     assert rotating.known()[1] == old
-    rotating.rotation.look(1)
+    rotating.rotation.poll(1)
     rotating.probes.missing = ["glen"]
-    rotating.rotation.look(2)
-    assert rotating.rotation.waits_for() == ["glen"] and rotating.taken_over == 0
+    rotating.rotation.poll(2)
+    assert rotating.rotation.waits_for() == ["glen"] and rotating.installed == 0
     rotating.probes.missing = []
-    rotating.rotation.look(3)
-    assert rotating.taken_over == 1 and rotating.due and rotating.probes.closed
+    rotating.rotation.poll(3)
+    assert rotating.installed == 1 and rotating.due and rotating.probes.closed
     assert rotating.rotation.waits_for() is None and rotating.config.info.key == rotating.known()[0] != old
     rotating.publish()
     assert rotating.known() == (rotating.config.info.key,)
-    rotating.rotation.look(4)
-    assert rotating.taken_over == 1
+    rotating.rotation.poll(4)
+    assert rotating.installed == 1
 
 
 def test_a_start_goes_on_with_it(rotating: Rotating) -> None:
@@ -117,8 +117,8 @@ def test_a_start_goes_on_with_it(rotating: Rotating) -> None:
     rotating.start()
     assert rotating.rotation.waits_for() == ["dale", "glen"]
     rotating.probes.missing = []
-    rotating.rotation.look(0)
-    assert rotating.taken_over == 1
+    rotating.rotation.poll(0)
+    assert rotating.installed == 1
 
 
 def test_a_switch_that_the_disk_does_not_take_is_tried_again(
@@ -134,11 +134,11 @@ def test_a_switch_that_the_disk_does_not_take_is_tried_again(
 
     with monkeypatch.context() as patch:
         patch.setattr(rotation, "replace_file", full)
-        rotating.rotation.look(0)
-    assert rotating.taken_over == 0 and rotating.metrics.counters["notice.keys_not_switched"] == 1
+        rotating.rotation.poll(0)
+    assert rotating.installed == 0 and rotating.metrics.counters["notice.keys_not_switched"] == 1
     assert rotating.rotation.waits_for() == []
-    rotating.rotation.look(1)
-    assert rotating.taken_over == 1 and rotation.pending(rotating.path) is None
+    rotating.rotation.poll(1)
+    assert rotating.installed == 1 and rotation.pending(rotating.path) is None
 
 
 def test_a_record_that_says_something_else_is_not_taken_for_the_announcement(rotating: Rotating) -> None:
@@ -150,5 +150,5 @@ def test_a_record_that_says_something_else_is_not_taken_for_the_announcement(rot
     back = replace(record, keys=record.keys[1:])
     rotating.directory.apply(Entry("stations/hill", Version(2, 0, "dale", 1), schema.station_value(back)))
     rotating.probes.missing = []
-    rotating.rotation.look(0)
-    assert rotating.taken_over == 0 and rotating.probes.looks == 0
+    rotating.rotation.poll(0)
+    assert rotating.installed == 0 and rotating.probes.polls == 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
-from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -37,21 +37,26 @@ class Bench:
         self.layouts: list[Layout] = []
         self.directory = ConfigRegistry(OWN, {})
         self.metrics = Metrics()
-        nothing: Any = SimpleNamespace(look=lambda: None, publish=lambda: None, tell=lambda: None)
-        server: Any = SimpleNamespace(
-            core=SimpleNamespace(set_topics=self.told.append, set_layout=self.layouts.append),
-            guard=SimpleNamespace(state="open"),
-            lan=SimpleNamespace(lapsed=list),
-            configure=lambda settings: None,
+        engine = Mock()
+        engine.core = SimpleNamespace(set_topics=self.told.append, set_layout=self.layouts.append)
+        self.reconciler = Reconciler(
+            own=OWN,
+            registry=self.directory,
+            engine=engine,
+            dialer=Mock(),
+            membership=Mock(),
+            mail=Mock(),
+            own_record=Mock(),
+            metrics=self.metrics,
+            sets_log_level=False,
         )
-        self.follower = Reconciler(OWN, self.directory, server, nothing, nothing, nothing, self.metrics, False)
 
-    def tick(self, *entries: Entry, tell_core: bool = True) -> None:
+    def tick(self, *entries: Entry, rolled_back: bool = False) -> None:
         """All of them arrive in one tick."""
         changes: list[Change] = []
         for each in entries:
             changes += self.directory.apply(each)
-        self.follower.follow(changes, tell_core)
+        self.reconciler.apply(changes, rolled_back)
 
     def faults(self) -> int:
         return self.metrics.counters.get("notice.configuration_fault", 0)
@@ -82,22 +87,22 @@ def test_the_core_is_told_of_clusters_when_they_become_others(bench: Bench) -> N
     assert bench.layouts == [Layout(((3,), (3,)))]
     bench.tick(clusters(""))
     assert bench.layouts[1:] == [Layout()]
-    bench.tick(clusters("north: hill / south: hill"), tell_core=False)
+    bench.tick(clusters("north: hill / south: hill"), rolled_back=True)
     assert len(bench.layouts) == 2 and bench.directory.layout().clusters
 
 
 def test_clusters_that_came_before_their_stations_are_not_told_at_once(bench: Bench) -> None:
     bench.tick(clusters("north: hill / south: hill mast"))
     assert bench.faults() == 0
-    bench.follower.look()
+    bench.reconciler.report_faults()
     assert bench.faults() == 1
     bench.tick(clusters("flat"))
-    bench.follower.look()
+    bench.reconciler.report_faults()
     assert bench.faults() == 1
 
 
 def test_a_core_that_is_made_anew_is_greeted_instead(bench: Bench) -> None:
-    bench.tick(topic("t", 1), tell_core=False)
+    bench.tick(topic("t", 1), rolled_back=True)
     assert bench.told == [] and len(bench.directory.topics()) == 1
 
 
@@ -107,12 +112,12 @@ def test_a_list_that_came_before_its_hosts_is_not_told_at_once(bench: Bench) -> 
     bench.tick(early)
     bench.tick(topic("t", 1))
     assert bench.faults() == 0
-    bench.follower.look()
+    bench.reconciler.report_faults()
     assert bench.faults() == 1
-    bench.follower.look()
+    bench.reconciler.report_faults()
     bench.tick(topic("u", 2))
-    bench.follower.look()
+    bench.reconciler.report_faults()
     assert bench.faults() == 1
     bench.tick(entry(permission_key("u", "send"), topic_schema.names_value(["bob"])))
-    bench.follower.look()
+    bench.reconciler.report_faults()
     assert bench.faults() == 2

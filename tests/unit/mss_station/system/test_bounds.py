@@ -15,7 +15,7 @@ from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.writes import PutRow, PutStart
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
-from roamcast.mss_station.runtime.engine import ROW_BYTES, ItemBudget
+from roamcast.mss_station.runtime.item_budget import ROW_BYTES, ItemBudget
 from roamcast.mss_station.system.datadir import LOG_BYTES_MIN, log_limit
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import KEYS_MAX, Metrics

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import zmq
 
+from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import (
     CLIENTS_MAX,
     IDLE_S,
@@ -27,34 +27,32 @@ from roamcast.mss_station.system.control import (
     NotRunning,
     ask,
 )
+from roamcast.mss_station.system.loop import EventLoop
 
 
 class Loop:
-    """A thread that polls as the station does and answers with what it was asked."""
+    """A control server in a thread, which answers each request with that request."""
 
     def __init__(self, directory: Path) -> None:
-        self.poller = zmq.Poller()
-        self.server = ControlServer(directory, self.poller)
+        self.loop = EventLoop(Clock())
+        self.server = ControlServer(directory, self.loop, self.handle)
         self.asked = 0
-        self._stop, self._stopped = socket.socketpair()
-        self.poller.register(self._stopped.fileno(), zmq.POLLIN)
         self.thread = threading.Thread(target=self.run)
         self.thread.start()
 
     def run(self) -> None:
-        while self._stopped.fileno() not in (ready := dict(self.poller.poll())):
-            self.server.serve(ready, self.handle)
+        while self.loop.run_once():
+            pass
 
     def handle(self, client: Client, request: dict[str, Any]) -> None:
         self.asked += 1
         client.answer({"ok": True, "asked": request, "large": "x" * request.get("size", 0)})
 
     def close(self) -> None:
-        self._stop.send(b"x")
+        self.loop.stop()
         self.thread.join()
         self.server.close()
-        self._stop.close()
-        self._stopped.close()
+        self.loop.close()
 
 
 @pytest.fixture
@@ -148,13 +146,17 @@ class Bench:
         self.now = 0.0
         self.asked: list[tuple[Client, str]] = []
         self.path = str(directory / "control")
-        self.poller = zmq.Poller()
-        self.server = ControlServer(directory, self.poller, lambda: self.now)
+        self.loop = EventLoop(Clock())
+        self.loop.add_deadline(lambda: 0)
+        self.server = ControlServer(directory, self.loop, self.handle, lambda: self.now)
+
+    def handle(self, client: Client, request: dict[str, Any]) -> None:
+        self.asked.append((client, request["name"]))
 
     def turn(self) -> None:
-        """Serve until there is nothing to do."""
-        while ready := dict(self.poller.poll(0)):
-            self.server.serve(ready, lambda client, request: self.asked.append((client, request["name"])))
+        """Run enough iterations to accept a client, read its requests and answer them."""
+        for _ in range(5):
+            self.loop.run_once()
 
     def client(self, *names: str) -> socket.socket:
         client = socket.socket(socket.AF_UNIX)
@@ -170,13 +172,13 @@ def bench(tmp_path: Path) -> Iterator[Bench]:
     bench = Bench(tmp_path)
     yield bench
     bench.server.close()
+    bench.loop.close()
 
 
 def test_a_request_is_taken_when_the_one_before_is_answered(bench: Bench) -> None:
     with bench.client("one", "two"):
         (first,) = bench.asked
         first[0].answer({"ok": True})
-        bench.server.send()
         bench.turn()
         assert [name for _, name in bench.asked] == ["one", "two"]
 
@@ -184,7 +186,7 @@ def test_a_request_is_taken_when_the_one_before_is_answered(bench: Bench) -> Non
 def test_a_client_that_goes_with_requests_left_is_noticed(bench: Bench) -> None:
     gone: list[bool] = []
     client = bench.client("one", "two")
-    bench.asked[0][0].on_end = lambda: gone.append(True)
+    bench.asked[0][0].begin_session(lambda: gone.append(True))
     client.close()
     bench.turn()
     assert gone == [True] and len(bench.asked) == 1
@@ -195,17 +197,17 @@ def test_who_says_nothing_or_does_not_read_is_hung_up_and_who_waits_is_not(bench
         bench.client(*names) for names in ([], ["waits"], ["stays"], ["deaf"], ["answered"])
     )
     for client, name in bench.asked:
-        client.stays = name in ("stays", "deaf")
+        if name in ("stays", "deaf"):
+            client.begin_session(lambda: None)
         if name != "waits":
             client.answer({"ok": True, "large": "x" * (5_000_000 if name == "deaf" else 1)})
-    bench.server.send()
+    bench.turn()
     for now, hung_up in ((IDLE_S, []), (IDLE_S + 1, [silent, deaf, answered])):
         bench.now = now
         bench.turn()
-        bench.server.send()
         assert [one for one in (silent, waits, stays, deaf, answered) if ended(one)] == hung_up
     bench.asked[0][0].answer({"ok": True})
-    bench.server.send()
+    bench.turn()
     assert json.loads(waits.recv(1_000)) == {"ok": True}, "it waited for long, and is not idle now"
     for client in (silent, waits, stays, deaf, answered):
         client.close()

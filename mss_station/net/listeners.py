@@ -1,0 +1,76 @@
+"""The station's two listening sockets, one for hosts and one for peers, with their authentication."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+
+import zmq
+
+from roamcast.mss_station.config.registry import Directory
+from roamcast.mss_station.net.auth import Authenticator
+from roamcast.mss_station.system.files import StationConfig
+from roamcast.mss_station.system.loop import EventLoop
+from roamcast.mss_station.system.metrics import Metrics
+from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.listener import Listener
+from roamcast.transport.sockets.station import (
+    HOSTS,
+    STATIONS,
+    HandshakeMonitor,
+    bind_hosts,
+    bind_stations,
+    raise_limits,
+    seed_ids,
+)
+from roamcast.transport.sockets.zap import ZapResponder
+
+
+@dataclass(frozen=True, slots=True)
+class Listeners:
+    """The bound ROUTER sockets, their ZeroMQ context, and the objects that admit and count connections."""
+
+    context: zmq.Context[zmq.Socket[bytes]]
+    authenticator: Authenticator
+    zap: ZapResponder
+    hosts: Listener
+    stations: Listener
+    handshakes: Mapping[str, HandshakeMonitor]
+    """The handshake counters, by ZAP domain."""
+
+
+@contextmanager
+def open_listeners(
+    *,
+    config: StationConfig,
+    host_keys: CurveKeys,
+    registry: Directory,
+    is_invited: Callable[[str], bool],
+    loop: EventLoop,
+    metrics: Metrics,
+) -> Iterator[Listeners]:
+    """Bind both sockets, and let `loop` answer their authentication requests. The engine reads the sockets.
+
+    Args:
+        host_keys: The CURVE key pair that hosts know this station by.
+        is_invited: Returns whether a CURVE key belongs to an open invitation.
+
+    Raises:
+        CannotBind: An endpoint cannot be bound.
+    """
+    seed_ids()
+    with ExitStack() as stack:
+        context = new_context()
+        stack.callback(context.destroy, 0)
+        authenticator = Authenticator(registry, raise_limits(context), metrics, loop.clock.now, is_invited)
+        zap = stack.enter_context(closing(ZapResponder(context, authenticator.allow, authenticator.report)))
+        loop.add_reader(zap.socket, zap.answer)
+        hosts = stack.enter_context(bind_hosts(context, config.bind_hosts, host_keys))
+        stations = stack.enter_context(bind_stations(context, config.bind_stations, config.keys))
+        handshakes = {}
+        for domain, listener in ((HOSTS, hosts), (STATIONS, stations)):
+            monitor = handshakes[domain] = stack.enter_context(closing(HandshakeMonitor(listener)))
+            loop.add_reader(monitor.socket, monitor.count)
+        yield Listeners(context, authenticator, zap, hosts, stations, handshakes)

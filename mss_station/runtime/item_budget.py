@@ -1,0 +1,43 @@
+"""A bound on the memory that the payloads of committed log entries occupy."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from roamcast.middleware.model.rows import Row
+from roamcast.middleware.model.settings import MIB
+from roamcast.middleware.model.writes import PutBody, PutRow
+
+ITEM_BYTES_MAX: Final = 64 * MIB
+ROW_BYTES: Final = 600
+"""The charge for an entry beside its payload. It bounds how long the budget keeps collected entries alive."""
+
+
+class ItemBudget:
+    """Committed entries in commit order. Beyond `bytes_max`, the oldest lose their `item` but keep their `size`.
+
+    The dispatcher reads an evicted payload back from the store when it is needed.
+    """
+
+    def __init__(self, bytes_max: int = ITEM_BYTES_MAX) -> None:
+        self._bytes_max = bytes_max
+        self._rows: deque[Row] = deque()
+        self.bytes_held = 0
+
+    def committed(self, writes: Iterable[object]) -> None:
+        """Account for the payloads in `writes`, which are durable and may therefore be evicted."""
+        for write in writes:
+            if (type(write) is PutRow or type(write) is PutBody) and write.row.item is not None:
+                self.hold(write.row)
+
+    def hold(self, row: Row) -> None:
+        """Account for an entry whose payload is both in memory and in the store, and evict the excess."""
+        self._rows.append(row)
+        self.bytes_held += row.size + ROW_BYTES
+        while self.bytes_held > self._bytes_max:
+            oldest = self._rows.popleft()
+            self.bytes_held -= oldest.size + ROW_BYTES
+            if oldest.size:
+                oldest.item = None

@@ -1,0 +1,26 @@
+"""Helpers for control requests that change the station's state."""
+
+from __future__ import annotations
+
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.runtime.commit import CLOSED
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.system.control import Client, Json
+
+
+def check_writable(engine: Engine) -> None:
+    """Raise `Error` if the store accepts no commits."""
+    if engine.committer.state == CLOSED:
+        raise Error(f"nothing can be changed now: {engine.committer.reason}")
+
+
+def answer_when_durable(engine: Engine, client: Client, answer: Json) -> None:
+    """Send `answer` once the open tick is durable, or an error if the tick is rolled back."""
+
+    def reply(committed: bool) -> None:
+        if committed:
+            client.answer({"ok": True, **answer})
+        else:
+            client.answer({"ok": False, "error": f"the change could not be stored: {engine.committer.reason}"})
+
+    engine.after_commit(reply)
