@@ -38,11 +38,11 @@ class LanMeter:
                 self._news.append(f"{effect.fields['name']} {effect.fields['value']}")
             notice(effect)
 
-        def sent(port: ConfigReplicator) -> None:
+        def sent(port: ConfigReplicator, peers: replicator.PeerSender) -> None:
             now = time.monotonic_ns()
             while self._news:
                 held_at[self._news.pop()] = now
-            committed(port)
+            committed(port, peers)
 
         self._metrics.notice = noticed  # type: ignore[method-assign]
         ConfigReplicator.committed = sent  # type: ignore[method-assign, assignment]

@@ -123,16 +123,16 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
     card = StationInfo("s1", 1, "bench", 7, "tcp://a:1", "tcp://a:2", "k" * 40, "00" * 32)
     signer = Signer(Ed25519PrivateKey.generate(), "bench")
     with Store.open(folder, identity) as store:
-        log = DeliveryLog(folder, card, signer, [], {}, Clock(), Metrics())
+        log = DeliveryLog(folder, card, signer, [], dict, Clock(), Metrics())
         begin = time.process_time()
         for effects in ticks:
             writes: list[Any] = [write for effect in effects if type(effect) is Persist for write in effect.writes]
             if is_logged:
-                writes += log.take(effects, True)
+                writes += log.stage(effects, True)
             store.commit(writes)
             if is_logged:
-                log.closed(True, True)
-                log.look()
+                log.end_tick(True, True)
+                log.maintain()
         log.close()
         return time.process_time() - begin
 

@@ -18,7 +18,7 @@ from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates, check_serving
-from roamcast.mss_station.runtime.bootstrap import Opened, greet, make_core, make_log, open_store
+from roamcast.mss_station.runtime.bootstrap import Opened, make_core, make_log, open_store, prime_core
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
@@ -46,18 +46,17 @@ class StoppedStation:
         """Write a new host's record, custody record and log entry. Raises SchemaError, LanRefused."""
         opened, slot = self._opened, self._config.info.slot
         core = make_core(opened.directory, slot, opened.image)
-        check_serving(core.ledger.view)
+        check_serving(core.view)
         core.begin(self._clock.now(), self._clock.wall())
-        greet(opened.directory, core)
+        prime_core(opened.directory, core)
         core.set_linked()
-        numbers = [*core.ledger.hosts, *core.ledger.names, *(number for number, _ in core.ledger.records)]
+        numbers = core.host_numbers()
         card = self.updates.new_host(slot, name, key, numbers)
         self.updates.publish(card)
         core.enrol(card.number, card.name)
         effects = core.flush()
-        self._log.name_of = core.ledger.names.get
         self._writes += [write for effect in effects if isinstance(effect, Persist) for write in effect.writes]
-        self._writes += self._log.take(effects, commits=True)
+        self._writes += self._log.stage(effects, commits=True, name_of=core.host_name)
         return card
 
     def commit(self) -> None:

@@ -26,10 +26,10 @@ class Retirement:
         put: Writes a configuration entry, or raises an Error if that is refused.
     """
 
-    def __init__(self, slot: int, directory: ConfigRegistry, server: Engine, put: Put) -> None:
+    def __init__(self, slot: int, directory: ConfigRegistry, engine: Engine, put: Put) -> None:
         self._slot = slot
         self._directory = directory
-        self._server = server
+        self._engine = engine
         self._put = put
 
     def retire(self, id: str, heir: str | None) -> Json:
@@ -52,8 +52,8 @@ class Retirement:
         return {"id": id, "state": RETIRING, "heir": heir, "linked": linked, "parts": parts}
 
     def _first_heir(self, id: str) -> str:
-        for name, slot, _, _ in self._server.core.ledger.stations:
-            if name != id and (slot == self._slot or self._server.peers.links.is_linked(slot)):
+        for name, slot, _, _ in self._engine.core.advertised_stations:
+            if name != id and (slot == self._slot or self._engine.peers.links.is_linked(slot)):
                 return name
         raise UsageError(f"no linked station can be the successor of {id}; name one with --heir")
 
@@ -79,9 +79,7 @@ class Retirement:
 
     def _parts(self, slot: int) -> bool:
         """Return whether removing the station in `slot` leaves two clusters without a gateway."""
-        fifo = self._server.core.ledger.fifo
-        living = tuple(other for other in fifo.words.view.living if other != slot)
-        return not fifo.place.parted and fifo.layout.parted(living)
+        return self._engine.core.topology(self._engine.clock.now()).is_split_without(slot)
 
     def _record(self, id: str) -> StationRecord:
         record = self._directory.record(id)
@@ -91,10 +89,10 @@ class Retirement:
 
     def _is_there(self, record: StationRecord) -> bool:
         """Return whether the station is linked and has sent something recently. A power loss closes no socket."""
-        server = self._server
-        live = server.core.ledger.fifo.is_live(record.slot, server.clock.now())
-        return record.slot == self._slot or (server.peers.links.is_linked(record.slot) and live)
+        engine = self._engine
+        live = engine.core.topology(engine.clock.now()).is_live(record.slot)
+        return record.slot == self._slot or (engine.peers.links.is_linked(record.slot) and live)
 
     def _write(self, record: StationRecord) -> None:
         key = schema.station_key(record.id)
-        self._put(key, schema.station_value(record, self._server.lan.entries[key].value))
+        self._put(key, schema.station_value(record, self._engine.replicator.entries[key].value))

@@ -90,7 +90,7 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
     counted = json.dumps(bench.station("s1").status())
     assert "reject.name" in counted
     output = bench.station("s1").output()
-    assert "name_refused" in output and "'a' called itself 'b'" in output
+    assert "name_refused" in output and "'a' claimed to be 'b'" in output
     bench.send("b", 5)
     bench.settle()
 

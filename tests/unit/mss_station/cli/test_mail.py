@@ -24,7 +24,7 @@ def test_message_exits_with_4_if_the_outcome_is_unknown(
 ) -> None:
     assert main(["message", str(fake_station.path), "s2", "x"]) == 4
     captured = capsys.readouterr()
-    assert captured.out == "" and "hung up: the message may or may not have been accepted" in captured.err
+    assert captured.out == "" and "closed the connection: the message may or may not have been accepted" in captured.err
 
 
 @pytest.mark.parametrize(("wrong_use", "code"), [(True, 2), (False, 3)])
@@ -165,4 +165,4 @@ def test_lost_mail_is_reported_on_stderr_and_acknowledged(
 
 def test_a_station_that_stops_is_reported(fake_station: FakeStation, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["messages", str(fake_station.path), "--follow"]) == 3
-    assert "hung up" in capsys.readouterr().err
+    assert "closed the connection" in capsys.readouterr().err
