@@ -1,8 +1,17 @@
-"""Causal delivery at a station: rows accepted in FIFO order take their place in the log after all they follow.
+"""Causal ordering of log entries at one station (Ohori et al., section 3).
 
-A row carries S as the entries that changed against the row before it of the same origin. That row was delivered first,
-so the unchanged entries hold already: a blocked head waits for exactly one (origin, n), and a delivery wakes exactly
-the heads that wait for it. Source: paper 000 (rules of DELIV and SENT); hot-path.md rule 18; overview section 6.
+The FIFO broadcast stores each stream in order. This module merges the streams into one log in which every entry follows
+its causal predecessors. It uses two vectors indexed by slot:
+
+- DELIV, kept by the message table, counts the entries delivered from each stream.
+- SENT is the causal past of this station's next entry: DELIV, merged with the past of hosts that came by handoff.
+
+A new entry gets SENT as its vector timestamp. The first undelivered entry of a stream, its *head*, is delivered once
+DELIV covers its timestamp. An entry carries only the components that differ from the previous entry of its stream. That
+one is already delivered, so the other components are satisfied. A blocked head waits for exactly one (slot, n), and a
+delivery wakes exactly the heads that wait for it.
+
+See docs/internals/causal-broadcast.md.
 """
 
 from __future__ import annotations
@@ -14,13 +23,20 @@ from roamcast.middleware.model.rows import Row, Vector, raise_to
 from roamcast.middleware.model.view import View
 
 Stamp = tuple[tuple[int, int], ...]
+"""The changed components of a vector timestamp, as (slot, value) pairs."""
 
 
 class CausalDelivery:
-    """DELIV lives in the table; here are SENT, the stamps of own rows and who waits for what."""
+    """The SENT vector of one station, and the stream heads that wait for a predecessor.
+
+    Args:
+        own: this station's slot.
+        view: its view of the group.
+        table: its message table.
+        floors: the `send_floor` of every custody record. New entries are ordered after all of them.
+    """
 
     def __init__(self, own: int, view: View, table: MessageTable, floors: Iterable[Vector]) -> None:
-        """`floors`: Sdep of every custody record, what the next own row must follow at least."""
         self.own = own
         self.view = view
         self.table = table
@@ -32,19 +48,21 @@ class CausalDelivery:
                 self.sent[slot] = max(self.sent[slot], value)
         self.sent[own] = table.origins[own].stored
         self._stamped = [0] * table.width
+        """The full vector timestamp of this station's previous entry."""
         self._waiting: dict[tuple[int, int], list[int]] = {}
+        """The origins whose heads wait for each (slot, n)."""
         self.before: Callable[[Row], None] = lambda row: None
-        """Called when a row is about to take its place."""
+        """A hook that is called just before an entry gets its position."""
         self._skip_past()
 
     def _skip_past(self) -> None:
-        """Stamps do not name a stream that has ended and was dropped everywhere."""
+        """Omit from future timestamps the streams that have ended and are fully garbage-collected."""
         for slot, ending in self.view.final.items():
             if self.view.is_past(slot, self.table.origins[slot].floor):
                 self._stamped[slot] = ending.cut
 
     def follow(self, view: View) -> list[int]:
-        """The group has changed. Returns the origins whose heads may have become deliverable."""
+        """Apply a new view. Return the origins whose heads may have become deliverable."""
         self.view = view
         for vector in (self.sent, self._stamped):
             vector += [0] * (self.table.width - len(vector))
@@ -53,7 +71,10 @@ class CausalDelivery:
         return [origin for key in freed for origin in self._waiting.pop(key)]
 
     def stamp(self) -> Stamp:
-        """Number the next own row: raises SENT[own], returns the changed entries of S (after a start: all of them)."""
+        """Count a new entry of this station in SENT, and return the changed components of its timestamp.
+
+        The first timestamp after a start has all nonzero components.
+        """
         self.sent[self.own] += 1
         changed = []
         for slot, value in enumerate(self.view.void(self.sent)):
@@ -63,22 +84,27 @@ class CausalDelivery:
         return tuple(changed)
 
     def depend(self, floor: Vector) -> None:
-        """A host came whose past is `floor`: own rows from now on follow it."""
+        """Order this station's future entries after `floor`, the causal past of a host that has arrived."""
         own = self.sent[self.own]
         raise_to(self.sent, floor)
         self.sent[self.own] = own
 
     def deliver(self, origin: int, copied: int) -> Iterator[Row]:
-        """Place every row that can be delivered, beginning with the head of `origin`. Rows come out in log order.
+        """Give a position to every deliverable entry, and yield the entries in log order.
 
-        copied: own rows above this wait until another station has them.
+        Args:
+            origin: the stream whose head is examined first.
+            copied: the highest of this station's own entries that has enough copies (`Settings.copies`). Later ones
+                wait.
         """
         ready = [origin]
         while ready:
             slot = ready.pop()
             stream = self.table.origins[slot]
             while (row := stream.get(stream.delivered + 1)) is not None and (slot != self.own or row.n <= copied):
-                blocker = next((x for x in row.stamp if self.table.origins[x[0]].delivered < x[1]), None)
+                blocker = next(
+                    (needed for needed in row.stamp if self.table.origins[needed[0]].delivered < needed[1]), None
+                )
                 if blocker is not None and self.view.final:
                     blocker = self._blocker(row)
                 if blocker is not None:
@@ -93,10 +119,10 @@ class CausalDelivery:
                 yield row
 
     def _blocker(self, row: Row) -> tuple[int, int] | None:
-        """As in `deliver`, but what exists nowhere any more holds nobody up (the void rule)."""
+        """Return the first missing predecessor of `row`, ignoring those beyond the cut of a removed station."""
         entries = ((slot, self.view.cut_of(slot, n)) for slot, n in row.stamp)
         return next((entry for entry in entries if self.table.origins[entry[0]].delivered < entry[1]), None)
 
     def blocked(self) -> dict[int, tuple[int, int]]:
-        """Per origin whose head waits: the (slot, n) it waits for."""
-        return {origin: what for what, origins in sorted(self._waiting.items()) for origin in origins}
+        """Return the (slot, n) that each blocked stream waits for, by origin."""
+        return {origin: awaited for awaited, origins in sorted(self._waiting.items()) for origin in origins}

@@ -1,1 +1,1 @@
-"""Causally ordered unicast between stations with s-records (paper 002): a protocol core without input or output."""
+"""Station mail: causally ordered unicast with s-records (Manabe et al.). Start with `station`."""

@@ -1,4 +1,4 @@
-"""What a peer may say: a mail that breaks the protocol is refused whole, before anything of it is used."""
+"""Validation of incoming station mail. Mail that violates the protocol is rejected before any part of it is used."""
 
 from __future__ import annotations
 
@@ -8,15 +8,23 @@ from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.model.mail_records import COUNT_MAX, Mail
 
 Fault = tuple[str, str]
-"""(code, text)."""
+"""(reason code, explanation)."""
 
 
 def fault_of(
     mail: Mail, sender: int, own: int, counts: Mapping[int, int], known: Collection[int], settings: MailSettings
 ) -> Fault | None:
-    """Why `mail` of `sender` is refused; None: it is sound. `known`: every slot that there is or was.
+    """Return the reason to reject `mail`, or None if it is valid.
 
-    A slot may be unknown here for a while only, when a station has joined: the mail comes again.
+    A slot that has just joined can be unknown here for a while. The sender then retransmits the mail.
+
+    Args:
+        mail: the mail to check.
+        sender: the authenticated slot that it came from.
+        own: this station's slot.
+        counts: this station's vector V.
+        known: the slots of all current and removed stations.
+        settings: the limits.
     """
     if mail.src != sender:
         return "mail-foreign", f"mail of station {mail.src} from station {sender}"
@@ -38,10 +46,10 @@ def _vector_fault(
             return "mail-header", "the vector is not ascending"
         if slot not in known:
             return "mail-unknown-slot", f"slot {slot} is not known here"
-        has = counts.get(slot, 0)
-        if slot == own and count > has:
-            return "mail-ahead", f"it counts {count} mails sent by this station, which has sent {has}"
-        if not 1 <= count <= COUNT_MAX or count - has > settings.gap_max:
+        local_count = counts.get(slot, 0)
+        if slot == own and count > local_count:
+            return "mail-ahead", f"it counts {count} mails sent by this station, which has sent {local_count}"
+        if not 1 <= count <= COUNT_MAX or count - local_count > settings.gap_max:
             return "mail-header", f"count {count} of slot {slot}"
         before = slot
     if not mail.number:

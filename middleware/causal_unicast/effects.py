@@ -1,6 +1,7 @@
-"""What the causal unicast asks of its driver; the contract is that of `middleware/effects.py`.
+"""The effects of `MailStation`.
 
-What stands behind a `MailPersist` leaves the process, to a peer or to the application, only after it is durable.
+The rule of `model.effects` applies: nothing after a `MailPersist` may reach a peer or the application before that write
+is durable.
 """
 
 from __future__ import annotations
@@ -13,14 +14,14 @@ from roamcast.middleware.model.mail_records import InboxItem, MailFrame, MailWri
 
 @dataclass(slots=True)
 class MailPersist:
-    """Apply all writes in one atomic, durable step."""
+    """Apply `writes` atomically, and make them durable before performing any later effect."""
 
     writes: tuple[MailWrite, ...]
 
 
 @dataclass(slots=True)
 class SendMail:
-    """One frame for one station. If it cannot be sent, forget it: mail is repeated, and acknowledged again."""
+    """Send `frame` to the station `peer`. If that fails, drop it: mail is retransmitted and acknowledged again."""
 
     peer: int
     frame: MailFrame
@@ -28,16 +29,16 @@ class SendMail:
 
 @dataclass(slots=True)
 class Arrived:
-    """The next item of the inbox; after a start `unread` has those that were not taken."""
+    """Offer the next inbox item to the application. After a start, get the backlog from `MailStation.unread`."""
 
     item: InboxItem
 
 
 @dataclass(slots=True)
 class MailLost:
-    """These own mails to a station that has ended were not acknowledged by it, and will not be sent any more.
+    """Notify the application that the mail `numbers` to the removed station `to` is abandoned unacknowledged.
 
-    Told before the step that forgets them: a crash in between tells it again.
+    This effect precedes the write that deletes the mail, so a crash in between repeats the notification.
     """
 
     to: int

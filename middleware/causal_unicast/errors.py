@@ -1,4 +1,4 @@
-"""What the causal unicast raises at its caller."""
+"""The error that `MailStation` raises to its caller."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ from roamcast.middleware.errors import LocalProtocolError
 
 
 class MailRefused(LocalProtocolError):
-    """The mail is not taken, and nothing has changed; `code` for programs, the text says why."""
+    """Station mail was not accepted, and nothing has changed.
+
+    Attributes:
+        code: the reason code, for programs. The error's message explains the cause.
+    """
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(text)

@@ -1,4 +1,8 @@
-"""Mail that is here and waits for what comes before it, found again by the one sender that it waits for first."""
+"""The index of held mail, which has arrived before its causal predecessors.
+
+Each held mail is filed under the first sender that it waits for, so a delivery re-examines only the mail it may
+release.
+"""
 
 from __future__ import annotations
 
@@ -11,34 +15,38 @@ from roamcast.middleware.model.mail_records import Mail, MailId, MailImage
 
 
 class Holding:
-    """Index over `image.held`. What has become deliverable comes out ordered by (sender, number).
+    """An index over `image.held` that returns deliverable mail in order of (sender, number).
 
     Args:
-        image: the station's; it is read only.
-        awaits: whether a record of this sender is waited for (not if that station has ended).
+        image: the station's state, which this class only reads.
+        rules: the delivery rules.
+        awaits: returns whether mail from a slot can still arrive; False for a removed station.
     """
 
     def __init__(self, image: MailImage, rules: Rules, awaits: Callable[[int], bool]) -> None:
         self.bytes = 0
+        """The total size of the held mail."""
         self._image = image
         self._rules = rules
         self._awaits = awaits
         self._looks_at_held = rules.looks_at_held
         self._numbers: dict[int, list[int]] = {}
-        """Sender -> numbers of its mail here, ascending."""
+        """The numbers of the held mail of each sender, ascending."""
         self._waiting: dict[int, list[MailId]] = {}
-        """Sender -> mail that waits until V of it rises."""
+        """The mail that waits for each component of V to rise."""
         self._ready: list[MailId] = []
+        """A heap of the deliverable mail."""
         for mail in image.held.values():
             self._enter(mail)
         for mail in image.held.values():
             self._place(mail)
 
     def blocked_by(self, mail: Mail) -> int | None:
-        """The first sender of something that `mail` waits for; None: it is deliverable.
+        """Return the first sender whose mail must be delivered before `mail`; None if `mail` is deliverable.
 
-        Of a station that has ended comes what is held here and nothing else. Records of it may be gone, and mail
-        that it had superseded records with is held here if it is not delivered: so what is held is looked at by number.
+        A removed station's s-records may be gone, and only its mail that is already held can still be delivered. That
+        includes any undelivered mail that superseded other s-records. Held mail is therefore also compared with the
+        vector of `mail`, whether or not an s-record names it.
         """
         counts = self._image.counts
         for sender, number in self._rules.awaited(mail):
@@ -52,12 +60,12 @@ class Holding:
         return None
 
     def add(self, mail: Mail) -> None:
-        """It is in the image now; `blocked_by` named somebody."""
+        """Index blocked mail that has just been added to the image."""
         self._enter(mail)
         self._place(mail)
 
     def remove(self, mail: Mail) -> None:
-        """It was delivered."""
+        """Remove delivered mail from the index."""
         numbers = self._numbers[mail.src]
         numbers.remove(mail.number)
         if not numbers:
@@ -65,13 +73,13 @@ class Holding:
         self.bytes -= mail.size
 
     def wake(self, senders: Iterable[int]) -> None:
-        """Of these V has risen, or nothing is waited for any more: look again."""
+        """Re-examine the mail that waits for `senders`, whose count has risen or who have been removed."""
         for sender in senders:
             for mail_id in self._waiting.pop(sender, ()):
                 self._place(self._image.held[mail_id])
 
     def next_ready(self) -> Mail | None:
-        """The first mail that is deliverable now; it must be delivered then."""
+        """Return the next deliverable mail, or None. The caller must deliver it."""
         return self._image.held[heappop(self._ready)] if self._ready else None
 
     def _enter(self, mail: Mail) -> None:

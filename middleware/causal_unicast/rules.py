@@ -1,8 +1,10 @@
-"""The rules of paper 002, section 3.3, on keyed s-records: what a mail waits for, and which records outlive a delivery.
+"""The s-record rules of Manabe et al., section 3.3, with the corrections listed in docs/internals/causal-unicast.md.
 
-R has at most one record for each (sender k, receiver l), the newest: l delivers the mail of k in k's order, so the
-newest stands for all before it. The promise behind every rule (I1): whatever was sent in the past of this station and
-is not delivered yet has a record in R, or a later mail to the same receiver has one, which was sent after it.
+R holds at most one s-record per (sender, receiver): the newest. A receiver delivers each sender's mail in order, so
+that record implies the earlier ones.
+
+Every rule preserves this invariant: each undelivered mail in this station's causal past has an s-record in R, or a
+causally later mail to the same receiver has one.
 """
 
 from __future__ import annotations
@@ -13,44 +15,51 @@ from roamcast.middleware.model.mail_records import Key, Mail
 
 
 class Rules:
-    """The rules as they are used. The simulator plays the paper's own text in this place."""
+    """The rules that stations use. `simulator.reference.unicast_as_published` substitutes the paper's text."""
 
     looks_at_held = True
-    """A mail also waits for every mail held here that its vector counts, with a record or without."""
+    """True if mail also waits for all held mail that its vector covers, with or without an s-record."""
 
     def awaited(self, mail: Mail) -> list[tuple[int, int]]:
-        """(sender, number) of every record to the receiver of `mail`, whoever the sender is."""
+        """Return (sender, number) of every s-record in `mail` that is addressed to its receiver, from any sender."""
         return [(sender, number) for sender, receiver, number in mail.records if receiver == mail.dst]
 
     def scans(self, mail: Mail) -> bool:
-        """Whether held mail is looked at once `mail` is delivered: always, or what waits for it alone is stuck."""
+        """Return whether to re-examine held mail after delivering `mail`. Anything but always can leave mail stuck."""
         return True
 
     def merge(
         self, counts: Mapping[int, int], records: Mapping[Key, int], mail: Mail, attached: Mapping[Key, int]
     ) -> dict[Key, int]:
-        """Changes of R when `mail` is delivered; 0 = the record goes.
+        """Return the changes to R that the delivery of `mail` causes. The number 0 deletes an s-record.
 
-        counts, records: V and R before that. attached: R(m), without what speaks of stations that have ended.
+        Args:
+            counts: V before the delivery.
+            records: R before the delivery.
+            mail: the delivered mail.
+            attached: its s-records, without those that involve removed stations.
         """
-        changes, vector = {}, dict(mail.vector)
+        changes = {}
+        vector = dict(mail.vector)
         for key in {**records, **attached}:
-            own, its, sender = records.get(key, 0), attached.get(key, 0), key[0]
-            if own > its:
-                if own <= vector.get(sender, 0):  # the sender of the mail knew of it and had no record: delivered
+            sender = key[0]
+            local = records.get(key, 0)
+            carried = attached.get(key, 0)
+            if local > carried:
+                if local <= vector.get(sender, 0):  # the mail covers it without a record, so it was delivered
                     changes[key] = 0
-            elif its > own:
-                if its > counts.get(sender, 0):  # news
-                    changes[key] = its
-                elif own:  # this station knew of it and had no record: delivered, and the older one before it
+            elif carried > local:
+                if carried > counts.get(sender, 0):  # new to this station
+                    changes[key] = carried
+                elif local:  # V covers it without a record, so it was delivered, and so was the older local one
                     changes[key] = 0
         return changes
 
 
 def superseded(records: Mapping[Key, int], attached: Iterable[tuple[int, int, int]], receiver: int) -> list[Key]:
-    """Records that a mail to `receiver` which carries `attached` stands for (the second propagation constraint).
+    """Return the s-records that mail to `receiver` with the header `attached` makes redundant.
 
-    The receiver delivers it after all of them, and whatever follows it carries its own record.
+    The receiver delivers that mail after all of them, and whatever follows the mail carries its s-record.
     """
     return [
         (sender, to) for sender, to, number in attached if to == receiver and 0 < records.get((sender, to), 0) <= number

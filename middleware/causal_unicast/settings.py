@@ -1,4 +1,4 @@
-"""Settings of the causal unicast: every limit and timer, in microseconds and bytes."""
+"""Limits and timers of station mail."""
 
 from __future__ import annotations
 
@@ -9,23 +9,25 @@ from roamcast.middleware.model.settings import MIB, MS, SECOND
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MailSettings:
-    """Immutable."""
+    """The settings of a `MailStation`. Durations are in microseconds, and sizes in bytes."""
 
     body_bytes_max: int = 256 << 10
+    """The largest body."""
     outbox_bytes_max: int = 64 * MIB
-    """Mail to one addressee that it has not acknowledged; more is refused to the application."""
+    """The most unacknowledged mail to one receiver. Beyond it, `send` raises `MailRefused`."""
     held_bytes_max: int = 64 * MIB
-    """Mail that waits here for what comes before it; more is left with its senders."""
+    """The most mail that waits here for its predecessors. Further blocked mail is not acknowledged."""
     inbox_bytes_max: int = 64 * MIB
-    """Mail that the application has not taken: from here on nothing new is taken from peers."""
+    """The most mail that the application has not consumed. Beyond it, no new mail is accepted."""
     window_mails: int = 64
-    """Sent to one station and not acknowledged; the rest follows when these are ..."""
+    """The most mails in flight to one peer."""
     window_bytes: int = MIB
-    """... and no more than this, but always one."""
+    """The most bytes in flight to one peer. A single mail is always allowed."""
     retry: int = 250 * MS
+    """The wait before unacknowledged mail is retransmitted. It doubles with each attempt."""
     retry_max: int = 5 * SECOND
-    """Mail that is not acknowledged goes out again after `retry`, doubling to this."""
+    """The upper limit of that wait."""
     records_max: int = 1 << 16
-    """s-records in a header, so that it fits into a frame: 257 stations that live together have no more."""
+    """The most s-records in a header, so that it fits in a frame. This is enough for 257 stations."""
     gap_max: int = 1 << 32
-    """A count that is further above what is known here makes no sense."""
+    """The most that a count in a header may exceed the local one. Larger jumps are rejected as malformed."""

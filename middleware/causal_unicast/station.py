@@ -1,12 +1,20 @@
-"""The causal unicast of one station: mail to one other station, each exactly once, in causal order among all stations.
+"""Station mail: exactly-once, causally ordered unicast between stations (Manabe et al., section 3.3).
 
-Promise: a mail that was taken is delivered to its addressee exactly once, whatever is lost, doubled or overtaken on the
-way and whoever crashes; a mail is delivered only after every mail to the same station that was sent in its past. It is
-delivered as soon as these are: nothing waits without need. Ground: paper 002 and causal-unicast.md A.b; where it
-differs: docs/internals/causal-unicast.md.
+Accepted mail is delivered exactly once, despite loss, duplication, reordering and crashes. It is delivered as soon as
+all mail to the same station in its causal past is delivered, and no earlier.
 
-Sans-IO. The driver works in ticks: `begin`, any inputs, `flush`; a tick without inputs is all that the timer wants. The
-effects of `flush` are ordered; every MailPersist must be durable before anything behind it leaves the process.
+Each station keeps a vector V, which counts the mail that each station has sent in its causal past, and a set R of
+*s-records*. The s-record (sender, receiver, number) names mail that may not have been delivered yet. Every mail carries
+V and R as its header, and passes through these states, all of them durable:
+
+1. *outgoing*: `send` stores it and adds its s-record to R. It is retransmitted until acknowledged (`sending`).
+2. *held*: the receiver has stored and acknowledged it, but V does not yet cover an s-record in the header that is
+   addressed to this receiver (`holding`). Mail that need not wait skips this state.
+3. *delivered*: it is in the inbox, and its header is merged into V and R (`rules`).
+4. *consumed*: the application has called `taken`, and the mail is deleted.
+
+The core performs no I/O. The driver works in ticks: `begin`, any inputs, then `flush`. Timers need only an empty tick.
+Every `MailPersist` must be durable before a later effect leaves the process. See docs/internals/causal-unicast.md.
 """
 
 from __future__ import annotations
@@ -45,13 +53,14 @@ from roamcast.middleware.model.mail_records import (
 
 
 class MailStation:
-    """One life of one station. Every method but the questions at the end belongs between `begin` and `flush`.
+    """The station mail core of one process. Call every method but the queries between `begin` and `flush`.
 
     Args:
-        own: slot of this station.
-        peers: slots of all other stations that have not ended.
-        image: what the store holds; taken over.
-        rules: the paper's rules as corrected; others only in tests.
+        own: this station's slot.
+        peers: the slots of all other current members.
+        image: the stored state. The core takes it over and modifies it.
+        settings: the limits and timers.
+        rules: alternative s-record rules, for the simulator.
     """
 
     def __init__(
@@ -64,7 +73,7 @@ class MailStation:
     ) -> None:
         self._own = own
         self._peers = set(peers) - image.retired
-        ensure(own not in self._peers and own not in image.retired, "a station is not its own peer, and lives")
+        ensure(own not in self._peers and own not in image.retired, "the own slot is a peer or has been removed")
         self._image = image
         self._settings = settings
         self._rules = rules or Rules()
@@ -72,7 +81,7 @@ class MailStation:
         self._sending = {peer: Sending(image.outgoing.get(peer, {}), settings) for peer in sorted(self._peers)}
         self._inbox_bytes = sum(item.size for item in image.inbox.values())
         self._risen: dict[int, None] = {}
-        """Senders whose V has risen since held mail was last looked at."""
+        """The senders whose count in V has risen since held mail was last examined."""
         self._postponed = 0
         self._now = 0
         self._writes: list[MailWrite] = []
@@ -80,14 +89,14 @@ class MailStation:
         self._acks: dict[int, dict[int, None]] = {}
         self._out: list[MailEffect] = []
 
-    # ---- a tick ----
+    # ---- ticks ----
 
     def begin(self, now: int) -> None:
-        """Open a tick. now: monotonic, microseconds."""
+        """Start a tick at the monotonic time `now`, in microseconds."""
         self._now = now
 
     def flush(self) -> list[MailEffect]:
-        """Close the tick: the ordered effects of everything since `begin`."""
+        """End the tick, and return its effects in order, including any retransmissions that are due."""
         acks = [SendMail(peer, MailAcks(tuple(numbers))) for peer, numbers in self._acks.items()]
         self._acks = {}
         out = [*self._out, *acks]
@@ -101,12 +110,19 @@ class MailStation:
     # ---- the application ----
 
     def send(self, to: int, body: bytes) -> int:
-        """Take a mail for station `to`; it is safe with the next MailPersist. Returns its number.
+        """Accept mail for the station `to`. It is durable with the next `MailPersist`.
 
-        A mail to itself takes a number too (every mail has a name of its own) but needs no record: all that was
-        delivered here is in the inbox before it. Raises MailRefused, and nothing has changed.
+        Mail to this station itself also gets a number, so that every mail has an id. It needs no s-record, because all
+        mail delivered here is already ahead of it in the inbox.
+
+        Returns:
+            The mail's send number.
+
+        Raises:
+            MailRefused: the receiver is unknown or removed, or a limit is reached. Nothing has changed.
         """
-        image, own = self._image, self._own
+        image = self._image
+        own = self._own
         number = image.counts.get(own, 0) + 1
         counts = {**image.counts, own: number}
         records = tuple((sender, receiver, count) for (sender, receiver), count in sorted(image.records.items()))
@@ -123,20 +139,25 @@ class MailStation:
         return number
 
     def _check_send(self, mail: Mail) -> None:
-        to, settings = mail.dst, self._settings
+        to = mail.dst
+        settings = self._settings
         if to in self._image.retired:
-            raise MailRefused("retired", f"station {to} has ended")
+            raise MailRefused("retired", f"station {to} has been removed from the group")
         if to != self._own and to not in self._peers:
             raise MailRefused("unknown-station", f"there is no station {to}")
         if len(mail.body) > settings.body_bytes_max:
-            raise MailRefused("too-large", f"{len(mail.body)} bytes; a mail has at most {settings.body_bytes_max}")
+            raise MailRefused(
+                "too-large", f"mail body is {len(mail.body)} bytes; the limit is {settings.body_bytes_max}"
+            )
         if len(mail.records) > settings.records_max:
-            raise MailRefused("too-many-records", f"a header of {len(mail.records)} records goes into no frame")
+            raise MailRefused(
+                "too-many-records", f"the header has {len(mail.records)} s-records; the limit is {settings.records_max}"
+            )
         if mail.number > COUNT_MAX:
             raise MailRefused("numbers-used-up", "this station has no numbers left")
         if to == self._own:
             if self._inbox_bytes >= settings.inbox_bytes_max:
-                raise MailRefused("inbox-full", "the application of this station has to take its mail first")
+                raise MailRefused("inbox-full", "this station's inbox is full; read and acknowledge its mail first")
         elif self._sending[to].bytes + mail.size > settings.outbox_bytes_max:
             raise MailRefused(
                 "mailbox-full",
@@ -145,10 +166,14 @@ class MailStation:
             )
 
     def taken(self, upto: int) -> None:
-        """The application has everything up to this position and needs it no more. Raises LocalProtocolError."""
+        """Delete the inbox up to position `upto`, because the application has consumed it.
+
+        Raises:
+            LocalProtocolError: no mail has been delivered at that position.
+        """
         image = self._image
         if upto > image.inbox_last:
-            raise LocalProtocolError(f"position {upto} was not given; the last one is {image.inbox_last}")
+            raise LocalProtocolError(f"inbox position {upto} does not exist; the last one is {image.inbox_last}")
         if upto > image.inbox_taken:
             for position in range(image.inbox_taken + 1, upto + 1):
                 self._inbox_bytes -= image.inbox[position].size
@@ -158,9 +183,9 @@ class MailStation:
     # ---- peers ----
 
     def receive(self, sender: int, frame: MailFrame) -> None:
-        """A frame of `sender`, which the driver has authenticated."""
+        """Process a frame from the station `sender`, which the driver has authenticated."""
         if sender in self._image.retired:
-            self._reject(sender, "mail-retired", f"station {sender} has ended")
+            self._reject(sender, "mail-retired", f"station {sender} has been removed from the group")
         elif sender not in self._peers:
             self._reject(sender, "mail-unknown-slot", f"slot {sender} is not known here")
         elif isinstance(frame, MailAcks):
@@ -169,8 +194,9 @@ class MailStation:
             self._receive_mail(sender, frame)
 
     def _receive_mail(self, sender: int, mail: Mail) -> None:
-        """RECEIVE of A.b. What is acknowledged is durable; what is not, the sender repeats."""
-        image, settings = self._image, self._settings
+        """Store or deliver mail and then acknowledge it. The sender retransmits whatever is not acknowledged."""
+        image = self._image
+        settings = self._settings
         known = self._peers | image.retired | {self._own}
         fault = fault_of(mail, sender, self._own, image.counts, known, settings)
         if fault is not None:
@@ -194,18 +220,19 @@ class MailStation:
         self._acks.setdefault(sender, {})[number] = None
 
     def _is_too_much(self, mail: Mail, held: bool) -> bool:
-        """Mail that waits is left with its sender if there is no room; what is deliverable always gets in.
+        """Return whether blocked mail exceeds the limit for held mail.
 
-        So what all the others wait for is never kept out by them.
+        Deliverable mail is exempt, so held mail can never keep out the mail that it waits for.
         """
         if not held:
             return False
         return self._holding.bytes + mail.size > self._settings.held_bytes_max
 
     def _acknowledged(self, sender: int, acks: MailAcks) -> None:
-        """Mail is durable at its addressee: it leaves the outbox, and stands for the records that it carries.
+        """Delete acknowledged mail from the outbox, and the s-records that it supersedes from R.
 
-        Not before: if this station were lost with the mail, nobody would know of them (supersede of A.b, put off).
+        Superseding must wait for the acknowledgement. If this station were lost with the only copy of the mail, no
+        station would know those s-records.
         """
         sent = self.sent_number
         outgoing = self._image.outgoing.get(sender, {})
@@ -226,7 +253,7 @@ class MailStation:
             self._write(DropSRecord(*key))
 
     def link_up(self, peer: int) -> None:
-        """There is a new connection to `peer`: what it has not acknowledged is sent again at once."""
+        """Retransmit at once the mail in flight to `peer`, which has a new connection."""
         if peer in self._sending:
             self._sending[peer].link_up(self._now)
 
@@ -236,7 +263,7 @@ class MailStation:
         return sender not in self._image.retired
 
     def _deliver(self, mail: Mail) -> None:
-        """DELIVER of A.b: all by V as it was, then V. Records of stations that have ended do not come back."""
+        """Move mail to the inbox. Merge R using the old V, then V; ignore the s-records of removed stations."""
         image = self._image
         attached = {
             (sender, receiver): number
@@ -259,7 +286,7 @@ class MailStation:
             self._risen = {}
 
     def _deliver_held(self) -> None:
-        """SCAN of A.b: until nothing that is held is deliverable; all of it is one step with what has released it."""
+        """Deliver held mail until none is deliverable, in the same atomic write as the input that released it."""
         while (mail := self._holding.next_ready()) is not None:
             self._deliver(mail)
 
@@ -272,16 +299,17 @@ class MailStation:
     # ---- the group ----
 
     def add(self, slot: int) -> None:
-        """A station has joined, under a slot that nobody had before."""
-        ensure(slot != self._own and slot not in self._image.retired, f"slot {slot} is given once")
+        """Add a station that has joined under a new slot. Repeated calls are harmless."""
+        ensure(slot != self._own and slot not in self._image.retired, f"slot {slot} cannot be reused")
         if slot not in self._peers:
             self._peers.add(slot)
             self._sending[slot] = Sending(self._image.outgoing.get(slot, {}), self._settings)
 
     def retire(self, slot: int) -> None:
-        """A station has ended, in order or lost, and from now on no station takes anything of it. May be repeated.
+        """Remove a retired or lost station, once no station accepts its frames. Repeated calls are harmless.
 
-        What it had sent and is not here is not waited for; what is here is delivered, and waited for.
+        Its held mail is still delivered in order, but its mail that has not arrived is not awaited. Unacknowledged mail
+        to it is reported with `MailLost`.
         """
         ensure(slot != self._own, "a station does not retire itself")
         if slot in self._image.retired:
@@ -299,7 +327,7 @@ class MailStation:
         self._commit()
 
     def configure(self, settings: MailSettings) -> None:
-        """Other settings hold from now on."""
+        """Apply new settings."""
         self._settings = settings
         for sending in self._sending.values():
             sending.configure(settings)
@@ -307,45 +335,50 @@ class MailStation:
     # ---- time ----
 
     def next_deadline(self) -> int | None:
-        """When `flush` has something to send again; None: nothing is under way."""
+        """Return when a tick is needed for a retransmission; None if nothing is in flight."""
         return min((sending.due for sending in self._sending.values() if sending.due is not None), default=None)
 
-    # ---- questions ----
+    # ---- queries ----
 
     @property
     def sent_number(self) -> int:
-        """Number of the newest own mail."""
+        """The number of this station's newest mail."""
         return self._image.counts.get(self._own, 0)
 
     def known_of(self, peer: int) -> int:
-        """The highest number of a mail of `peer` that anything here tells of."""
+        """Return the highest number of mail from `peer` that V or the header of held mail covers."""
         held = (dict(mail.vector).get(peer, 0) for mail in self._image.held.values())
         return max(self._image.counts.get(peer, 0), *held, 0)
 
     def is_older(self, peer: int, sent: int, known: int) -> bool:
-        """Whether the store of `peer` went back in time, if it says that its `sent_number` and `known_of` this are so.
+        """Return whether the counters that `peer` reports show that its store has rolled back.
 
-        Ask when its link is set up: mail that is under way on another connection may know more than what it said.
+        Call this during the link handshake. Later, mail in transit on another connection can be ahead of the report.
+
+        Args:
+            peer: the peer's slot.
+            sent: the peer's `sent_number`.
+            known: the peer's `known_of` this station.
         """
         return sent < self.known_of(peer) or known < self.acknowledged_by(peer)
 
     def acknowledged_by(self, peer: int) -> int:
-        """The highest own number that `peer` has ever acknowledged."""
+        """Return the highest number of this station's mail that `peer` has ever acknowledged."""
         return self._image.acknowledged.get(peer, 0)
 
     def unread(self) -> tuple[InboxItem, ...]:
-        """What was delivered here and not taken, in order."""
+        """Return the inbox items that the application has not consumed, in order."""
         return tuple(self._image.inbox.values())
 
     def unacknowledged(self, peer: int) -> int:
-        """Mails that `peer` has not acknowledged. A station that ends in order waits until it is 0 for all."""
+        """Return the number of mails that `peer` has not acknowledged. A retirement waits until there are none."""
         return len(self._image.outgoing.get(peer, ()))
 
     def status(self) -> dict[str, Any]:
-        """What an operator wants to know; plain data.
+        """Return the counters for `mss-station status`.
 
-        `unacknowledged`: per peer, mails and bytes; `held`, `unread`: mails; `postponed`: times since the start that a
-        mail was left with its sender for want of room; `records`: in R.
+        `unacknowledged` has mails and bytes by peer. `held` and `unread` count mails, and `records` the s-records in R.
+        `postponed` counts the times since the start that mail was not accepted for lack of room.
         """
         image = self._image
         return {
@@ -363,17 +396,18 @@ class MailStation:
             "records": len(image.records),
         }
 
-    # ---- books ----
+    # ---- writes and effects ----
 
     def _write(self, write: MailWrite) -> None:
         self._image.apply(write)
         self._writes.append(write)
 
     def _commit(self) -> None:
-        """One input, one step; the application hears of what has come behind it."""
+        """Emit the writes of one input as one `MailPersist`, followed by the arrivals that depend on it."""
         self._out.append(MailPersist(tuple(self._writes)))
         self._out += self._arrived
-        self._writes, self._arrived = [], []
+        self._writes = []
+        self._arrived = []
 
     def _reject(self, sender: int, code: str, text: str) -> None:
         self._out.append(Reject(sender, code, text))

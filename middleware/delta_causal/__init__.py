@@ -1,1 +1,1 @@
-"""Delta-causal delivery of live messages with bounded tags (paper 003): a protocol core without input or output."""
+"""Delta-causal delivery of live messages with bounded tags (Yoshimoto et al.). Start with `station`."""

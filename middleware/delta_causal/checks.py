@@ -1,4 +1,4 @@
-"""What a peer may say: a message that breaks the protocol is refused whole, before anything of it is used."""
+"""Validation of incoming live messages. A message that violates the protocol is rejected before any part is used."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.model.live_past import Past
 
 Fault = tuple[str, str]
-"""(code, text)."""
+"""(reason code, explanation)."""
 
 
 def fault_of(
     message: LiveMessage, sender: int, own: int, known: Collection[int], settings: LiveSettings
 ) -> Fault | None:
-    """Why `message` of `sender` is refused; None: it is sound. `known`: every slot that there is or was."""
+    """Return the reason to reject `message`, or None. `known` holds the slots of all current and removed stations."""
     if message.src != sender:
         return "live-foreign", f"a message of station {message.src} from station {sender}"
     if not message.is_to(own):
@@ -27,8 +27,8 @@ def fault_of(
     if message.past.size > settings.tag_entries_max or len(message.past.each) > len(known):
         return "live-tag", f"{message.past.size} entries in {len(message.past.each)} lists"
     named = (*message.past.each, *(message.destinations or ()))
-    if strangers := [slot for slot in named if slot not in known]:
-        return "live-unknown-slot", f"slot {strangers[0]} is not known here"
+    if unknown := [slot for slot in named if slot not in known]:
+        return "live-unknown-slot", f"slot {unknown[0]} is not known here"
     for past in (message.past.rest, *message.past.each.values()):
         if fault := _list_fault(past, message, known, settings.rule is Rule.HORIZON):
             return fault
@@ -36,7 +36,7 @@ def fault_of(
 
 
 def _list_fault(past: Past, message: LiveMessage, known: Collection[int], is_keyed: bool) -> Fault | None:
-    """Entries ascend, are newer than the horizon, and were not over when the message was sent."""
+    """Check that the entries ascend, are newer than the horizon, and had not expired when the message was sent."""
     before = past.horizon
     if before and not message.stamp - message.delta <= before < message.stamp:
         return "live-tag", f"horizon {before} in message {message.stamp}"

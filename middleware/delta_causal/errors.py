@@ -1,4 +1,4 @@
-"""What the delta-causal core raises at its caller."""
+"""The error that `LiveStation` raises to its caller."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ from roamcast.middleware.errors import LocalProtocolError
 
 
 class LiveRefused(LocalProtocolError):
-    """The message is not sent, and nothing has changed; `code` for programs, the text says why."""
+    """A live message was not sent, and nothing has changed.
+
+    Attributes:
+        code: the reason code, for programs. The error's message explains the cause.
+    """
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(text)

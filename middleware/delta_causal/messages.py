@@ -1,4 +1,4 @@
-"""Live messages, and what the core asks of its driver. Nothing of it is ever stored or acknowledged."""
+"""Live messages and the effects of `LiveStation`. Nothing here is ever stored or acknowledged."""
 
 from __future__ import annotations
 
@@ -13,63 +13,64 @@ STAMP_MAX = (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class LiveMessage:
-    """One message as it travels; the same for all destinations."""
+    """A live message between stations. All destinations receive the same one."""
 
     src: int
-    """Slot of the sending station."""
+    """The slot of the sending station."""
     stamp: int
-    """Hybrid clock of the sender, microseconds: larger than every stamp in the past of this message."""
+    """The sender's hybrid clock in microseconds. It exceeds every timestamp in the message's causal past."""
     delta: int
-    """Under which it was sent."""
+    """The sender's `LiveSettings.delta`."""
     destinations: tuple[int, ...] | None
-    """Slots of stations, ascending; None: all but the sender."""
+    """The receivers' slots, ascending; None for all stations but the sender."""
     past: Lists
-    """The tag: what waits for what, at every destination."""
+    """The *tag*: the predecessors to wait for at each destination."""
     body: bytes
 
     @property
     def id(self) -> Id:
-        """Its name; no other message has it."""
+        """The unique id, (timestamp, sender)."""
         return self.stamp, self.src
 
     @property
     def size(self) -> int:
-        """Bytes of what it carries for the application."""
+        """The length of the body in bytes."""
         return len(self.body)
 
     def is_to(self, slot: int) -> bool:
-        """Whether this station is one of its destinations."""
+        """Return whether `slot` is a destination."""
         return slot != self.src and (self.destinations is None or slot in self.destinations)
 
 
 class Why(Enum):
-    """Why a sound message was dropped. None of it is an error of the peer."""
+    """The reason for dropping a valid message. None of these is the sender's fault."""
 
     LATE = "late"
-    """It came after its deadline."""
+    """The message arrived after its deadline."""
     DUPLICATE = "duplicate"
+    """The message has already been accepted."""
     QUIET = "quiet"
-    """This station has started, or changed delta, a moment ago."""
+    """This station is in the quiet period after a start or a change of delta."""
     AHEAD = "ahead"
-    """Its stamp is further ahead than clocks may differ: a clock is wrong, there or here. An operator wants to know."""
+    """The timestamp is further ahead than `skew` allows, so one of the two clocks is wrong."""
     DELTA = "delta"
-    """It was sent under another delta."""
+    """The sender uses a different delta."""
     OVERTAKEN = "overtaken"
-    """Something that may follow it was handed over here already: `LiveStation.settle`."""
+    """A possible successor of the message has already been delivered; see `LiveStation.settle`."""
     FULL = "full"
-    """Too many messages of its sender are here, or too many bytes wait already."""
+    """The limit on the sender's messages, or on the bytes that wait, has been reached."""
 
 
 @dataclass(frozen=True, slots=True)
 class Deliver:
-    """The next message, in delta-causal order."""
+    """Deliver `message`, the next one in delta-causal order."""
 
     message: LiveMessage
 
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """A message that came was not taken, and will not be delivered because of this arrival."""
+    """Count a message that was dropped on arrival. `src` and `stamp` identify it."""
 
     src: int
     stamp: int

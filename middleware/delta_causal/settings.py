@@ -1,4 +1,4 @@
-"""Settings of the delta-causal core: every limit, in microseconds, bytes and numbers of messages."""
+"""Limits and timing of the delta-causal core."""
 
 from __future__ import annotations
 
@@ -9,37 +9,41 @@ from roamcast.middleware.model.settings import MIB, MS
 
 
 class Rule(Enum):
-    """How a tag that had to be cut is read."""
+    """The way in which a tag is bounded; see `model.live_past`."""
 
     HORIZON = "horizon"
-    """One entry a sender, and one stamp for all that was cut: wait for what is listed, and until that is over."""
+    """One entry per sender, plus the newest timestamp that was cut. Stations use this rule."""
     PAPER = "paper"
-    """Paper 003: every message is listed; a full list means to wait until its newest entry is over. For comparison."""
+    """The published rule, for comparison: after a full list, wait until its newest entry has expired."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LiveSettings:
-    """Immutable. Raises ValueError if they make no sense.
+    """The settings of a `LiveStation`. Durations are in microseconds, and sizes in bytes.
 
-    `delta` is one for the whole group: messages sent under another one are dropped, and counted. All else may differ
-    from station to station under Rule.HORIZON; Rule.PAPER needs one `entries_max` for all.
+    `delta` must be the same at all stations; messages with another value are dropped and counted. Under `Rule.HORIZON`
+    everything else may differ between stations. `Rule.PAPER` also needs the same `entries_max` everywhere.
+
+    Raises:
+        ValueError: a value is out of range.
     """
 
     delta: int = 500 * MS
-    """A message that is older is not taken any more."""
+    """The lifetime of a message. An older one is not accepted."""
     skew: int = 50 * MS
-    """Two clocks of the group differ by no more than this, stamps that run ahead of a clock included."""
+    """The largest difference between two stations' clocks, including the lead of a timestamp over its clock."""
     entries_max: int | None = 4
-    """MAX_CB: entries of one list of a tag; None: all. 0: only the stamp of what was cut. Measured in
-    docs/internals/delta-causal.md: 4 waits little longer than all."""
+    """The most entries in each list of a tag (MAX_CB); None for no limit, 0 for only a horizon. With 4, messages wait
+    little longer than without a limit (docs/internals/delta-causal.md)."""
     rule: Rule = Rule.HORIZON
     body_bytes_max: int = 64 << 10
+    """The largest body."""
     kept_max: int = 10_000
-    """Messages of one sender that wait here or were delivered within delta; more are dropped, and counted."""
+    """The most messages per sender that are waiting or were delivered within delta. More are dropped."""
     waiting_bytes_max: int = 16 * MIB
-    """Of all messages that wait here. One that would have to wait beyond that is dropped, and counted."""
+    """The most bytes of waiting messages. Beyond it, a message that would have to wait is dropped."""
     tag_entries_max: int = 1 << 14
-    """Entries in all lists of a tag that comes from a peer."""
+    """The most entries in all lists of a received tag."""
 
     def __post_init__(self) -> None:
         least = 1 if self.rule is Rule.PAPER else 0
@@ -50,8 +54,8 @@ class LiveSettings:
 
     @property
     def quiet(self) -> int:
-        """How long after a start nothing is sent or taken: then all that an earlier life knew of is over.
+        """The quiet period after a start, by the end of which everything that the previous process knew has expired.
 
-        Stamps run ahead of a clock by `skew` at most, and it may have been set back by `skew` during the start.
+        A timestamp can lead its clock by `skew`, and the clock may have been set back by `skew` during the restart.
         """
         return self.delta + 2 * self.skew + 1

@@ -1,12 +1,22 @@
-"""The delta-causal core of one station: live messages to some or all other stations, each within delta or not at all.
+"""Delta-causal delivery: live messages between stations arrive within delta or not at all (Yoshimoto et al., section
+3).
 
-Promise: of two messages to the same station, m1 in the past of m2 and stamped at most delta before it, m1 is never
-delivered after m2. Nothing is taken that is older than delta, everything that is taken is delivered by then, nothing
-twice. A message waits only for what it has to, unless its tag was cut (`entries_max`). No loss, delay, restart or wrong
-clock changes that. Ground: paper 003 and delta-causal.md B.b; where it differs: docs/internals/delta-causal.md.
+If m1 causally precedes m2, both go to the same station, and their timestamps are at most delta apart, then m1 is never
+delivered after m2. Loss, delay, restarts and wrong clocks do not affect this.
 
-Sans-IO. Every input takes `now`, a reading of the station's clock in microseconds; the core goes on with the largest
-reading that it has seen. Nothing is durable: a start, like a change of delta, is a pause (`LiveSettings.quiet`).
+Each message carries a timestamp and a *tag* that lists its recent predecessors (`model.live_past`). It *expires* when
+the receiver's clock passes its timestamp plus delta. At the receiver, a message is in one of these states:
+
+- *dropped*, if on arrival it has expired or is a duplicate, or for another `DropReason`;
+- *waiting*, until each predecessor in the tag is delivered or has expired (`window`). Predecessors have lower
+  timestamps, so the wait ends before the message itself expires. Only a truncated tag causes unnecessary waiting;
+- *delivered*, exactly once. Its tag is merged into the station's own lists, and its id is kept until it expires.
+
+Nothing is durable. After a start or a change of delta, the station sends and accepts nothing for a *quiet period*,
+until everything that it may have forgotten has expired.
+
+The core performs no I/O. Every input takes `now`, the station's clock in microseconds; the core uses the largest value
+that it has seen. `middleware.live` merges this order with the log. See docs/internals/delta-causal.md.
 """
 
 from __future__ import annotations
@@ -24,12 +34,16 @@ from roamcast.middleware.model.live_past import NOTHING, HorizonRule, Lists, Pap
 
 
 class LiveStation:
-    """One life of one station.
+    """The delta-causal core of one process. It starts in a quiet period.
 
     Args:
-        own: slot of this station.
-        peers: slots of all other stations that have not ended.
-        now: reading of the clock, microseconds.
+        own: this station's slot.
+        peers: the slots of all other current members.
+        settings: the limits and timing.
+        now: the clock, in microseconds.
+
+    Attributes:
+        quiet_until: the clock value up to which nothing is sent or accepted.
     """
 
     def __init__(
@@ -42,20 +56,19 @@ class LiveStation:
         self._own = own
         self._peers = set(peers)
         self._known = {*self._peers, own}
-        """Every slot that there is or was."""
+        """The slots of all current and removed stations."""
         ensure(own not in self._peers, "a station is not its own peer")
         self._clock = now
         self._last = 0
-        """The largest stamp in the past of this station."""
+        """The largest timestamp in this station's causal past."""
         self._begin(settings, settings.quiet)
 
     def _begin(self, settings: LiveSettings, pause: int) -> None:
-        """Nothing is known of the past, and all of it is over once the pause is."""
+        """Forget the causal past, and start a quiet period of length `pause` in which all of it expires."""
         self._use(settings)
         self._window = Window(self._own, settings.delta)
         self._lists = Lists()
         self.quiet_until = max(self._clock, self._last) + pause
-        """Nothing is sent or taken up to this reading."""
 
     def _use(self, settings: LiveSettings) -> None:
         self._settings = settings
@@ -65,9 +78,15 @@ class LiveStation:
     # ---- inputs ----
 
     def send(self, destinations: Iterable[int] | None, body: bytes, now: int) -> LiveMessage:
-        """A message for these stations; None: for all others. It is forgotten then, and counts as delivered here.
+        """Create a message for the caller to transmit. It counts as delivered here, and no copy is kept.
 
-        Raises LiveRefused with code quiet | ahead | too-large | unknown-station, and nothing has changed.
+        Args:
+            destinations: the receivers' slots; None for all peers.
+            body: the payload.
+            now: the clock, in microseconds.
+
+        Raises:
+            LiveRefused: with the code `quiet`, `ahead`, `too-large` or `unknown-station`. Nothing has changed.
         """
         self._advance(now)
         to = None if destinations is None else tuple(sorted(set(destinations)))
@@ -83,7 +102,7 @@ class LiveStation:
         return message
 
     def receive(self, sender: int, message: LiveMessage, now: int) -> list[LiveEffect]:
-        """A message came from station `sender`. Effects: what it was refused or dropped for, and what is delivered."""
+        """Process a message from `sender`. Return a `Reject` or `Drop` if it is not accepted, and all deliveries."""
         self._advance(now)
         if fault := self._fault_of(sender, message):
             return [Reject(sender, *fault), *self._poll()]
@@ -93,23 +112,24 @@ class LiveStation:
         return self._poll()
 
     def refusal(self, message: LiveMessage, now: int) -> Why | None:
-        """Why the message would be dropped if it came now, before anything is kept of it; None: it would not."""
+        """Return the reason for which `receive` would drop `message`, or None. The message is not recorded."""
         self._advance(now)
         return self._dropped_for(message)
 
     def expire(self, now: int) -> list[LiveEffect]:
-        """The timer: `next_deadline` has passed, perhaps long ago."""
+        """Deliver the messages whose wait is over. A late call drops nothing."""
         self._advance(now)
         return self._poll()
 
     def next_deadline(self) -> int | None:
-        """The reading of the clock at which `expire` is wanted; None: not at all."""
+        """Return the clock value at which `expire` must be called next; None if no message waits."""
         return self._window.next_deadline()
 
     def configure(self, settings: LiveSettings, now: int) -> list[LiveEffect]:
-        """Other settings. If delta or the rule changes: what waits is delivered, and a pause begins as at a start.
+        """Apply new settings, and return any deliveries.
 
-        In the pause nothing is taken, so what is missing before it can never come after it. The longer delta counts.
+        If delta or the rule changes, all waiting messages are delivered and a quiet period for the longer delta begins.
+        Their missing predecessors expire during that period, so they cannot be delivered out of order.
         """
         self._advance(now)
         before = self._settings
@@ -120,16 +140,17 @@ class LiveStation:
         self._begin(settings, max(before.quiet, settings.quiet))
         return effects
 
-    # ---- beside another order ----
+    # ---- ordering against log entries and handoffs ----
 
     def tail(self, now: int) -> Past:
-        """What everything that is sent from here now comes after, of what may still come anywhere.
+        """Return this station's live past, as a tag for a log entry or a handoff.
 
-        Entries, and a horizon that stands for all that is older: for something of another kind that must not be
-        followed by its live predecessors. NOTHING: there are none that are not over at every station.
+        The horizon covers everything older than the entries. The result is `NOTHING` if all of the past has expired at
+        every station.
         """
         self._advance(now)
-        quiet, delta = self.quiet_until - self._settings.delta, self._settings.delta
+        delta = self._settings.delta
+        quiet = self.quiet_until - delta
         if self.is_past(max(self._last, quiet)):
             return NOTHING
         rest = self._lists.rest
@@ -137,100 +158,102 @@ class LiveStation:
         return Past(tuple(entry for entry in rest.entries if entry[0] > horizon), horizon)
 
     def settle(self, past: Past, now: int) -> list[LiveEffect]:
-        """Something comes here that follows `past`, a tail of another station, and cannot wait.
+        """Prepare for something that follows `past`, another station's `tail`, and that cannot wait.
 
-        What waits and may be in that past is delivered at once, in the order of stamps; what of it comes later is
-        dropped. If all entries were delivered here, nothing else was in that past but what is older than the horizon.
+        Waiting messages that may be in that past are delivered at once, in timestamp order, and any that arrive later
+        are dropped. If all its entries are already delivered, this affects only messages up to its horizon.
         """
         self._advance(now)
         self._settle(past)
         return self._poll()
 
     def inherit(self, past: Past, now: int) -> list[LiveEffect]:
-        """The same; and what is sent from here later follows `past` too."""
+        """Do what `settle` does, and also order this station's future messages after `past`."""
         self._advance(now)
         self._settle(past)
         effects = self._poll()
-        most = self._ahead_most
-        entries = tuple(entry for entry in past.entries if entry[0] <= most and entry[1] in self._known)
-        past = Past(entries, min(past.horizon, most))
+        stamp_bound = self._stamp_bound
+        entries = tuple(entry for entry in past.entries if entry[0] <= stamp_bound and entry[1] in self._known)
+        past = Past(entries, min(past.horizon, stamp_bound))
         self._last = max(self._last, past.horizon, *(stamp for stamp, _ in entries))
-        joined, lists = self._rule.joined, self._lists
+        joined = self._rule.joined
+        lists = self._lists
         each = {slot: joined(mine, past) for slot, mine in lists.each.items()}
-        over = max(self._clock, self._last) - self._settings.delta
-        self._lists = lists_of(joined(lists.rest, past), each).without(over)
+        expired_before = max(self._clock, self._last) - self._settings.delta
+        self._lists = lists_of(joined(lists.rest, past), each).without(expired_before)
         return effects
 
     def pause(self, now: int) -> list[LiveEffect]:
-        """What was sent or delivered by a station that is gone is in the past here, and nobody knows it: as a start."""
+        """Deliver all waiting messages and start a quiet period, after inheriting a removed station's unknown past."""
         self._advance(now)
         effects = [*self._poll(), *map(Deliver, self._window.waiting())]
         self._begin(self._settings, self._settings.quiet)
         return effects
 
     def is_past(self, stamp: int) -> bool:
-        """Whether what is stamped so is over at every station."""
+        """Return whether a message with the timestamp `stamp` has expired at every station."""
         return stamp < self._clock - self._settings.delta - self._settings.skew
 
     def bound(self, reading: int) -> int:
-        """No stamp that was taken anywhere when some clock of the group read `reading` is above this."""
+        """Return an upper bound of all timestamps that had been accepted anywhere when some clock showed `reading`."""
         return reading + 2 * self._settings.skew
 
     def follow(self, peers: Iterable[int]) -> None:
-        """These are all other stations that have not ended."""
+        """Replace the set of peers."""
         self._peers = set(peers)
         self._known |= self._peers
 
     @property
-    def _ahead_most(self) -> int:
-        """No stamp of the group is above this now, and no tail's horizon."""
+    def _stamp_bound(self) -> int:
+        """An upper bound of all current timestamps and horizons in the group."""
         return self.bound(self._clock)
 
     def _settle(self, past: Past) -> None:
-        window, clock = self._window, self._clock
-        lacked = (entry[0] for entry in past.entries if window.lacks(entry, clock))
-        window.settle(min(max(past.horizon, *lacked, 0), self._ahead_most), clock)
+        window = self._window
+        clock = self._clock
+        missing = (entry[0] for entry in past.entries if window.lacks(entry, clock))
+        window.settle(min(max(past.horizon, *missing, 0), self._stamp_bound), clock)
 
     def add(self, slot: int) -> None:
-        """A station has joined."""
-        ensure(slot not in self._known, f"slot {slot} is given once")
+        """Add a station that has joined under a new slot."""
+        ensure(slot not in self._known, f"slot {slot} cannot be reused")
         self._peers.add(slot)
         self._known.add(slot)
 
     def remove(self, slot: int) -> None:
-        """A station has ended. What it had sent may stand in tags until it is over."""
+        """Remove a peer. Tags may still list its messages until they expire."""
         self._peers.discard(slot)
 
-    # ---- questions ----
+    # ---- queries ----
 
     @property
     def waiting(self) -> int:
-        """Messages that were taken and are not delivered."""
+        """The number of messages that are accepted but not delivered."""
         return len(self._window.waiting())
 
     @property
     def kept(self) -> int:
-        """Messages of the last delta in memory, most of them as names alone."""
+        """The number of unexpired messages in memory. Of the delivered ones, only the ids are kept."""
         return len(self._window)
 
     def read(self, now: int) -> int:
-        """The reading that counts now: the largest so far."""
+        """Advance the core's clock to `now` unless it is already later, and return it."""
         self._advance(now)
         return self._clock
 
     @property
     def clock(self) -> int:
-        """The largest reading so far."""
+        """The largest clock value seen so far."""
         return self._clock
 
     @property
     def newest(self) -> int:
-        """The largest stamp in the past of this station."""
+        """The largest timestamp in this station's causal past."""
         return self._last
 
     @property
     def lists(self) -> Lists:
-        """What a message that is sent now would carry, and what is over meanwhile."""
+        """The lists for the tag of the next message. They may still contain expired entries."""
         return self._lists
 
     # ---- rules ----
@@ -245,17 +268,18 @@ class LiveStation:
         if stamp > self._clock + settings.skew:
             raise LiveRefused("ahead", f"its stamp would be {stamp} while the clock reads {self._clock}")
         if len(body) > settings.body_bytes_max:
-            raise LiveRefused("too-large", f"{len(body)} bytes; a message has at most {settings.body_bytes_max}")
-        if to is not None and (strangers := [slot for slot in to if slot not in self._peers]):
-            raise LiveRefused("unknown-station", f"there is no other station {strangers[0]}")
+            raise LiveRefused("too-large", f"message body is {len(body)} bytes; the limit is {settings.body_bytes_max}")
+        if to is not None and (unknown := [slot for slot in to if slot not in self._peers]):
+            raise LiveRefused("unknown-station", f"there is no other station {unknown[0]}")
 
     def _fault_of(self, sender: int, message: LiveMessage) -> Fault | None:
         if sender not in self._peers:
-            return "live-stranger", f"station {sender} is no member of the group"
+            return "live-stranger", f"station {sender} is not a member of the group"
         return fault_of(message, sender, self._own, self._known, self._settings)
 
     def _dropped_for(self, message: LiveMessage) -> Why | None:
-        clock, settings = self._clock, self._settings
+        clock = self._clock
+        settings = self._settings
         if clock <= self.quiet_until:
             return Why.QUIET
         if message.delta != settings.delta:
@@ -271,18 +295,19 @@ class LiveStation:
         return Why.FULL if self._is_full_for(message) else None
 
     def _is_full_for(self, message: LiveMessage) -> bool:
-        window, settings = self._window, self._settings
+        window = self._window
+        settings = self._settings
         if window.held[message.src] >= settings.kept_max:
             return True
-        is_over = window.bytes_waiting + message.size > settings.waiting_bytes_max
-        return is_over and window.has_to_wait(self._awaited(message), self._clock)
+        exceeds_limit = window.bytes_waiting + message.size > settings.waiting_bytes_max
+        return exceeds_limit and window.has_to_wait(self._awaited(message), self._clock)
 
     def _awaited(self, message: LiveMessage) -> Past:
         past = message.past.of(self._own)
         return self._rule.awaited(past)
 
     def _poll(self) -> list[LiveEffect]:
-        """Deliver what is ready, then forget what is over."""
+        """Deliver the messages that are ready, then forget the expired ones."""
         effects: list[LiveEffect] = []
         while message := self._window.next_ready(self._clock):
             self._merge(message)
@@ -291,14 +316,18 @@ class LiveStation:
         return effects
 
     def _merge(self, message: LiveMessage) -> None:
-        """Everything in the past of `message` is in this station's past now, and so is the message itself.
+        """Add a delivered message and its tag to this station's causal past.
 
-        Lists of this station itself are left out: whatever they name is settled here.
+        The tag's list for this station is skipped, because everything in it is delivered or has expired.
         """
         self._last = max(self._last, message.stamp)
-        mine, its, delivered = self._lists, message.past, self._rule.delivered
+        mine = self._lists
+        carried = message.past
+        delivered = self._rule.delivered
         to = message.destinations
-        rest = delivered(mine.rest, its.rest, message.id, to is None)
-        slots = {*mine.each, *its.each, *(to or ())} - {self._own}
-        each = {slot: delivered(mine.of(slot), its.of(slot), message.id, to is None or slot in to) for slot in slots}
+        rest = delivered(mine.rest, carried.rest, message.id, to is None)
+        slots = {*mine.each, *carried.each, *(to or ())} - {self._own}
+        each = {
+            slot: delivered(mine.of(slot), carried.of(slot), message.id, to is None or slot in to) for slot in slots
+        }
         self._lists = lists_of(rest, each).without(max(self._clock, self._last) - self._settings.delta)

@@ -1,1 +1,1 @@
-"""Reliable FIFO broadcast between stations (paper 001)."""
+"""Reliable FIFO broadcast between stations (Takamura et al.). Start with `core`."""

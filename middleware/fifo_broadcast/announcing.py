@@ -1,9 +1,8 @@
-"""CLAIMS: what one station says of all it has and knows, when, and to whom.
+"""Compose and schedule CLAIMS frames, and poll peers whose acknowledgements are overdue.
 
-Claims go to the stations near. What the group looks like to this station goes to all, directly, whenever that changes,
-and with each heartbeat while an end is not settled: the rules of membership wait for every living station. A far
-station that has shown another group is asked, and answers the asker alone.
-Source: fifo-broadcast.md Q5, composition.md section 3; docs/internals/clusters.md.
+CLAIMS normally go only to near stations. The membership rules wait for the view of every member, so CLAIMS go directly
+to all stations whenever the view changes, and at every heartbeat while a removal is unsettled. A far station that has
+reported a different view is polled, and answers only the poller. See docs/internals/clusters.md.
 """
 
 from __future__ import annotations
@@ -18,161 +17,163 @@ from roamcast.middleware.model.view import GroupView
 Entries = tuple[tuple[int, int], ...]
 
 NO_MARK = 0
-"""Of a station that is no gateway: it says whom it does not hear, and nothing for others."""
+"""The `Beyond.mark` of a station that is not a gateway. It only reports silent gateways."""
 
 
 class Announcing:
-    """When one station says what."""
+    """The sender of one station's CLAIMS frames."""
 
-    def __init__(self, standing: PeerState) -> None:
-        self._standing = standing
-        self.owe_full = True
+    def __init__(self, state: PeerState) -> None:
+        self._state = state
+        self.full_pending = True
         self._want_all = True
-        self._owed_far: set[int] = set()
-        self._said: list[list[int]] = [[] for _ in range(6)]
-        """Stored, stable, R; and the same of what is told for all that a gateway sees."""
-        self._said_view: GroupView | None = None
+        self._far_requests: set[int] = set()
+        """The far stations that have asked for full CLAIMS."""
+        self._announced: list[list[int]] = [[] for _ in range(6)]
+        """The vectors last sent: stored, stable and GC watermark, followed by a gateway's three minima."""
+        self._announced_view: GroupView | None = None
         self._claims_at = 0
         self._full_at = 0
 
     def wanted_by(self, station: int) -> None:
-        """The station asks for everything."""
-        if station in self._standing.place.far:
-            self._owed_far.add(station)
+        """Schedule full CLAIMS for `station`, which has asked for them."""
+        if station in self._state.place.far:
+            self._far_requests.add(station)
         else:
-            self.owe_full = True
+            self.full_pending = True
 
-    def begin_anew(self) -> None:
-        """Claims are for other stations, or mean something else: all is said, and asked for, again."""
-        self.owe_full = self._want_all = True
+    def restart(self) -> None:
+        """Send and request full CLAIMS, because the receivers or the meaning of the minima have changed."""
+        self.full_pending = self._want_all = True
 
-    # ---- when ----
+    # ---- scheduling ----
 
     def tick(self, now: int, hlc: int, sent: int) -> list[Effect]:
-        """The CLAIMS that are due at `now`. `sent`: the highest own number that was sent."""
-        standing = self._standing
+        """Return the CLAIMS that are due. `sent` is the highest number of this station's stream transmitted so far."""
+        state = self._state
         want = self._poll(now)
-        owed = standing.dirty or self.owe_full or bool(want) or bool(self._owed_far)
-        due = (owed and now >= self._claims_at + standing.settings.claims_tick) or now >= self.full_due
-        if not standing.peers or not due:
+        pending = state.dirty or self.full_pending or bool(want) or bool(self._far_requests)
+        due = (pending and now >= self._claims_at + state.settings.claims_tick) or now >= self.full_due
+        if not state.peers or not due:
             return []
         out: list[Effect] = []
-        if self._owed_far:
+        if self._far_requests:
             frame = self.full(hlc, sent)
-            out += [SendPeer(slot, frame) for slot in sorted(self._owed_far) if slot in standing.peers]
-            self._owed_far.clear()
-        to = self._to(now, want)
+            out += [SendPeer(slot, frame) for slot in sorted(self._far_requests) if slot in state.peers]
+            self._far_requests.clear()
+        to = self._receivers(now, want)
         out.append(Broadcast(self._claims(now, hlc, sent, want), to))
         return out
 
     @property
     def full_due(self) -> int:
-        """When everything is said again."""
-        return self._full_at + self._standing.settings.heartbeat
+        """The time of the next heartbeat."""
+        return self._full_at + self._state.settings.heartbeat
 
-    def _to(self, now: int, want: tuple[int, ...]) -> tuple[int, ...] | None:
-        """Who hears it; None: all."""
-        standing = self._standing
-        if not standing.place.far:
+    def _receivers(self, now: int, want: tuple[int, ...]) -> tuple[int, ...] | None:
+        """Return the receivers of the next CLAIMS frame; None for all peers."""
+        state = self._state
+        if not state.place.far:
             return None
-        words, view = standing.words.say(), standing.words.view
-        unsettled = bool(words.closings) or bool(view.closed.keys() - view.dropped)
-        if words != self._said_view or (unsettled and now >= self.full_due):
+        group_view = state.words.report()
+        view = state.words.view
+        unsettled = bool(group_view.closings) or bool(view.closed.keys() - view.dropped)
+        if group_view != self._announced_view or (unsettled and now >= self.full_due):
             return None
-        reach = standing.reach(now)
+        reach = state.reach(now)
         return (*reach, *(slot for slot in want if slot not in reach))
 
     def _lagging(self, now: int) -> list[int]:
-        """Live peers that have not claimed everything stored here, or see another group."""
-        standing = self._standing
-        stored = standing.table.vector("stored")
+        """Return the live peers that have not acknowledged everything stored here, or that have a different view."""
+        state = self._state
+        stored = state.table.vector("stored")
         return [
-            i
-            for i in standing.peers
-            if standing.is_live(i, now) and (not standing.words.agrees(i) or self._lags(i, stored))
+            i for i in state.peers if state.is_live(i, now) and (not state.words.agrees(i) or self._lags(i, stored))
         ]
 
     def _lags(self, peer: int, stored: list[int]) -> bool:
-        """Whether claims of the peer may have been lost."""
-        standing = self._standing
-        if peer in standing.place.far:
-            return not standing.words.views[peer].serving
-        if any(standing.accepted.claims[peer][k] < stored[k] for k in standing.origins):
+        """Return whether the peer's acknowledgements are behind `stored`, so that a frame may have been lost."""
+        state = self._state
+        if peer in state.place.far:
+            return not state.words.views[peer].serving
+        if any(state.accepted.claims[peer][k] < stored[k] for k in state.origins):
             return True
-        told = standing.accepted.beyond.get(peer)
-        return told is not None and not standing.down.get(peer) and any(told[k] < stored[k] for k in standing.origins)
+        minima = state.accepted.beyond.get(peer)
+        return minima is not None and not state.down.get(peer) and any(minima[k] < stored[k] for k in state.origins)
 
     def _poll(self, now: int) -> tuple[int, ...]:
-        standing = self._standing
+        """Return the peers to ask for full CLAIMS, and double the timeout if a poll is due."""
+        state = self._state
         if self._want_all:
-            return tuple(i for i in standing.peers if i not in standing.place.far or i not in standing.words.views)
-        if now < standing.progress + standing.patience:
+            return tuple(i for i in state.peers if i not in state.place.far or i not in state.words.views)
+        if now < state.progress + state.patience:
             return ()
         want = tuple(self._lagging(now))
         if not want or now < self._poll_due(want):
             return ()
-        standing.progress = now
-        standing.patience = min(2 * standing.patience, standing.settings.poll_timeout_max)
+        state.progress = now
+        state.patience = min(2 * state.patience, state.settings.poll_timeout_max)
         return want
 
     def _poll_due(self, lagging: Sequence[int]) -> int:
         """Return when the nearest of the lagging peers should have acknowledged."""
-        standing = self._standing
-        return standing.progress + standing.patience + min(map(standing.timing.allowance, lagging))
+        state = self._state
+        return state.progress + state.patience + min(map(state.timing.allowance, lagging))
 
     def next_deadline(self, now: int) -> int:
-        """When `tick` has something to do next."""
-        standing = self._standing
+        """Return when `tick` must be called next."""
+        state = self._state
         due = [self.full_due]
-        if standing.dirty or self.owe_full or self._want_all or self._owed_far:
-            due.append(self._claims_at + standing.settings.claims_tick)
+        if state.dirty or self.full_pending or self._want_all or self._far_requests:
+            due.append(self._claims_at + state.settings.claims_tick)
         if lagging := self._lagging(now):
             due.append(self._poll_due(lagging))
         return min(due)
 
-    # ---- what ----
+    # ---- content ----
 
-    def _own(self) -> tuple[list[int], list[int], list[int]]:
-        standing = self._standing
-        own = standing.own
-        return standing.table.vector("stored"), standing.stable_claims.claims[own], standing.reduce.claims[own]
+    def _own_vectors(self) -> tuple[list[int], list[int], list[int]]:
+        state = self._state
+        own = state.own
+        return state.table.vector("stored"), state.stable_claims.claims[own], state.reduce.claims[own]
 
-    def _seen(self) -> tuple[list[int], list[int], list[int]]:
-        """What holds at all that this gateway sees."""
-        standing = self._standing
-        return standing.accepted.seen, standing.stable_claims.seen, standing.reduce.seen
+    def _cluster_minima(self) -> tuple[list[int], list[int], list[int]]:
+        """Return the minima of the three vectors over this gateway's clusters."""
+        state = self._state
+        return state.accepted.seen, state.stable_claims.seen, state.reduce.seen
 
     def _entries(self, kind: int, vector: list[int], full: bool) -> Entries:
-        said = self._said[kind]
-        said += [0] * (len(vector) - len(said))
-        entries = tuple((k, vector[k]) for k in self._standing.origins if full or vector[k] != said[k])
+        """Return the components of `vector` to send, and record them as sent. `kind` is an index into `_announced`."""
+        announced = self._announced[kind]
+        announced += [0] * (len(vector) - len(announced))
+        entries = tuple((k, vector[k]) for k in self._state.origins if full or vector[k] != announced[k])
         for k, value in entries:
-            said[k] = value
+            announced[k] = value
         return entries
 
     def _claims(self, now: int, hlc: int, sent: int, want: tuple[int, ...]) -> Claims:
-        standing = self._standing
-        full = self.owe_full or now >= self.full_due
-        own = [self._entries(kind, vector, full) for kind, vector in enumerate(self._own())]
+        state = self._state
+        full = self.full_pending or now >= self.full_due
+        own = [self._entries(kind, vector, full) for kind, vector in enumerate(self._own_vectors())]
         beyond = None
-        if standing.place.is_gateway:
-            told = [self._entries(3 + kind, vector, full) for kind, vector in enumerate(self._seen())]
-            beyond = Beyond(standing.place.mark, told[0], told[1], told[2], self._silent(standing.place.near, now))
-        elif silent := self._silent(standing.place.gateways, now):
+        if state.place.is_gateway:
+            minima = [self._entries(3 + kind, vector, full) for kind, vector in enumerate(self._cluster_minima())]
+            beyond = Beyond(state.place.mark, minima[0], minima[1], minima[2], self._silent(state.place.near, now))
+        elif silent := self._silent(state.place.gateways, now):
             beyond = Beyond(NO_MARK, down=silent)
-        words = standing.words.say()
-        frame = Claims(full, own[0], own[1], own[2], sent, hlc, want, words, beyond)
-        standing.dirty = self.owe_full = self._want_all = False
-        self._said_view = words
+        group_view = state.words.report()
+        frame = Claims(full, own[0], own[1], own[2], sent, hlc, want, group_view, beyond)
+        state.dirty = self.full_pending = self._want_all = False
+        self._announced_view = group_view
         self._claims_at = now
         if full:
             self._full_at = now
         return frame
 
     def _silent(self, stations: Sequence[int], now: int) -> tuple[int, ...]:
-        return tuple(slot for slot in stations if self._standing.is_silent(slot, now))
+        return tuple(slot for slot in stations if self._state.is_silent(slot, now))
 
     def full(self, hlc: int, sent: int) -> Claims:
-        """Everything for one station alone, one that is far or not counted; what was said to all stays so."""
-        stored, stable, reduce = (tuple((k, vector[k]) for k in self._standing.origins) for vector in self._own())
-        return Claims(True, stored, stable, reduce, sent, hlc, (), self._standing.words.say())
+        """Return full CLAIMS for a single far station or non-member, without recording them as sent."""
+        stored, stable, reduce = (tuple((k, vector[k]) for k in self._state.origins) for vector in self._own_vectors())
+        return Claims(True, stored, stable, reduce, sent, hlc, (), self._state.words.report())

@@ -1,7 +1,4 @@
-"""The claim matrix of OP: who says it has what, with the column minima kept incrementally.
-
-Source: paper 001 (AL and PAL); fifo-broadcast.md section 0 point 4 and (b).
-"""
+"""Acknowledgement matrices with incrementally maintained column minima (AL and PAL in Takamura et al., section 2)."""
 
 from __future__ import annotations
 
@@ -9,17 +6,27 @@ from collections.abc import Iterable, Mapping, Sequence
 
 
 class ClaimMatrix:
-    """claims[i][k]: station i claims all of stream k up to that number. Claims are true for ever, merged by max."""
+    """One acknowledgement vector per station, and the minimum of each stream over all stations.
+
+    Acknowledgements never decrease, so they are merged by maximum.
+
+    Args:
+        members: the stations, one per row.
+        start: the initial vector of every station.
+    """
 
     __slots__ = ("_at_minimum", "claims", "minima")
 
     def __init__(self, members: Iterable[int], start: Sequence[int]) -> None:
         self.claims = {i: list(start) for i in members}
+        """`claims[i][k]` is the number up to which station i has acknowledged stream k."""
         self.minima = list(start)
+        """The minimum of each column."""
         self._at_minimum = [len(self.claims)] * len(start)
+        """The number of rows at each minimum. A column is rescanned only when this reaches zero."""
 
     def merge(self, station: int, stream: int, value: int) -> bool:
-        """Station claims `value` of `stream`. Returns whether the column minimum rose."""
+        """Record that `station` has acknowledged `stream` up to `value`. Return whether the column minimum rose."""
         row = self.claims[station]
         old = row[stream]
         if value <= old:
@@ -30,68 +37,75 @@ class ClaimMatrix:
         self._at_minimum[stream] -= 1
         if self._at_minimum[stream]:
             return False
-        self._count(stream)
+        self._rescan(stream)
         return True
 
-    def _count(self, stream: int) -> None:
+    def _rescan(self, stream: int) -> None:
         column = [row[stream] for row in self.claims.values()]
         self.minima[stream] = min(column, default=0)
         self._at_minimum[stream] = column.count(self.minima[stream])
 
     def reshape(self, members: Iterable[int], width: int, start: Mapping[int, Sequence[int]]) -> None:
-        """Other members, or more streams. A row that is new begins with `start` of it, or with nothing claimed."""
+        """Change the set of stations, or widen the matrix to `width` streams.
+
+        Existing rows keep their values. A new row starts with its vector in `start`, or with zeros.
+        """
         rows = {i: self.claims.get(i) or list(start.get(i, ())) for i in members}
         self.claims = {i: row + [0] * (width - len(row)) for i, row in rows.items()}
         self.minima = [0] * width
         self._at_minimum = [0] * width
         for stream in range(width):
-            self._count(stream)
+            self._rescan(stream)
 
 
 class Level:
-    """One kind of claim of all stations: what those near claim themselves, and what gateways claim for all they see.
+    """One kind of acknowledgement across the whole group: the vectors of near stations, and the gateways' minima.
 
-    Near are the stations of the own clusters, this one among them. `minima`, by stream, hold everywhere: whoever is not
-    near is seen by a gateway that is (any two clusters share one). Flat, all are near and there are no gateways.
+    Near stations, this one included, share a cluster with this station. Any two clusters share a gateway, so every
+    other station is covered by the minima of a near gateway. Without clusters, all stations are near.
+
+    Attributes:
+        minima: the minimum of each stream over the whole group.
     """
 
-    __slots__ = ("_beyond", "_near", "minima", "speaks")
+    __slots__ = ("_beyond", "_near", "is_gateway", "minima")
 
-    def __init__(self, near: Iterable[int], gateways: Iterable[int], start: Sequence[int], speaks: bool) -> None:
+    def __init__(self, near: Iterable[int], gateways: Iterable[int], start: Sequence[int], is_gateway: bool) -> None:
         self._near = ClaimMatrix(near, start)
         self._beyond = ClaimMatrix(gateways, start)
-        self.speaks = speaks
-        """This station is a gateway itself: it tells when `seen` rises."""
+        self.is_gateway = is_gateway
+        """True if this station is a gateway, which must report whenever `seen` rises."""
         self._combine()
 
     @property
     def claims(self) -> dict[int, list[int]]:
-        """By station near: what it claims itself; by GUARD - r in place of a lost station r."""
+        """The vector of each near station, by slot. Negative keys are retention holds (see `GUARD`)."""
         return self._near.claims
 
     @property
     def seen(self) -> list[int]:
-        """By stream: what all stations near claim themselves."""
+        """The minimum of each stream over the near stations."""
         return self._near.minima
 
     @property
     def beyond(self) -> dict[int, list[int]]:
-        """By gateway near: what it has told of all that it sees."""
+        """The minima that each near gateway has reported for its clusters."""
         return self._beyond.claims
 
     def _combine(self) -> None:
-        near, beyond = self._near.minima, self._beyond.minima
+        near = self._near.minima
+        beyond = self._beyond.minima
         self.minima = list(map(min, near, beyond)) if self._beyond.claims else near
 
     def merge(self, station: int, stream: int, value: int) -> bool:
-        """The station claims `value` itself. Returns whether that changes what is told of it."""
-        return self._near.merge(station, stream, value) and (self._rise(stream) or self.speaks)
+        """Merge a station's own acknowledgement. Return whether that changes what this station reports."""
+        return self._near.merge(station, stream, value) and (self._update_minimum(stream) or self.is_gateway)
 
     def merge_beyond(self, gateway: int, stream: int, value: int) -> bool:
-        """The gateway claims `value` for all that it sees. Returns whether the minimum rose."""
-        return self._beyond.merge(gateway, stream, value) and self._rise(stream)
+        """Merge a gateway's minimum. Return whether the minimum over the whole group rose."""
+        return self._beyond.merge(gateway, stream, value) and self._update_minimum(stream)
 
-    def _rise(self, stream: int) -> bool:
+    def _update_minimum(self, stream: int) -> bool:
         if not self._beyond.claims:
             return True
         value = min(self._near.minima[stream], self._beyond.minima[stream])
@@ -106,14 +120,15 @@ class Level:
         width: int,
         start: Mapping[int, Sequence[int]],
         beyond: Mapping[int, Sequence[int]],
-        anew: bool,
+        reset_gateways: bool,
     ) -> None:
-        """Other stations, or more streams. A row that is new begins with `start` (`beyond`) of it, or with nothing.
+        """Change the stations and gateways, or widen the matrices to `width` streams.
 
-        `anew`: what gateways have told so far means something else now.
+        A new row starts with its vector in `start` or `beyond`, or with zeros. `reset_gateways` discards the gateways'
+        earlier reports, whose meaning has changed.
         """
         self._near.reshape(near, width, start)
-        if anew:
+        if reset_gateways:
             self._beyond.claims.clear()
         self._beyond.reshape(gateways, width, beyond)
         self._combine()

@@ -1,9 +1,12 @@
-"""Whether a group is better split into clusters: rule B of fifo-broadcast.md (e5), for the busiest process.
+"""The cost model with which `mss-station plan` decides whether clusters relieve the busiest station.
 
-A PDU costs F cells and one for each element of its cluster. In a round each station sends one row, and an element R
-control PDUs for it: an element of a cluster of c receives n rows and R c control PDUs, a gateway of two clusters twice
-that, and passes the rows on inside. Clusters are joined in pairs: h = sqrt(n) of them, a gateway for every two. With
-every gateway and its standby taken from the n stations, a cluster has c = n / h + h - 1 of them, 2 sqrt(n) - 1.
+It extends the evaluation of Takamura et al., section 5. Cost is counted in *cells*: a frame (PDU) costs F cells, plus
+one for each station in the cluster. In one round, each of the n stations sends one entry and R control frames. A member
+of a cluster of size c receives n entries and R * c control frames. A gateway between two clusters receives twice that,
+and passes the entries from one cluster to the other.
+
+The proposed layout has h = sqrt(n) clusters, with a gateway and a standby for each pair. These are among the n
+stations, so a cluster has c = n / h + h - 1 = 2 * sqrt(n) - 1 members.
 """
 
 from __future__ import annotations
@@ -17,38 +20,40 @@ from roamcast.middleware.fifo_broadcast.layout import Layout
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What one process receives for a row of the group, on average."""
+    """The average load on one station for each entry that the group sends."""
 
     pdus: float
+    """The frames received."""
     cells: float
+    """The cells processed."""
 
 
 def load(stations: int, size: float, joined: int, controls: float, fixed: float) -> Load:
-    """Load of an element in `joined` clusters of `size`. Args as in `gain`."""
+    """Return the load on a station that belongs to `joined` clusters of `size` members. See `gain` for the rest."""
     pdus = joined * (1 + controls * size / stations)
     return Load(pdus, pdus * (fixed + size) + (joined if joined > 1 else 0))
 
 
 def size_of(stations: int) -> float:
-    """Elements of a cluster of the pairs, on average: c."""
+    """Return c, the average cluster size in the layout from `pairs`."""
     clusters = isqrt(stations)
     return stations / clusters + clusters - 1
 
 
 def gain(stations: int, controls: float, fixed: float) -> float:
-    """Rule B: the load of the busiest process in one flat cluster by that with pairs of sqrt(n) clusters.
+    """Return the busiest station's load without clusters, divided by its load with the layout from `pairs`.
 
     Args:
-        stations: n.
-        controls: R, control PDUs of one element for each row that each station sends.
-        fixed: F, what a PDU costs beside its vector, in cells.
+        stations: n, the size of the group.
+        controls: R, the control frames that each station sends per round.
+        fixed: F, the cost of a frame apart from its vector, in cells.
     """
     flat = load(stations, stations, 1, controls, fixed)
     return flat.cells / load(stations, size_of(stations), 2, controls, fixed).cells
 
 
 def pairs(stations: int) -> Layout:
-    """Slots 1 to n in sqrt(n) clusters of nearly one size; any two have a gateway and a standby. n is at least 4."""
+    """Return slots 1 to n (at least 4) in sqrt(n) nearly equal clusters, with a gateway and a standby for each pair."""
     number = isqrt(stations)
     slots = iter(range(1, stations + 1))
     plain = stations - number * (number - 1)

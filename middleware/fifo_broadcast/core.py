@@ -1,13 +1,24 @@
-"""Reliable FIFO broadcast among the stations: flat OP with PACK.
+"""Reliable FIFO broadcast between stations: the OP protocol of Takamura et al., section 2.
 
-Promise: rows of each origin are accepted at every station in order, once, without loss, over links that lose,
-duplicate, delay and reorder; `stable` says what every station has accepted (level 2), `known_stable` what every
-station knows to be stable (level 3). Nothing waits for level 3.
+Every station accepts every stream in order, exactly once and without gaps, over links that lose, duplicate, delay and
+reorder frames. At each station, an entry passes through three levels:
 
-No claim rides in DATA. Once per claims tick one CLAIMS frame says stored (ACK), stable (PACK) and R of the causal
-layer. Losses are found by gaps and by `sent` of CLAIMS, and repaired point to point by NACK.
+1. *stored*: it is durable here. An entry that arrives ahead of a gap waits in memory first.
+2. *stable*: this station knows that all stations have stored it.
+3. *known stable*: this station knows that it is stable at all stations. Nothing waits for this level.
 
-Sources: paper 001; fifo-broadcast.md Q1-Q6 and (b). Deviations from the paper: docs/internals/fifo-broadcast.md.
+Three frames drive these transitions:
+
+- DATA carries entries within a send window (`forwarding`). It carries no acknowledgements, so any station can resend
+  it.
+- CLAIMS carries the sender's stored and stable vectors (ACK and PACK in the paper) and its GC watermark (`announcing`).
+  The minimum of one level over all stations gives the next level (`claims`).
+- NACK requests entries from one station when a gap or a CLAIMS frame shows that they are missing (`repair`).
+
+With clusters (section 4 of the paper), a station exchanges these frames only with *near* stations, those that share a
+cluster with it. Gateways forward entries to the *far* ones and report on their behalf (`layout`, `topology`).
+
+See docs/internals/fifo-broadcast.md and docs/internals/clusters.md.
 """
 
 from __future__ import annotations
@@ -19,7 +30,7 @@ from roamcast.middleware.fifo_broadcast.forwarding import Forwarding
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.fifo_broadcast.peer_state import GUARD, PeerState
 from roamcast.middleware.fifo_broadcast.repair import Repair
-from roamcast.middleware.fifo_broadcast.timestamps import UNKNOWN_BASE, is_stamp
+from roamcast.middleware.fifo_broadcast.timestamps import UNKNOWN_BASE, is_valid_stamp
 from roamcast.middleware.model.effects import Effect, Notice, Reject
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, Vector
@@ -31,7 +42,18 @@ __all__ = ["GUARD", "FifoEntity"]
 
 
 class FifoEntity(PeerState):
-    """One station's entity of the broadcast. Rows go to and come from the message table it shares with its parent."""
+    """One station's end of the broadcast. It performs no I/O; times are monotonic microseconds.
+
+    The caller passes in frames, makes the accepted entries durable, and then performs the effects of `pump` and `tick`.
+    `PeerState` documents the inherited attributes and queries.
+
+    Args:
+        own: this station's slot.
+        view: its view of the group.
+        settings: the limits and timers.
+        table: the message table, shared with the caller. Accepted entries are appended to it.
+        layout: the clusters.
+    """
 
     def __init__(
         self,
@@ -43,19 +65,20 @@ class FifoEntity(PeerState):
     ) -> None:
         super().__init__(own, view, settings, table, layout)
         self._early: dict[int, dict[int, Row]] = {}
+        """The entries that have arrived ahead of a gap, by origin and number."""
         self._repair = Repair(self)
         self._forwarding = Forwarding(self)
         self._announcing = Announcing(self)
         self.follow(view)
 
-    # ---- who is there ----
+    # ---- membership and layout ----
 
     def follow(self, view: View) -> None:
-        """The group has changed: a member more, one closed, one final, a guard given up."""
+        """Apply a new view of the group."""
         self._follow(view, self.layout)
 
     def set_layout(self, layout: Layout) -> None:
-        """Other clusters from now on."""
+        """Apply a new cluster layout."""
         if layout != self.layout:
             self._follow(self.words.view, layout)
 
@@ -63,7 +86,7 @@ class FifoEntity(PeerState):
         before = self.place.mark
         self.settle_in(view, layout)
         if self.place.mark != before:
-            self._announcing.begin_anew()
+            self._announcing.restart()
         self._early = {slot: self._early.get(slot, {}) for slot in self.origins}
         for slot in self.origins:
             self.claim(self.own, slot, self.table.origins[slot].stored)
@@ -76,22 +99,22 @@ class FifoEntity(PeerState):
 
     @property
     def sent(self) -> int:
-        """Highest own number that was sent for the first time."""
+        """The highest number of this station's stream that has been transmitted."""
         return self._forwarding.sent
 
     @property
     def body_to(self) -> Callable[[Row], frozenset[int] | None]:
-        """Peers that get a row whole, the others its header; None: all get it whole."""
+        """The function that returns the peers that get an entry's payload, or None for all. The others get a header."""
         return self._forwarding.body_to
 
     @body_to.setter
     def body_to(self, targets: Callable[[Row], frozenset[int] | None]) -> None:
         self._forwarding.body_to = targets
 
-    # ---- rows ----
+    # ---- log entries ----
 
     def accept_own(self, row: Row, now: int) -> None:
-        """A row of our own stream was made: it is stored here first, then sent by `pump`."""
+        """Store the next entry of this station's stream. `pump` transmits it."""
         self.table.append(row)
         self.known[self.own] = row.n
         self._stored(self.own, now)
@@ -102,18 +125,23 @@ class FifoEntity(PeerState):
         self.moved(now)
 
     def receive_data(self, sender: int, batch: DataBatch, now: int) -> tuple[list[Row], list[Effect]]:
-        """Rows of one origin came. Returns the rows newly accepted, in order, and effects for faults."""
+        """Process a DATA frame from the station `sender`.
+
+        Returns:
+            The newly accepted entries in order, which the caller must make durable, and the effects that report faults.
+        """
         origin = batch.origin
         if origin == self.own or origin not in self._early:
             if origin == self.own and batch.rows and batch.rows[-1].n > self.table.origins[origin].stored:
-                return [], [self._went_back(sender, batch.rows[-1].n)]
+                return [], [self._rollback_alarm(sender, batch.rows[-1].n)]
             return [], [Reject(sender, "bad-origin", f"DATA of stream {origin}")]
-        if origin != sender and not (self._repair.was_asked(sender, origin) or self.place.may_bring(sender, origin)):
+        if origin != sender and not (self._repair.was_asked(sender, origin) or self.place.may_forward(sender, origin)):
             return [], [Reject(sender, "bad-origin", f"station {sender} sent rows of {origin} unasked")]
-        rows, early = self.table.origins[origin], self._early[origin]
+        rows = self.table.origins[origin]
+        early = self._early[origin]
         accepted: list[Row] = []
         faults: list[Effect] = []
-        built_on_nothing = False
+        undecodable = False
         for row in batch.rows:
             if (fault := self._fault(row, origin)) is not None:
                 faults.append(Reject(sender, "bad-row", fault))
@@ -127,9 +155,10 @@ class FifoEntity(PeerState):
             if row.steps is None or row.n not in early:
                 early[row.n] = row
             while (head := early.pop(rows.stored + 1, None)) is not None:
-                if (gap := self.stamps.resolve(head)) is not None:
-                    built_on_nothing = True
-                    faults += [] if gap == UNKNOWN_BASE else [Reject(sender, "bad-row", f"row {head.id}: {gap}")]
+                if (problem := self.stamps.resolve(head)) is not None:
+                    undecodable = True
+                    if problem != UNKNOWN_BASE:
+                        faults.append(Reject(sender, "bad-row", f"row {head.id}: {problem}"))
                     break
                 self.stamps.stored(head)
                 self.table.append(head)
@@ -137,41 +166,42 @@ class FifoEntity(PeerState):
         if accepted:
             self._stored(origin, now)
         self._repair.update(origin, now, bool(accepted))
-        if built_on_nothing:
+        if undecodable:
             self._repair.hurry(origin, now)
         return accepted, faults
 
     def _fault(self, row: Row, origin: int) -> str | None:
+        """Return which part of a received entry is malformed, or None."""
         if row.slot != origin or row.n < 1 or row.position is not None:
             return f"row ({row.slot}, {row.n}) in a batch of {origin}"
         if (row.kind in CONTROL_KINDS) == bool(row.size) or (row.lean and row.kind is not Kind.MAIL):
             return f"item of row ({row.slot}, {row.n})"
-        return None if is_stamp(row, self._early) else f"stamp of row ({row.slot}, {row.n})"
+        return None if is_valid_stamp(row, self._early) else f"stamp of row ({row.slot}, {row.n})"
 
-    def _went_back(self, peer: int, number: int) -> Effect:
+    def _rollback_alarm(self, peer: int, number: int) -> Effect:
         stored = self.table.origins[self.own].stored
         return Notice("alarm", "store-went-back", {"peer": peer, "peer_knows": number, "stored": stored})
 
-    # ---- claims ----
+    # ---- acknowledgements ----
 
     def receive_claims(self, sender: int, claims: Claims, now: int) -> list[Effect]:
-        """Merge what a peer has; learn what exists; note what it wants."""
+        """Merge a peer's CLAIMS, schedule requests for missing entries, and return effects that report faults."""
         own_stored = self.table.origins[self.own].stored
         beyond = claims.beyond
         if claims.view is not None:
             self.words.views[sender] = claims.view
-        told = () if beyond is None else (beyond.stored, beyond.stable, beyond.reduce)
-        for vector in (claims.stored, claims.stable, claims.reduce, *told):
+        gateway_vectors = () if beyond is None else (beyond.stored, beyond.stable, beyond.reduce)
+        for vector in (claims.stored, claims.stable, claims.reduce, *gateway_vectors):
             for slot, value in vector:
                 if slot not in self._early:
                     return [Reject(sender, "bad-slot", f"CLAIMS name slot {slot}")]
                 if slot == self.own and value > own_stored:
-                    return [self._went_back(sender, value)]
+                    return [self._rollback_alarm(sender, value)]
         if near := sender in self.accepted.claims:
             self._merge(sender, claims, now)
         for slot, value in claims.stored:
             ended = slot in self.words.view.final
-            if slot != sender and not ended:  # of its own it has more than its window has let it send
+            if slot != sender and not ended:  # the sender's window may still hold back entries of its own stream
                 self.known[slot] = max(self.known[slot], value)
         self.known[sender] = max(self.known[sender], claims.sent)
         if near and beyond is not None and sender in self.accepted.beyond:
@@ -180,14 +210,14 @@ class FifoEntity(PeerState):
             self.deaf[sender] = now, beyond.down
         if self.own in claims.want:
             self._announcing.wanted_by(sender)
-            if claims.full:  # as after a start
-                self.stamps.start_anew()
+            if claims.full:  # the sender has probably restarted and forgotten the base of the deltas
+                self.stamps.reset_sent()
         for slot in self.origins:
             self._repair.update(slot, now, False)
         return []
 
     def _merge(self, sender: int, claims: Claims, now: int) -> None:
-        """What a station near claims itself is true in any layout."""
+        """Merge the vectors that a near station reports for itself. They are valid in any layout."""
         for slot, value in claims.stored:
             if value > self.accepted.claims[sender][slot]:
                 self.moved(now)
@@ -198,7 +228,7 @@ class FifoEntity(PeerState):
                     self.dirty = True
 
     def _merge_beyond(self, sender: int, beyond: Beyond) -> None:
-        """What a gateway claims for all that it sees counts if it sees the same group in the same clusters."""
+        """Merge a gateway's minima, provided that it has the same layout and members as this station."""
         self.down[sender] = beyond.down
         if beyond.mark != self.place.mark:
             return
@@ -211,42 +241,42 @@ class FifoEntity(PeerState):
             self.reduce.merge_beyond(sender, slot, value)
 
     def announce_reduce(self, vector: Vector) -> None:
-        """R of this station rose: it goes with the next CLAIMS."""
+        """Raise this station's GC watermark to `vector`. The next CLAIMS frame carries it."""
         for slot in self.origins:
             if self.reduce.claims[self.own][slot] < vector[slot]:
                 self.reduce.merge(self.own, slot, vector[slot])
                 self.dirty = True
 
     def receive_nack(self, sender: int, nack: Nack) -> list[Effect]:
-        """Answer from the table, at most nack_rows_max rows or nack_bytes_max bytes."""
+        """Return the answer to a NACK: one DATA frame, limited by `nack_rows_max` and `nack_bytes_max`."""
         return self._repair.answer(sender, nack)
 
     # ---- output ----
 
     def pump(self, now: int) -> list[Effect]:
-        """First sends of rows (Q3 b): own ones, and as a gateway those that others wait for."""
+        """Return the first transmissions that the windows allow: this station's entries, and those it forwards."""
         return self._forwarding.pump(now)
 
     def tick(self, now: int, hlc: int) -> list[Effect]:
-        """NACKs and CLAIMS that are due at `now`."""
+        """Return the pending notices, and the NACK and CLAIMS frames that are due. `hlc` is the hybrid clock."""
         out, self.notices = self.notices, []
         out += self._repair.ask(now, self._early)
         return out + self._announcing.tick(now, hlc, self.sent)
 
     def full_claims(self, hlc: int) -> Claims:
-        """Everything for one station alone, one that is not counted (any more); what was said to all stays so."""
+        """Return full CLAIMS for a single station that is not a member here. The regular CLAIMS are unaffected."""
         return self._announcing.full(hlc, self.sent)
 
     def changed(self) -> None:
-        """Something that CLAIMS says has changed: say it with the next tick."""
+        """Schedule a CLAIMS frame, because some of its content has changed."""
         self.dirty = True
 
     def owe_full(self) -> None:
-        """Say everything with the next CLAIMS."""
-        self._announcing.owe_full = True
+        """Make the next CLAIMS frame a full one."""
+        self._announcing.full_pending = True
 
     def next_deadline(self, now: int) -> int | None:
-        """When `tick` has something to do next."""
+        """Return when `tick` must be called next; None without peers."""
         if not self.peers:
             return None
         return min([self._announcing.next_deadline(now), *self._repair.deadlines()])

@@ -1,4 +1,4 @@
-"""What one station knows of the others: who is there, what each claims, and how far each stream is known to go."""
+"""The state that the parts of the FIFO broadcast share: the members, their liveness and their acknowledgements."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from roamcast.middleware.fifo_broadcast.claims import Level
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.fifo_broadcast.timestamps import Stamps
-from roamcast.middleware.fifo_broadcast.topology import Place
-from roamcast.middleware.fifo_broadcast.view_exchange import GroupWords
+from roamcast.middleware.fifo_broadcast.topology import Topology
+from roamcast.middleware.fifo_broadcast.view_exchange import ViewExchange
 from roamcast.middleware.model.effects import Effect, Notice
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.peer_timing import PeerTiming
@@ -16,97 +16,111 @@ from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.view import View
 
 GUARD = -1
-"""Row GUARD - r of the R matrix stands for the hosts of the lost station r."""
+"""In the GC watermark matrix, the row `GUARD - slot` is the retention hold of the lost station `slot`."""
 
 
 class PeerState:
-    """The state that the parts of the broadcast share."""
+    """One station's knowledge of its peers; the base class of `FifoEntity`, which documents the arguments."""
 
     def __init__(self, own: int, view: View, settings: Settings, table: MessageTable, layout: Layout) -> None:
         self.own = own
-        self.words = GroupWords(own, view, table)
+        """This station's slot."""
+        self.words = ViewExchange(own, view, table)
+        """This station's view of the group, and the views that the peers have reported."""
         self.settings = settings
         self.table = table
         self.layout = layout
-        """As configured; `place.shape` is what is used of it."""
-        self.place = place = Place(own, layout, view)
+        """The configured layout. `place.shape` is the layout in effect."""
+        self.place = place = Topology(own, layout, view)
+        """This station's position in the layout."""
         self.origins = view.members
+        """The slots of all streams, including those of removed stations."""
         self.peers = tuple(slot for slot in view.living if slot != own)
-        """All that live but this station, near or far."""
+        """The slots of all other current members, near or far."""
         floor = table.vector("floor")
-        unknown = [0] * table.width
-        self.accepted, self.stable_claims, self.reduce = (
-            Level(place.rows, place.gateways, start, place.is_gateway) for start in (floor, unknown, floor)
-        )
-        """All have stored what was dropped here, and none needs it; that they know so, they have to say again."""
+        # All stations have stored whatever was garbage-collected here, and none needs it. They must report again
+        # whether they know it to be stable.
+        self.accepted = Level(place.rows, place.gateways, floor, place.is_gateway)
+        """The `stored` vectors that the stations have reported."""
+        self.stable_claims = Level(place.rows, place.gateways, [0] * table.width, place.is_gateway)
+        """Their `stable` vectors."""
+        self.reduce = Level(place.rows, place.gateways, floor, place.is_gateway)
+        """Their GC watermarks, and the retention holds."""
         self.known = table.vector("stored")
+        """The highest number known to exist in each stream."""
         self.stamps = Stamps(own, table)
+        """The delta coder of timestamps."""
         self.last_heard: dict[int, int] = {}
+        """The time of the last frame from each station."""
         self.timing = PeerTiming()
         self.down: dict[int, tuple[int, ...]] = {}
-        """By gateway near: whom it sees and does not hear."""
+        """For each near gateway, the stations in its clusters that it reports as silent."""
         self.deaf: dict[int, tuple[int, tuple[int, ...]]] = {}
-        """By station far: when it has said last which gateways near it does not hear, and which."""
+        """For each far station, the time of its last report and the gateways that it reported as silent."""
         self.notices: list[Effect] = []
+        """Operator notices that the next `tick` returns."""
         self.progress = 0
+        """The time of the last poll, or at which any station last stored something."""
         self.patience = settings.poll_timeout
+        """The time after `progress` at which lagging peers are polled."""
         self.dirty = True
-        """CLAIMS have something new to say."""
-        self._began: int | None = None
+        """True if a CLAIMS frame is due because its content has changed."""
+        self._started_at: int | None = None
         if place.parted:
-            self._tell_parted()
+            self._report_parted()
 
-    # ---- who is there ----
+    # ---- membership and liveness ----
 
     def settle_in(self, view: View, layout: Layout) -> None:
-        """Another view or layout: the matrices have other rows. What was told to hold everywhere stays so.
+        """Rebuild the matrices for a new view or layout.
 
-        Of a newcomer nothing is known, nor has any gateway counted it in what it told before.
+        A new row for an existing member starts at the old minima, which hold everywhere. A joining station's row starts
+        at zero, and so do the gateways' reports, which did not include that station.
         """
         self.words.follow(view)
-        before, grown = self.place, view.members != self.origins
+        before = self.place
         old = self.origins
-        self.layout, self.place = layout, Place(self.own, layout, view)
-        place = self.place
+        grown = view.members != old
+        self.layout = layout
+        self.place = place = Topology(self.own, layout, view)
         self.origins = view.members
         self.peers = tuple(slot for slot in view.living if slot != self.own)
         if place.parted and not before.parted:
-            self._tell_parted()
+            self._report_parted()
         width = self.table.width
         self.known += [0] * (width - len(self.known))
-        guards = self._guards(view)
+        holds = self._retention_holds(view)
         for slot in [row for row in self.reduce.claims if row < 0]:
             del self.reduce.claims[slot]
         for level in (self.accepted, self.stable_claims, self.reduce):
-            told = level.minima
-            start: dict[int, Sequence[int]] = dict.fromkeys(old, told)
+            start: dict[int, Sequence[int]] = dict.fromkeys(old, level.minima)
             beyond = {} if grown else start
             rows = place.rows
             if level is self.reduce:
-                rows = (*rows, *(GUARD - slot for slot in guards))
-                start = start | {GUARD - slot: guard for slot, guard in guards.items()}
-            level.speaks = place.is_gateway
+                rows = (*rows, *(GUARD - slot for slot in holds))
+                start = start | {GUARD - slot: hold for slot, hold in holds.items()}
+            level.is_gateway = place.is_gateway
             level.reshape(rows, place.gateways, width, start, beyond, place.mark != before.mark)
         self.down = {slot: down for slot, down in self.down.items() if slot in place.gateways}
-        self.deaf = {slot: said for slot, said in self.deaf.items() if slot in place.far}
+        self.deaf = {slot: report for slot, report in self.deaf.items() if slot in place.far}
         self.dirty = True
 
-    def _guards(self, view: View) -> dict[int, tuple[int, ...]]:
-        """Guards that hold back the collection here: of a far station from its closing on, since it has no row here."""
+    def _retention_holds(self, view: View) -> dict[int, tuple[int, ...]]:
+        """Return the retention holds. A far station has no matrix row here, so its hold applies from its closing."""
         unsettled = (slot for slot in view.closed if slot not in view.final and slot not in self.place.rows)
         return view.guards() | {slot: view.closed[slot][1] for slot in unsettled}
 
-    def _tell_parted(self) -> None:
+    def _report_parted(self) -> None:
         self.notices.append(Notice("alarm", "clusters-parted", {"clusters": len(self.layout.clusters)}))
 
     def hear(self, station: int, now: int) -> bool:
-        """A frame of `station` came. Returns whether it had been silent (not live) before."""
+        """Record a frame from `station`. Return whether the station was not live before."""
         silent = not self.is_live(station, now)
         self.last_heard[station] = now
         return silent
 
     def is_live(self, station: int, now: int) -> bool:
-        """Whether the station was heard within down_after; a far one also if a gateway that sees it hears it."""
+        """Return whether `station` was active within `down_after`, as seen from here or by a gateway of its cluster."""
         if station == self.own or self.is_heard(station, now):
             return True
         if station not in self.place.far:
@@ -119,51 +133,55 @@ class PeerState:
         )
 
     def is_heard(self, station: int, now: int) -> bool:
-        """Whether the station itself was heard within down_after."""
+        """Return whether a frame from `station` itself has arrived within `down_after`."""
         heard = self.last_heard.get(station)
         return heard is not None and now - heard < self.settings.down_after
 
     def is_silent(self, station: int, now: int) -> bool:
-        """Whether the station was not heard for down_after; nobody is called silent just after a start."""
-        if self._began is None:
-            self._began = now
-        return station != self.own and now - self.last_heard.get(station, self._began) >= self.settings.down_after
+        """Return whether `station` has been silent for `down_after`. Just after a start, no station is silent."""
+        if self._started_at is None:
+            self._started_at = now
+        return station != self.own and now - self.last_heard.get(station, self._started_at) >= self.settings.down_after
 
     def leader(self, group: tuple[int, ...], now: int) -> int:
-        """Who of a group of gateways forwards now: the first that is not silent; 0 if all are."""
+        """Return the gateway in `group` that should forward: the first that is not silent, or 0 if all are."""
         return next((slot for slot in group if not self.is_silent(slot, now)), 0)
 
     def reach(self, now: int) -> tuple[int, ...]:
-        """To whom rows and claims go: all that are near, and those far to whom nobody brings them now."""
+        """Return the direct receivers of DATA and CLAIMS: all near stations, and far ones that no gateway reaches."""
         place = self.place
         if not place.far:
             return place.near
-        return (*place.near, *(slot for slot, group in place.far.items() if not self._is_brought(slot, group, now)))
+        return (
+            *place.near,
+            *(slot for slot, group in place.far.items() if not self._is_forwarded_to(slot, group, now)),
+        )
 
-    def _is_brought(self, station: int, group: tuple[int, ...], now: int) -> bool:
-        """Whether one of the gateways in `group` forwards to the station, and nobody says that it does not hear."""
+    def _is_forwarded_to(self, station: int, group: tuple[int, ...], now: int) -> bool:
+        """Return whether a gateway in `group` forwards to `station`, and no link on that path is reported silent."""
         leader = self.leader(group, now)
         if not leader:
             return False
         since, deaf = self.deaf.get(station, (0, ()))
-        is_deaf = leader in deaf and now - since < self.settings.down_after
-        return not is_deaf and {station, self.own}.isdisjoint(self.down.get(leader, ()))
+        is_unreachable = leader in deaf and now - since < self.settings.down_after
+        return not is_unreachable and {station, self.own}.isdisjoint(self.down.get(leader, ()))
 
-    # ---- what is where ----
+    # ---- acknowledgements ----
 
     @property
     def stable(self) -> list[int]:
-        """Level 2: every station has stored up to here, per origin."""
+        """Level 2, by origin: the number up to which every station has stored the stream."""
         return self.accepted.minima
 
     @property
     def known_stable(self) -> list[int]:
-        """Level 3: every station knows level 2 up to here."""
+        """Level 3, by origin: the number up to which every station knows the stream to be stable."""
         return self.stable_claims.minima
 
     @property
     def copied(self) -> int:
-        """Own rows up to here are at as many stations as the settings ask for (C6); all, if alone."""
+        """The highest of this station's entries that has `Settings.copies` copies. Without near peers, one copy is
+        enough."""
         stored = self.table.origins[self.own].stored
         near = self.place.near
         if self.settings.copies < 2 or not near:
@@ -172,18 +190,19 @@ class PeerState:
         return max((self.accepted.claims[i][self.own] for i in serving), default=0)
 
     def claim(self, station: int, stream: int, value: int) -> None:
-        """The station has stored `value` of the stream."""
+        """Record that `station` has stored `stream` up to `value`."""
         if self.accepted.merge(station, stream, value):
             self.stable_rose(stream)
 
     def stable_rose(self, stream: int) -> None:
-        """Level 2 of the stream, or what a gateway tells of it, has risen."""
+        """Update this station's `stable` vector and schedule CLAIMS, because a minimum of `stream` has risen."""
         self.stable_claims.merge(self.own, stream, self.accepted.minima[stream])
         self.dirty = True
 
     def moved(self, now: int) -> None:
-        """Something was stored somewhere: nobody need be polled yet."""
-        self.progress, self.patience = now, self.settings.poll_timeout
+        """Postpone the next poll, because some station has stored something."""
+        self.progress = now
+        self.patience = self.settings.poll_timeout
 
 
 Standing = PeerState  # released name

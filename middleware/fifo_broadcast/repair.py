@@ -1,6 +1,7 @@
-"""Rows that are missing here are asked for, point to point; every station answers for every stream from its table.
+"""Request missing log entries with NACK, and answer such requests from the message table.
 
-Source: fifo-broadcast.md Q4: first whoever brings the stream; after two vain requests any live station that has it.
+A request first goes to the origin, or to the gateway that forwards its stream. After two unanswered requests, it goes
+in turn to every live station that has the entries.
 """
 
 from __future__ import annotations
@@ -16,70 +17,73 @@ from roamcast.middleware.model.station_frames import Nack
 
 @dataclass(slots=True)
 class _Request:
-    """What is missing of one origin and when it is asked for next."""
+    """The retry state for the missing entries of one stream."""
 
     due: int
     tries: int = 0
     asked_to: int = 0
+    """The last number in the previous request."""
     target: int | None = None
-    """The station that was asked last."""
+    """The station that the previous request went to."""
 
 
 class Repair:
-    """The requests of one station, and its answers."""
+    """The NACK requests and answers of one station."""
 
-    def __init__(self, standing: PeerState) -> None:
-        self._standing = standing
+    def __init__(self, state: PeerState) -> None:
+        self._state = state
         self._requests: dict[int, _Request] = {}
         self._asked_third: dict[int, int] = {}
+        """For each origin, the last station other than the origin that was asked."""
 
     def was_asked(self, station: int, origin: int) -> bool:
-        """Whether the last request for rows of `origin` went to this station, which is another one."""
+        """Return whether `station` is the last third party that was asked for entries of `origin`."""
         return self._asked_third.get(origin) == station
 
     def update(self, origin: int, now: int, progress: bool) -> None:
-        """What is known of the stream, or stored of it (`progress`), has changed."""
-        standing = self._standing
-        stored = standing.table.origins[origin].stored
-        if origin == standing.own or stored >= standing.known[origin]:
+        """Start, reschedule or cancel the request for a stream. `progress` is True if entries were just stored."""
+        state = self._state
+        stored = state.table.origins[origin].stored
+        if origin == state.own or stored >= state.known[origin]:
             self._requests.pop(origin, None)
             self._asked_third.pop(origin, None)
             return
         request = self._requests.get(origin)
         if request is None:
-            self._requests[origin] = _Request(now + standing.settings.nack_timeout)
+            self._requests[origin] = _Request(now + state.settings.nack_timeout)
         elif progress:
             answered = request.tries > 0 and stored >= request.asked_to
-            self._requests[origin] = _Request(now if answered else now + standing.settings.nack_timeout)
+            self._requests[origin] = _Request(now if answered else now + state.settings.nack_timeout)
 
     def hurry(self, origin: int, now: int) -> None:
-        """What is missing is not on its way: ask at once, for the first time."""
+        """Make the first request due at once, because the missing entries are known not to be in transit."""
         request = self._requests.get(origin)
         if request is not None and not request.tries:
             request.due = now
 
     def answer(self, sender: int, nack: Nack) -> list[Effect]:
-        """From the table, at most nack_rows_max rows or nack_bytes_max bytes."""
-        standing = self._standing
-        if nack.origin not in standing.origins or not 1 <= nack.first <= nack.last:
+        """Return one DATA frame that answers `nack`, limited by `nack_rows_max` and `nack_bytes_max`."""
+        state = self._state
+        if nack.origin not in state.origins or not 1 <= nack.first <= nack.last:
             return [Reject(sender, "bad-nack", f"NACK {nack.origin} {nack.first}..{nack.last}")]
-        if nack.first <= standing.table.origins[nack.origin].floor:
-            return []  # a late copy: the asker has claimed these rows since, else they would still be here
-        last = min(nack.last, nack.first + standing.settings.nack_rows_max - 1)
-        rows = standing.table.rows(nack.origin, nack.first, last)
-        for batch in batches(nack.origin, rows, standing.settings):
+        if nack.first <= state.table.origins[nack.origin].floor:
+            return []  # a delayed request: the entries are garbage-collected, so the sender has acknowledged them
+        last = min(nack.last, nack.first + state.settings.nack_rows_max - 1)
+        rows = state.table.rows(nack.origin, nack.first, last)
+        for batch in batches(nack.origin, rows, state.settings):
             return [SendPeer(sender, batch)]
         return []
 
     def ask(self, now: int, early: Mapping[int, Collection[int]]) -> list[Effect]:
-        """The requests that are due. `early`, by origin: the numbers that came out of order."""
+        """Return the requests that are due. `early` holds the numbers that arrived ahead of a gap, by origin."""
         due = [item for item in sorted(self._requests.items()) if item[1].due <= now]
         return [effect for origin, request in due for effect in self._ask(origin, request, early[origin], now)]
 
     def _ask(self, origin: int, request: _Request, early: Collection[int], now: int) -> list[Effect]:
-        standing, settings = self._standing, self._standing.settings
-        first = standing.table.origins[origin].stored + 1
-        missing_to = standing.known[origin]
+        state = self._state
+        settings = state.settings
+        first = state.table.origins[origin].stored + 1
+        missing_to = state.known[origin]
         if early:
             missing_to = min(missing_to, max(first, min(early) - 1))
         last = min(missing_to, first + settings.nack_rows_max - 1)
@@ -89,10 +93,10 @@ class Repair:
             target = self._target(origin, request, first, now)
         if target != origin:
             self._asked_third[origin] = target
-        allowance = standing.timing.allowance(target)
+        allowance = state.timing.allowance(target)
         delay = min(settings.nack_timeout << min(request.tries, 16), settings.poll_timeout_max)
         self._requests[origin] = _Request(now + delay + allowance, request.tries + 1, last, target)
-        if target == standing.own:
+        if target == state.own:
             return []
         nacks = [Nack(origin, first, last)]
         if allowance > settings.nack_timeout:  # ask ahead, or a long link would idle for a round trip per answer
@@ -103,28 +107,31 @@ class Repair:
 
     def _is_answering(self, station: int, origin: int, first: int, now: int) -> bool:
         """Return whether `station` has the rows and is busy sending, so that asking another would fetch them twice."""
-        standing = self._standing
-        if not standing.timing.is_transferring(station, now) or station not in standing.peers:
+        state = self._state
+        if not state.timing.is_transferring(station, now) or station not in state.peers:
             return False
-        claims = standing.accepted.claims.get(station)
+        claims = state.accepted.claims.get(station)
         return station == origin or (claims is not None and claims[origin] >= first)
 
     def _target(self, origin: int, request: _Request, first: int, now: int) -> int:
-        """Whom to ask; this station itself: nobody for now."""
-        standing = self._standing
-        closed = origin in standing.words.view.closed
-        target = standing.own if closed else standing.leader(standing.place.brought(origin), now) or origin
+        """Return the station to ask; this station's own slot if there is none at present."""
+        state = self._state
+        closed = origin in state.words.view.closed
+        target = state.own if closed else state.leader(state.place.forwarders_of(origin), now) or origin
         if closed or request.tries >= 2:
-            place, claims = standing.place, standing.accepted.claims
+            place = state.place
+            claims = state.accepted.claims
             holders = [
                 i
                 for i in place.near
-                if i != origin and (closed or standing.is_live(i, now)) and claims[i][origin] >= first
-            ] or [i for i in place.far if i != origin and standing.is_heard(i, now)]  # what they have is not known
+                if i != origin and (closed or state.is_live(i, now)) and claims[i][origin] >= first
+            ] or [
+                i for i in place.far if i != origin and state.is_heard(i, now)
+            ]  # far stations send no acknowledgements here
             holders = [origin] * (not closed) + holders
             target = holders[request.tries % len(holders)] if holders else target
         return target
 
     def deadlines(self) -> list[int]:
-        """When the requests are due."""
+        """Return the times at which the requests are due."""
         return [request.due for request in self._requests.values()]

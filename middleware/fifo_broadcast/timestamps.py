@@ -1,12 +1,12 @@
-"""Stamps on their way: S and the hybrid clock of a row, said as steps above row n-1 of the same origin.
+"""Delta encoding of the vector timestamp and hybrid clock of log entries in transit.
 
-In a table a stamp is absolute, and the same for ever and everywhere. What is sent for the first time says steps
-instead: numbers of one byte mostly. That is safe because rows are accepted in order: whoever takes row n has row n-1,
-and what the rows up to it have said last of an entry is the same at both ends, as far as each of them knows it. What
-the sender does not know, or has not said since a peer started anew, it says as a value. A step above what the receiver
-does not know makes the row as good as lost: it is asked for, and repairs are in values alone.
+The message table holds absolute values. A first transmission carries deltas (`Steps`) from the previous entry of the
+same stream, most of which fit in one byte. That is safe because entries are accepted in order: the receiver of entry n
+has entry n - 1, so both ends agree on the last value of each component that they know.
 
-Source: overview section 6; fifo-broadcast.md (f). How many bytes: docs/internals/fifo-broadcast.md, 'Causal header'.
+The sender uses an absolute value for any component that it has not sent since it started, or since a peer restarted. A
+receiver that lacks the base of a delta treats the entry as lost and requests it. Retransmissions are always absolute.
+docs/internals/fifo-broadcast.md gives the resulting sizes under "Causal header".
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from operator import itemgetter
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import CLOCK_MAX, COUNTER_MAX, Row, Steps
 
-UNKNOWN_BASE = "steps above what is not known here"
-BEYOND = "steps beyond the range of a counter"
+UNKNOWN_BASE = "the base of a timestamp delta is unknown"
+BEYOND = "a timestamp delta exceeds the range of its counter"
 
 
-class StampBook:
-    """What the rows of one origin have said last, up to row n: of each entry of S, and of the hybrid clock."""
+class DeltaBase:
+    """The last known value of each timestamp component, and of the hybrid clock, in one stream."""
 
     __slots__ = ("_clock", "_n", "_values")
 
@@ -35,19 +35,20 @@ class StampBook:
             self.add(row)
 
     def add(self, row: Row) -> None:
-        """Row n, with its stamp in values. If it is not the next one, all before it is forgotten."""
+        """Record an entry with absolute values. If it does not follow the previous one, discard the earlier values."""
         if row.n != self._n + 1:
             self.forget()
-        self._n, self._clock = row.n, row.hlc
+        self._n = row.n
+        self._clock = row.hlc
         self._values.update(row.stamp)
 
     def forget(self) -> None:
-        """Nothing that was said so far is built on any more."""
+        """Discard all values, so that no delta refers to them."""
         self._clock = 0
         self._values.clear()
 
     def shorten(self, row: Row) -> Row:
-        """The next row as it is sent for the first time. The row itself stays as it is."""
+        """Return the next entry in delta-encoded form, without modifying `row`."""
         if row.n != self._n + 1:
             self.forget()
         known = self._values
@@ -58,7 +59,7 @@ class StampBook:
         return replace(row, stamp=values, steps=Steps(clock, steps)) if clock or steps else row
 
     def resolve(self, row: Row) -> str | None:
-        """Give the next row, as it came, its stamp and clock in values. Returns why that cannot be."""
+        """Convert the next entry's deltas to absolute values, in place. Return the reason on failure, else None."""
         steps = row.steps
         if steps is None:
             return None
@@ -73,41 +74,42 @@ class StampBook:
         if hlc > CLOCK_MAX or max(risen, key=itemgetter(1), default=(0, 0))[1] > COUNTER_MAX:
             return BEYOND
         row.stamp = tuple(sorted([*row.stamp, *risen]) if row.stamp else risen)
-        row.hlc, row.steps = hlc, None
+        row.hlc = hlc
+        row.steps = None
         return None
 
 
 class Stamps:
-    """The books of a station: of what it has stored by origin, and of what it has sent."""
+    """The delta bases of one station: one per received stream, and one per sent stream and set of receivers."""
 
     def __init__(self, own: int, table: MessageTable) -> None:
-        """What is known of others' streams is what the rows say that are still in the table."""
-        self._stored: defaultdict[int, StampBook] = defaultdict(StampBook)
-        self._sent: defaultdict[tuple[int, tuple[int, ...]], StampBook] = defaultdict(StampBook)
-        """By origin and receivers: a gateway passes a stream on into several clusters, here further than there."""
+        """Rebuild the bases of the received streams from the entries that are still in `table`."""
+        self._stored: defaultdict[int, DeltaBase] = defaultdict(DeltaBase)
+        self._sent: defaultdict[tuple[int, tuple[int, ...]], DeltaBase] = defaultdict(DeltaBase)
+        """The bases by (origin, receivers), because a gateway's progress differs between its clusters."""
         for slot, origin in enumerate(table.origins):
             if slot != own:
-                self._stored[slot] = StampBook(origin.rows)
+                self._stored[slot] = DeltaBase(origin.rows)
 
     def resolve(self, row: Row) -> str | None:
-        """`StampBook.resolve` above what is stored of its origin."""
+        """Convert the deltas of the next entry of a stream; see `DeltaBase.resolve`."""
         return self._stored[row.slot].resolve(row)
 
     def stored(self, row: Row) -> None:
-        """The row has been stored, as the next of its origin."""
+        """Record that `row` was stored as the next entry of its stream."""
         self._stored[row.slot].add(row)
 
     def shorten(self, rows: Sequence[Row], to: tuple[int, ...]) -> list[Row]:
-        """Rows of one origin, ascending, as they are sent to these for the first time, by it or by a gateway."""
+        """Delta-encode consecutive entries of one stream for their first transmission to the stations `to`."""
         return [self._sent[row.slot, to].shorten(row) for row in rows]
 
-    def start_anew(self) -> None:
-        """A peer has started: it may know less than the others, so the next stamps are said in values."""
+    def reset_sent(self) -> None:
+        """Send absolute values next, because a peer has restarted and may have lost its bases."""
         self._sent.clear()
 
 
-def is_stamp(row: Row, known: Iterable[int]) -> bool:
-    """Whether stamp and steps of a row that came name `known` slots in order, each once and not its own, from 1."""
+def is_valid_stamp(row: Row, known: Iterable[int]) -> bool:
+    """Return whether a received timestamp is valid: positive values of ascending, distinct, `known`, other slots."""
     before = -1
     for slot, value in row.stamp:
         if slot <= before or slot == row.slot or slot not in known or value < 1:

@@ -1,7 +1,4 @@
-"""What CLAIMS says of the group, at one entity: the own view in words, and what the peers have shown of theirs.
-
-Source: composition.md section 3 (bitmaps and closing claims of CTL), and G3: a peer that sees another group is asked.
-"""
+"""The exchange of views in CLAIMS: this station's view in wire form, and the views that its peers have reported."""
 
 from __future__ import annotations
 
@@ -10,26 +7,27 @@ from roamcast.middleware.model.rows import Vector
 from roamcast.middleware.model.view import Closing, GroupView, View
 
 
-class GroupWords:
-    """The view as it is said and heard. What follows from it is decided elsewhere (`membership.group`)."""
+class ViewExchange:
+    """The views of one station and its peers. `membership.group` makes the decisions that follow from them."""
 
     def __init__(self, own: int, view: View, table: MessageTable) -> None:
         self.view = view
+        """This station's view."""
         self.views: dict[int, GroupView] = {}
-        """By slot: what the living peers have said of the group in this life."""
+        """The last view that each current peer has reported to this process."""
         self.off: tuple[int, ...] = ()
-        """What the own CLAIMS says as `off`."""
+        """The value of `GroupView.off` in this station's CLAIMS."""
         self._own = own
         self._table = table
 
     def follow(self, view: View) -> None:
-        """The own view is this one now."""
+        """Apply a new view of this station, and forget the reports of removed peers."""
         self.view = view
         for slot in view.closed:
             self.views.pop(slot, None)
 
-    def say(self) -> GroupView:
-        """The own view for CLAIMS; closings until every peer has shown that they are final there."""
+    def report(self) -> GroupView:
+        """Return the view for CLAIMS. It includes a `Closing` until every peer reports that removal as final."""
         view = self.view
         return GroupView(
             view.members,
@@ -38,24 +36,25 @@ class GroupWords:
             tuple(sorted(view.released)),
             self.off,
             view.serving,
-            tuple(self._closing(r, *end) for r, end in view.closed.items() if not self._final_everywhere(r)),
+            tuple(self._closing(slot, *end) for slot, end in view.closed.items() if not self._final_everywhere(slot)),
         )
 
-    def _closing(self, ended: int, heir: int, guard: Vector) -> Closing:
+    def _closing(self, ended: int, heir: int, hold: Vector) -> Closing:
         origins = self._table.origins
-        return Closing(ended, heir, origins[ended].stored, origins[self._own].stored, guard)
+        return Closing(ended, heir, origins[ended].stored, origins[self._own].stored, hold)
 
     def _final_everywhere(self, ended: int) -> bool:
-        shown = (self.views.get(peer) for peer in self.view.living if peer != self._own)
-        return ended in self.view.final and all(view is not None and ended in view.final for view in shown)
+        reported = (self.views.get(peer) for peer in self.view.living if peer != self._own)
+        return ended in self.view.final and all(view is not None and ended in view.final for view in reported)
 
     def agrees(self, peer: int) -> bool:
-        """Whether the peer has last shown the same group."""
-        seen, view = self.views.get(peer), self.view
+        """Return whether the last view that `peer` reported matches this station's."""
+        peer_view = self.views.get(peer)
+        view = self.view
         return (
-            seen is not None
-            and seen.members == view.members
-            and set(seen.closed) == view.closed.keys()
-            and set(seen.final) == view.final.keys()
-            and set(seen.released) == view.released
+            peer_view is not None
+            and peer_view.members == view.members
+            and set(peer_view.closed) == view.closed.keys()
+            and set(peer_view.final) == view.final.keys()
+            and set(peer_view.released) == view.released
         )

@@ -1,1 +1,1 @@
-"""The LAN update layer: information kept the same on nodes that halt and recover (paper 004)."""
+"""Replication of the configuration among nodes that halt and recover (Saitoh et al.). Start with `node`."""

@@ -1,8 +1,7 @@
-"""Who is talked to, what is owed to whom, and which packets are under way (lan-update.md C.b, PUMP and SENT).
+"""Anti-entropy sessions: what a node still has to send to each peer, and the packets that carry it.
 
-One packet at most is under way to a peer. A stranger (no member that is known here) is answered and then forgotten.
-
-What a node has to say to one peer, and the packet that says it (lan-update.md C.b, PUMP and SENT).
+At most one packet is in flight to each peer. Sessions queue keys, not entries, so a packet always carries the current
+versions. A peer that is not a known member is answered, and its session is then discarded.
 """
 
 from __future__ import annotations
@@ -17,93 +16,98 @@ from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.config_records import Entry, LanPacket, Version
 
 VERSION_BYTES = 32
-"""About what a version costs on the wire, its node's id left out."""
+"""The approximate encoded size of a version, without its node id."""
 SIGNATURE_BYTES = 68
 
 
 @dataclass(slots=True, frozen=True)
 class Flight:
-    """A packet that is not acknowledged yet."""
+    """An unacknowledged packet."""
 
     number: int
     due: int
-    """It has failed then."""
+    """The monotonic time at which the packet counts as failed."""
     sums: bool
-    """It had the sums in it."""
+    """True if the packet carries the digest."""
     keys: tuple[str, ...]
-    """Of its entries."""
+    """The keys of its entries."""
 
 
 @dataclass(slots=True)
-class Talk:
-    """One peer. Nothing of it is durable: after a start the digests find again what was lost here."""
+class Session:
+    """The session with one peer. It is volatile: after a restart, the digests reveal whatever was pending."""
 
     sync: bool = False
-    """It is to be told the sums."""
+    """True if the digest is to be sent."""
     describe: dict[int, None] = field(default_factory=dict)
-    """Buckets that it is to be told in full."""
+    """The buckets whose versions are to be listed."""
     want: dict[str, Version] = field(default_factory=dict)
-    """Keys that it has newer, and how new."""
+    """The keys to request, each with the newer version that the peer has."""
     dirty: dict[str, None] = field(default_factory=dict)
-    """Keys whose entries it is to be told."""
-    kept: dict[str, None] = field(default_factory=dict)
-    """Keys of packets that failed: dirty again once it is heard."""
-    left_out: bool = False
-    """More was to be remembered than may be: it is told the sums when the rest is said."""
+    """The keys whose entries are to be sent."""
+    failed_keys: dict[str, None] = field(default_factory=dict)
+    """The keys of failed packets. They return to `dirty` when the peer responds again."""
+    overflowed: bool = False
+    """True if a queue has overflowed. The digest is then sent once the queues are empty."""
     lapsed: bool = False
-    """A packet to it has failed, and it was not heard since."""
+    """True if a packet has failed and the peer has not responded since."""
     retry_at: int = 0
-    """Lapsed: a mere sign of life counts from then on."""
-    missed: bool = False
-    """An entry of its was dropped because the author is not known here yet."""
-    says_stale: bool = False
+    """The time from which any frame of a lapsed peer, not only a packet, resumes the session."""
+    has_unverified: bool = False
+    """True if an entry from the peer was rejected because its author is not known here yet."""
+    reports_stale: bool = False
+    """The `stale` flag of the peer's last packet."""
     equal: bool = False
-    """Its sums were those of this node, once in this life."""
+    """True once the peer's digest has matched this node's."""
     clock: int | None = None
-    """Its clock, ahead of the monotonic clock here."""
+    """The peer's UTC clock minus the local monotonic clock."""
     flight: Flight | None = None
+    """The packet in flight."""
 
-    def has(self, key: str) -> None:
-        """It has what is here of the key, or newer: no need to tell."""
+    def cancel(self, key: str) -> None:
+        """Cancel the sending of `key`, because the peer has this version or a newer one."""
         self.dirty.pop(key, None)
-        self.kept.pop(key, None)
+        self.failed_keys.pop(key, None)
 
     def unsent(self) -> int:
-        """How many keys it is still to be told."""
-        return len({**self.dirty, **self.kept})
+        """Return the number of keys that are still to be sent."""
+        return len({**self.dirty, **self.failed_keys})
 
-    def is_silent(self) -> bool:
-        """There is nothing to say."""
-        return not (self.sync or self.describe or self.want or self.dirty or self.left_out)
+    def is_idle(self) -> bool:
+        """Return whether there is nothing to send."""
+        return not (self.sync or self.describe or self.want or self.dirty or self.overflowed)
 
 
-def make_packet(talk: Talk, replica: Replica, settings: LanSettings, number: int, stale: bool) -> LanPacket | None:
-    """All that is to be said, of what is held now, as far as it fits; None: nothing. It is no longer owed.
+def make_packet(
+    session: Session, replica: Replica, settings: LanSettings, number: int, stale: bool
+) -> LanPacket | None:
+    """Dequeue as much as fits in one packet, and return the packet; None if there is nothing to send.
 
-    The lines of versions and the wanted keys share `entries_bytes_max` (but one bucket goes whole, whatever its
-    size), the entries have as much again (but one entry goes in any case).
+    Version lists and requested keys share `entries_bytes_max`, and the entries have the same budget again. At least one
+    whole bucket and one entry are always included.
     """
-    if talk.is_silent():
+    if session.is_idle():
         return None
-    if talk.left_out and not (talk.describe or talk.want or talk.dirty):
-        talk.sync, talk.left_out = True, False
-    sums = tuple(replica.digest.sums) if talk.sync else ()
-    talk.sync = False
-    described, versions, room = _describe(talk, replica, settings.entries_bytes_max)
-    want = _wanted(talk, replica, room)
-    entries = tuple(_entries(talk, replica, settings))
+    if session.overflowed and not (session.describe or session.want or session.dirty):
+        session.sync = True
+        session.overflowed = False
+    sums = tuple(replica.digest.sums) if session.sync else ()
+    session.sync = False
+    described, versions, room = _describe(session, replica, settings.entries_bytes_max)
+    want = _wanted(session, replica, room)
+    entries = tuple(_entries(session, replica, settings))
     if not (sums or described or want or entries):
         return None
     return LanPacket(number, stale, replica.wall, sums, described, versions, want, entries)
 
 
 def _describe(
-    talk: Talk, replica: Replica, room: int
+    session: Session, replica: Replica, room: int
 ) -> tuple[tuple[int, ...], tuple[tuple[str, Version, frozenset[str]], ...], int]:
-    """Buckets, a line for every key in them, and the bytes left."""
+    """Return the buckets that fit, the versions of their keys, and the bytes that remain."""
     described: list[int] = []
     lines: list[tuple[str, Version, frozenset[str]]] = []
-    for bucket in sorted(talk.describe):
+    for bucket in sorted(session.describe):
         held = [replica.entries[key] for key in replica.digest.keys[bucket]]
         size = sum(map(_line_bytes, held))
         if described and size > room:
@@ -111,40 +115,42 @@ def _describe(
         room -= size
         described.append(bucket)
         lines += [(entry.key, entry.version, entry.holders) for entry in held]
-        del talk.describe[bucket]
+        del session.describe[bucket]
     return tuple(described), tuple(lines), room
 
 
-def _wanted(talk: Talk, replica: Replica, room: int) -> tuple[str, ...]:
+def _wanted(session: Session, replica: Replica, room: int) -> tuple[str, ...]:
     wanted = []
-    for key, version in list(talk.want.items()):
+    for key, version in list(session.want.items()):
         held = replica.entries.get(key)
         if held is None or held.version < version:
             room -= len(key.encode()) + 3
             if room < 0:
                 break
             wanted.append(key)
-        del talk.want[key]
+        del session.want[key]
     return tuple(wanted)
 
 
-def _entries(talk: Talk, replica: Replica, settings: LanSettings) -> Iterator[Entry]:
-    """Membership entries first: the receiver verifies the others by them."""
-    first = [member.key for member in replica.members.values() if member.key in talk.dirty]
-    room, left = settings.entries_bytes_max, settings.entries_max
-    for key in list(dict.fromkeys((*first, *talk.dirty))):
+def _entries(session: Session, replica: Replica, settings: LanSettings) -> Iterator[Entry]:
+    """Yield the queued entries that fit. Membership entries come first, since they authenticate the others."""
+    first = [member.key for member in replica.members.values() if member.key in session.dirty]
+    room = settings.entries_bytes_max
+    left = settings.entries_max
+    for key in list(dict.fromkeys((*first, *session.dirty))):
         entry = replica.entries.get(key)
         if entry is not None:
             size = entry_bytes(entry)
             if left == 0 or (size > room and left < settings.entries_max):
                 return
-            room, left = room - size, left - 1
+            room -= size
+            left -= 1
             yield entry
-        del talk.dirty[key]
+        del session.dirty[key]
 
 
 def entry_bytes(entry: Entry) -> int:
-    """About the size of an entry on the wire."""
+    """Return the approximate encoded size of an entry."""
     return _line_bytes(entry) + VERSION_BYTES + SIGNATURE_BYTES + len(entry.value or b"")
 
 
@@ -153,182 +159,191 @@ def _line_bytes(entry: Entry) -> int:
     return VERSION_BYTES + names + sum(len(holder) + 2 for holder in entry.holders)
 
 
-class Talks:
-    """The talks of one node with its peers."""
+class Sessions:
+    """The anti-entropy sessions of one node."""
 
     def __init__(self, replica: Replica, settings: LanSettings, boot: int) -> None:
-        self.talks: dict[str, Talk] = {peer: Talk() for peer in replica.peers}
+        self.sessions: dict[str, Session] = {peer: Session() for peer in replica.peers}
         self._members = replica.peers
         self._replica = replica
         self._settings = settings
         self._number = boot >> 2
-        """Begins anywhere, so that a LanAck for the process before fits nothing here."""
+        """The last packet number. It starts at a random value, so an earlier process's `LanAck` matches nothing."""
 
-    def of(self, peer: str) -> Talk:
-        """The talk with a peer, a new one if there is none."""
-        return self.talks.setdefault(peer, Talk())
+    def of(self, peer: str) -> Session:
+        """Return the session with `peer`, creating it if necessary."""
+        return self.sessions.setdefault(peer, Session())
 
-    def members(self) -> list[Talk]:
-        """The talks with all active members."""
-        return [self.talks[peer] for peer in self._replica.peers]
+    def members(self) -> list[Session]:
+        """Return the sessions with all active members."""
+        return [self.sessions[peer] for peer in self._replica.peers]
 
-    # ---- what is owed ----
+    # ---- queues ----
 
-    def owe(self, talk: Talk, key: str) -> None:
-        """The peer is to be told the entry of the key."""
-        if self._has_room(talk, key, talk.dirty):
-            talk.dirty[key] = None
+    def enqueue(self, session: Session, key: str) -> None:
+        """Queue the entry of `key` for the peer."""
+        if self._has_room(session, key, session.dirty):
+            session.dirty[key] = None
 
-    def ask(self, talk: Talk, key: str, version: Version) -> None:
-        """The peer has this version of the key, which is newer than what is here."""
-        if self._has_room(talk, key, talk.want):
-            talk.want[key] = version
+    def ask(self, session: Session, key: str, version: Version) -> None:
+        """Queue a request for `key`, of which the peer has the newer `version`."""
+        if self._has_room(session, key, session.want):
+            session.want[key] = version
 
-    def _has_room(self, talk: Talk, key: str, keys: Mapping[str, Any]) -> bool:
-        """Whether one more key may be remembered; if not, the digests will find it. Membership entries are few."""
+    def _has_room(self, session: Session, key: str, keys: Mapping[str, Any]) -> bool:
+        """Return whether `key` fits in the queue `keys`; if not, a digest will find it. Membership keys always fit."""
         room = len(keys) < self._settings.kept_max or key in keys or self._replica.role(key, None) is not None
-        talk.left_out = talk.left_out or not room
+        session.overflowed = session.overflowed or not room
         return room
 
-    def owe_all(self, key: str, but: Talk | None = None) -> None:
-        """All members are, `but` one."""
-        for talk in self.members():
-            if talk is not but:
-                self.owe(talk, key)
+    def enqueue_for_all(self, key: str, but: Session | None = None) -> None:
+        """Queue the entry of `key` for all members except `but`."""
+        for session in self.members():
+            if session is not but:
+                self.enqueue(session, key)
 
     def sync_all(self) -> None:
-        """All members are told the sums."""
-        for talk in self.members():
-            talk.sync = True
+        """Queue the digest for all members."""
+        for session in self.members():
+            session.sync = True
 
     def follow_members(self) -> None:
-        """A membership entry was stored: new members are told the sums, and who had sent what could not be verified.
+        """Update the sessions after a membership entry was stored.
 
-        Who is no member any more is told so, unless it said so itself.
+        New members get the digest, and so do peers whose entries could not be verified before. A removed member gets
+        its own membership entry, unless it wrote that entry itself.
         """
         replica = self._replica
         for peer in self._members:
             if peer not in replica.peers:
                 entry = replica.entries[replica.members[peer].key]
                 dirty = {} if entry.version.node == peer else {entry.key: None}
-                self.talks[peer] = Talk(dirty=dirty, flight=self.talks[peer].flight)
+                self.sessions[peer] = Session(dirty=dirty, flight=self.sessions[peer].flight)
         for peer in replica.peers:
             if peer not in self._members:
                 self.of(peer).sync = True
         self._members = replica.peers
-        for talk in self.members():
-            talk.sync, talk.missed = talk.sync or talk.missed, False
+        for session in self.members():
+            session.sync = session.sync or session.has_unverified
+            session.has_unverified = False
 
     def repeat(self, everybody: bool) -> None:
-        """Peers that lapsed, or had sent what could not be verified, are told the sums; or all are."""
-        for talk in self.members():
+        """Queue the digest for lapsed peers and those with unverified entries, or for `everybody`."""
+        for session in self.members():
             if self._replica.removed:
-                self._wake(talk)
-            elif talk.lapsed or talk.missed or everybody:
-                talk.sync, talk.missed = True, False
+                self._wake(session)
+            elif session.lapsed or session.has_unverified or everybody:
+                session.sync = True
+                session.has_unverified = False
 
     def ask_clocks(self) -> None:
-        """Ask all members for what they have anyway: any packet brings its sender's clock."""
+        """Request an entry from every member only to obtain an answer, since every packet carries a clock."""
         member = self._replica.members.get(self._replica.own)
         if member is None:
             return
         version = self._replica.entries[member.key].version
-        for talk in self.members():
-            talk.want[member.key] = version._replace(count=version.count + 1)
+        for session in self.members():
+            session.want[member.key] = version._replace(count=version.count + 1)
 
     # ---- removed nodes ----
 
-    def fall_silent(self) -> None:
-        """This node was removed. If it said so itself, the others must hear it; nothing else is said any more."""
+    def stop_after_removal(self) -> None:
+        """Clear all queues, because this node was removed. If it wrote the removal itself, still send that."""
         replica = self._replica
-        self.talks = {peer: Talk() for peer in replica.peers}
+        self.sessions = {peer: Session() for peer in replica.peers}
         key = replica.members[replica.own].key
         if replica.entries[key].version.node == replica.own:
-            self.owe_all(key)
+            self.enqueue_for_all(key)
 
     def answer_with_membership(self, peer: str, node: str, packet: LanPacket) -> bool:
-        """A packet from, or at, the removed `node`: only its membership entry is said. Returns if it is known there."""
+        """Answer a packet from or to the removed `node` with only its membership entry.
+
+        Returns:
+            Whether the packet shows that the peer already has that entry.
+        """
         replica = self._replica
         held = replica.entries[replica.members[node].key]
-        told = any(entry.key == held.key and entry.version >= held.version for entry in packet.entries)
+        is_known = any(entry.key == held.key and entry.version >= held.version for entry in packet.entries)
         flight = self.of(peer).flight
-        self.talks[peer] = Talk() if told else Talk(dirty={held.key: None}, flight=flight)
-        return told
+        self.sessions[peer] = Session() if is_known else Session(dirty={held.key: None}, flight=flight)
+        return is_known
 
-    # ---- what is under way ----
+    # ---- packets in flight ----
 
     def pump(self, stale: bool) -> None:
-        """A packet to every peer that has none under way and is to be told something."""
+        """Send a packet to every peer that has queued content and no packet in flight."""
         replica = self._replica
-        for peer, talk in list(self.talks.items()):
-            if talk.flight is not None:
+        for peer, session in list(self.sessions.items()):
+            if session.flight is not None:
                 continue
-            packet = make_packet(talk, replica, self._settings, self._number + 1, stale)
+            packet = make_packet(session, replica, self._settings, self._number + 1, stale)
             if packet is not None:
                 self._number += 1
                 keys = tuple(entry.key for entry in packet.entries)
                 due = replica.now + self._settings.packet_timeout
-                talk.flight = Flight(packet.number, due, bool(packet.sums), keys)
+                session.flight = Flight(packet.number, due, bool(packet.sums), keys)
                 replica.out.append(SendLan(peer, packet))
             elif peer not in replica.peers:
-                del self.talks[peer]
+                del self.sessions[peer]
 
     def acked(self, peer: str, number: int) -> None:
-        """The peer has taken packet `number`. One that was given up counts as a sign of life."""
-        talk = self.talks.get(peer)
-        if talk is None or talk.flight is None or talk.flight.number != number:
+        """Process a `LanAck`. One for an abandoned packet only shows that the peer is reachable."""
+        session = self.sessions.get(peer)
+        if session is None or session.flight is None or session.flight.number != number:
             self.heard(peer)
             return
-        flight, talk.flight = talk.flight, None
-        self.spoke(talk, flight.sums)
+        flight, session.flight = session.flight, None
+        self.resume(session, flight.sums)
 
     def failed(self, peer: str, number: int) -> None:
-        """Packet `number` has not arrived, as far as is known."""
-        talk = self.talks.get(peer)
-        if talk is None or talk.flight is None or talk.flight.number != number:
+        """Abandon the packet `number`, and keep its keys until the peer responds again."""
+        session = self.sessions.get(peer)
+        if session is None or session.flight is None or session.flight.number != number:
             return
-        flight, talk.flight = talk.flight, None
+        flight, session.flight = session.flight, None
         if peer not in self._replica.peers:
-            del self.talks[peer]
+            del self.sessions[peer]
             return
-        talk.lapsed = True
-        talk.retry_at = self._replica.now + self._settings.packet_timeout
+        session.lapsed = True
+        session.retry_at = self._replica.now + self._settings.packet_timeout
         for key in flight.keys:
-            if self._has_room(talk, key, talk.kept):
-                talk.kept[key] = None
+            if self._has_room(session, key, session.failed_keys):
+                session.failed_keys[key] = None
 
     def postpone(self, peer: str) -> None:
         """Restart the timeout of the packet to `peer`, if it has run out."""
-        talk = self.talks.get(peer)
+        session = self.sessions.get(peer)
         now = self._replica.now
-        if talk is not None and talk.flight is not None and talk.flight.due <= now:
-            talk.flight = replace(talk.flight, due=now + self._settings.packet_timeout)
+        if session is not None and session.flight is not None and session.flight.due <= now:
+            session.flight = replace(session.flight, due=now + self._settings.packet_timeout)
 
     def heard(self, peer: str) -> None:
-        """A sign of life of a peer, no packet: a lapsed one is told the sums, at most once in a packet's time-out."""
-        talk = self.talks.get(peer)
-        if talk is not None and self._replica.now >= talk.retry_at:
-            self.spoke(talk, False)
+        """Resume a lapsed session after any other frame from `peer`, at most once per `packet_timeout`."""
+        session = self.sessions.get(peer)
+        if session is not None and self._replica.now >= session.retry_at:
+            self.resume(session, False)
 
-    def spoke(self, talk: Talk, sums: bool) -> None:
-        """The peer was heard; if it had lapsed, what failed is said again. sums: they need not be told anew."""
-        if talk.lapsed:
-            talk.sync = talk.sync or not sums
-            self._wake(talk)
+    def resume(self, session: Session, sums: bool) -> None:
+        """Resume the session if it has lapsed. `sums` is True if a digest was just exchanged, so none is needed."""
+        if session.lapsed:
+            session.sync = session.sync or not sums
+            self._wake(session)
 
-    def _wake(self, talk: Talk) -> None:
-        """What failed is said again."""
-        talk.lapsed = False
-        keys, talk.kept = tuple(talk.kept), {}
+    def _wake(self, session: Session) -> None:
+        """Queue the keys of the failed packets again."""
+        session.lapsed = False
+        keys, session.failed_keys = tuple(session.failed_keys), {}
         for key in keys:
-            self.owe(talk, key)
+            self.enqueue(session, key)
 
     def expire(self) -> None:
-        """Packets that are not acknowledged in time have failed."""
-        for peer, talk in list(self.talks.items()):
-            if talk.flight is not None and talk.flight.due <= self._replica.now:
-                self.failed(peer, talk.flight.number)
+        """Abandon the packets that have timed out."""
+        for peer, session in list(self.sessions.items()):
+            if session.flight is not None and session.flight.due <= self._replica.now:
+                self.failed(peer, session.flight.number)
 
     def next_deadline(self) -> int | None:
-        """When the next packet will have failed."""
-        return min((talk.flight.due for talk in self.talks.values() if talk.flight is not None), default=None)
+        """Return when the next packet times out, or None."""
+        return min(
+            (session.flight.due for session in self.sessions.values() if session.flight is not None), default=None
+        )

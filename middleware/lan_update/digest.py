@@ -1,8 +1,7 @@
-"""What a node holds, in BUCKETS sums: two nodes with equal sums hold the same (lan-update.md C.b).
+"""The digest of a node's entries: `BUCKETS` sums that are equal at two nodes if their entries are.
 
-A key lies in the bucket that the first byte of its own hash names. The sum of a bucket is that of the hashes of all
-(key, version, holders) in it, mod 2^64; the hash is BLAKE2b of 64 bits. Each change costs one hash, however many keys
-there are.
+The first byte of a key's hash selects its bucket. A bucket's sum adds the 64-bit BLAKE2b hashes of (key, version,
+holders) of its entries, modulo 2^64. The cost of an update therefore does not depend on the number of keys.
 """
 
 from __future__ import annotations
@@ -15,12 +14,12 @@ MODULUS = 1 << 64
 
 
 def bucket_of(key: str) -> int:
-    """The bucket of a key; the same at every node."""
+    """Return the bucket of `key`, which is the same at every node."""
     return hashlib.blake2b(key.encode(), digest_size=8).digest()[0]
 
 
 def entry_hash(entry: Entry) -> int:
-    """64 bits that name (key, version, holders). The value needs no hash: one version has one value."""
+    """Return the 64-bit hash of (key, version, holders). The version determines the value, so that is omitted."""
     version = entry.version
     parts = (entry.key, str(version.time), str(version.count), version.node, str(version.boot), *sorted(entry.holders))
     text = "".join(f"{len(part)}:{part}" for part in parts)
@@ -28,21 +27,22 @@ def entry_hash(entry: Entry) -> int:
 
 
 class Digest:
-    """The sums of all entries of one node, and which keys they are made of."""
+    """The bucket sums of one node, and the keys in each bucket."""
 
     def __init__(self) -> None:
         self.sums = [0] * BUCKETS
         self.keys: list[dict[str, int]] = [{} for _ in range(BUCKETS)]
-        """Per bucket: key -> hash of what is held of it. In order of their coming."""
+        """For each bucket, the hash of each key's entry, in insertion order."""
 
     def put(self, entry: Entry) -> None:
-        """The entry of its key is now this one."""
-        bucket, new = bucket_of(entry.key), entry_hash(entry)
+        """Add an entry, replacing the previous one of its key."""
+        bucket = bucket_of(entry.key)
+        new = entry_hash(entry)
         self._add(bucket, new - self.keys[bucket].get(entry.key, 0))
         self.keys[bucket][entry.key] = new
 
     def drop(self, key: str) -> None:
-        """There is no entry of the key any more."""
+        """Remove the entry of `key`."""
         bucket = bucket_of(key)
         self._add(bucket, -self.keys[bucket].pop(key))
 

@@ -1,6 +1,6 @@
-"""What a node of the LAN update layer asks of its driver; the contract is that of `middleware/effects.py`.
+"""The effects of `LanNode`.
 
-What stands behind a `LanPersist` leaves the process only after it is durable.
+The rule of `model.effects` applies: nothing after a `LanPersist` may leave the process before that write is durable.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from roamcast.middleware.model.effects import Notice, Reject
 
 @dataclass(slots=True)
 class LanPersist:
-    """Apply all writes in one atomic, durable step."""
+    """Apply `writes` atomically, and make them durable before performing any later effect."""
 
     writes: tuple[LanWrite, ...]
 
 
 @dataclass(slots=True)
 class SendLan:
-    """One packet for one node. Report its LanAck by `acked`, or by `failed` that it cannot be sent."""
+    """Send `packet` to `peer`. Call `LanNode.acked` when its `LanAck` arrives, or `LanNode.failed` if sending fails."""
 
     peer: str
     packet: LanPacket
@@ -28,7 +28,7 @@ class SendLan:
 
 @dataclass(slots=True)
 class Acknowledge:
-    """Answer `LanAck(number)`: the packet was taken, and all that it changed is durable by now."""
+    """Send `LanAck(number)` to `peer`. The writes that the packet caused precede this effect."""
 
     peer: str
     number: int
@@ -36,14 +36,14 @@ class Acknowledge:
 
 @dataclass(slots=True)
 class Changed:
-    """The entry of its key is now this one; also for what was put here, and for a deletion (value None)."""
+    """Apply the new entry of a key. This is also emitted for local updates, and for deletions (value None)."""
 
     entry: Entry
 
 
 @dataclass(slots=True)
 class Dropped:
-    """There is no entry of the key any more, not even one that says that it is deleted."""
+    """Forget `key`, which has neither an entry nor a tombstone any more."""
 
     key: str
 

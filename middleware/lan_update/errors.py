@@ -1,4 +1,4 @@
-"""What a node of the LAN update layer raises at its caller."""
+"""The error that `LanNode` raises to its caller."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from roamcast.middleware.errors import LocalProtocolError
 
 
 class LanRefused(LocalProtocolError):
-    """The local update is not taken, and nothing has changed; the text says why and what to do."""
+    """A local update was refused, and nothing has changed. The message gives the cause and the remedy."""

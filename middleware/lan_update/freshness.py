@@ -1,19 +1,24 @@
-"""May this node speak with authority? The stale rule of lan-update.md C.b.
+"""Protect deletions from nodes that were down for longer than tombstones are kept.
 
-A node that was away for longer than A may hold entries of keys whose tombstones were purged meanwhile. It is *stale*:
-it takes no local updates, passes nothing on, and tells no entry to anybody who lacks its key. It is fresh again when it
-is equal to a fresh peer; an entry of its own disk that a fresh peer lacks goes to lost+found. (A tombstone as well: an
-old one, told again, would invite what another stale node has of the key, older than the one that was purged.)
+A node is in one of three states:
 
-If every member is stale, nobody has purged, and all tell each other everything: but as *formers*, whose word that a
-key is gone counts for nothing, as does that of a newcomer. A former goes on saying that it is stale, takes no local
-updates (a newcomer does), and purges nothing, until it was equal to a fresh peer, or, one after the other, to every
-member. Until then it is not noted as `alive` either, and is stale again at its next start.
+- *fresh*: it has authority, so a key that it lacks is taken to be deleted or never written. It periodically stores the
+  time as `alive`.
+- *stale*: at its start, `alive` was older than `stale_after`, so it may have entries whose tombstones were purged
+  meanwhile. It refuses local updates, relays nothing, and sends no entry to a peer that lacks the key. A stored entry
+  that a fresh peer lacks moves to lost+found. That includes tombstones, because relaying an old one would invite an
+  even older entry from another stale node. The node becomes fresh when its digest equals that of a fresh peer.
+- *former*: it was stale, but so are all members, so none can have purged anything and all exchange everything. It has
+  no authority: its packets are still marked stale, and it neither accepts local updates nor purges. It becomes fresh
+  when its digest equals that of a fresh peer, or has equalled that of every member in turn. Until then it does not
+  store `alive`, so it is stale again after a restart.
+
+A joining node starts as a former, but accepts local updates.
 """
 
 from __future__ import annotations
 
-from roamcast.middleware.lan_update.anti_entropy import Talk, Talks
+from roamcast.middleware.lan_update.anti_entropy import Session, Sessions
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.config_records import Entry
@@ -21,88 +26,85 @@ from roamcast.middleware.model.settings import SECOND
 
 
 class Freshness:
-    """The stale rule at one node, from its start on."""
+    """The freshness state of one node."""
 
-    def __init__(self, replica: Replica, talks: Talks, settings: LanSettings) -> None:
+    def __init__(self, replica: Replica, sessions: Sessions, settings: LanSettings) -> None:
         self.stale = False
         self.former = False
         self._exempt = False
-        """A former that takes local updates all the same."""
+        """True if this node accepts local updates while it is a former."""
         self._proven: dict[str, None] = {}
-        """While stale: keys that a fresh peer told, in this life."""
+        """The keys that a fresh peer has confirmed while this node is stale."""
         self._replica = replica
-        self._talks = talks
+        self._sessions = sessions
         self._settings = settings
 
     @property
     def has_authority(self) -> bool:
-        """Neither stale nor a former."""
+        """True if this node is fresh."""
         return not (self.stale or self.former)
 
     @property
-    def takes_updates(self) -> bool:
-        """Whether local updates are taken: what a former wrote would be in doubt after a restart."""
+    def accepts_updates(self) -> bool:
+        """True if local updates are accepted. A former's updates would be in doubt after a restart."""
         return self.has_authority or (self.former and self._exempt)
 
-    def says_stale(self) -> bool:
-        """What packets say of this node."""
+    def reports_stale(self) -> bool:
+        """Return the `stale` flag for this node's packets."""
         return self.stale or self.former
 
     def start(self) -> None:
-        """First of all."""
+        """Determine the initial state from the stored `alive` time."""
         replica = self._replica
         away = replica.wall - replica.image.alive
         if not replica.image.alive:
             self.former = self._exempt = True
-            self.judge()
+            self.advance()
         elif away > self._settings.stale_after:
             self.stale = True
             replica.notice("warning", "lan-stale", away_s=away // SECOND)
-            self.judge()
+            self.advance()
         else:
             replica.note_alive()
 
-    def prove(self, key: str, talk: Talk) -> None:
-        """A peer has told the entry of the key."""
-        if self.stale and not talk.says_stale:
+    def prove(self, key: str, session: Session) -> None:
+        """Record that a peer has confirmed the entry of `key`. It counts only if the peer is fresh."""
+        if self.stale and not session.reports_stale:
             self._proven[key] = None
 
     def lacks_proof(self, entry: Entry) -> bool:
-        """Whether the entry is of the own disk alone, as far as is known."""
+        """Return whether no fresh peer has confirmed the entry's key."""
         return entry.key not in self._proven
 
-    def judge(self) -> None:
-        """Stale with stale peers only: nobody can have purged meanwhile. Equal to all: no authority is missing."""
-        talks = self._talks.members()
-        if self.stale and all(talk.says_stale for talk in talks):
+    def advance(self) -> None:
+        """Become a former if all peers are stale, and fresh if every peer's digest has matched."""
+        sessions = self._sessions.members()
+        if self.stale and all(session.reports_stale for session in sessions):
             self._end(former=True)
-        if self.former and all(talk.equal for talk in talks):
+        if self.former and all(session.equal for session in sessions):
             self._end(former=False)
 
-    def judge_equal(self, talk: Talk) -> None:
-        """The peer's sums are those of this node."""
-        talk.equal = True
-        if (self.stale or self.former) and not talk.says_stale:
+    def on_equal_digest(self, session: Session) -> None:
+        """Record that the peer's digest matches, and become fresh if the peer is fresh."""
+        session.equal = True
+        if (self.stale or self.former) and not session.reports_stale:
             self._end(former=False)
 
     def declare(self) -> None:
-        """The operator says that no fresh member is left: local updates are taken, also to remove who does not come."""
+        """Accept local updates, because the operator has declared that no fresh member remains."""
         self._exempt = True
         if self.stale:
             self._end(former=True)
 
-    def end_early(self) -> None:
-        """Fresh after the first list of versions (what lan-update.md C.b warns of)."""
-        if self.stale:
-            self._end(former=False)
-
     def _end(self, former: bool) -> None:
-        was_stale, self.stale, self.former = self.stale, False, former
+        was_stale = self.stale
+        self.stale = False
+        self.former = former
         if not former:
             self._replica.note_alive()
         if was_stale:
             self._proven = {}
-            for talk in self._talks.members():
-                talk.equal = False
-            self._talks.sync_all()
+            for session in self._sessions.members():
+                session.equal = False
+            self._sessions.sync_all()
             self._replica.notice("info", "lan-fresh", former=former)

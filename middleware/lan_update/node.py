@@ -1,12 +1,22 @@
-"""One node of the LAN update layer: many keys, each with its last writer's entry, the same at every member.
+"""The replicated configuration: a last-writer-wins key-value store, after Saitoh et al., section 4.
 
-Promise: an update that is durable at one node reaches every member along any path of nodes that run together for some
-packet times each, whoever halts and recovers when. It never goes back, and two nodes that have the same keys and
-versions have the same values. Deleted keys do not come back.
+An update that is durable at one node reaches every member along any chain of nodes that run together for a few packet
+timeouts, however they halt and recover. A key's version never decreases, equal versions have equal values, and deleted
+keys do not return.
 
-Sans-IO. The driver works in ticks: `begin`, any inputs, `expire`, `flush`. The effects of `flush` are ordered; every
-LanPersist must be durable before anything behind it leaves the process. Ground: paper 004 and lan-update.md C.b;
-where it differs: docs/internals/lan-update.md.
+A local update is pushed to all peers, and each receiver relays it. Missed updates are found by anti-entropy, which
+begins at every start and after failed packets. Each step answers the one before (`merging`, `anti_entropy`):
+
+1. A node sends its *digest*, one hash sum per bucket of keys (`digest`).
+2. The peer lists its *versions* in the buckets that differ.
+3. The node *requests* the keys that are newer at the peer, and sends those that are newer locally.
+4. The peer sends the requested *entries*.
+
+A deletion is a tombstone that is purged after all members have stored it (`purging`). A node that was down for too long
+must first catch up (`freshness`), and a node with a wrong clock must not write (`clock_guard`).
+
+The core performs no I/O. The driver works in ticks: `begin`, any inputs, `expire`, then `flush`. Every `LanPersist`
+must be durable before a later effect leaves the process. See docs/internals/lan-update.md.
 """
 
 from __future__ import annotations
@@ -15,12 +25,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from roamcast.middleware.lan_update.anti_entropy import Talk, Talks
+from roamcast.middleware.lan_update.anti_entropy import Session, Sessions
 from roamcast.middleware.lan_update.clock_guard import ClockGuard
 from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.freshness import Freshness
-from roamcast.middleware.lan_update.merging import Merging, Verify, is_sound
+from roamcast.middleware.lan_update.merging import Merging, Verify, is_well_formed
 from roamcast.middleware.lan_update.purging import purge
 from roamcast.middleware.lan_update.replica import Replica, Role
 from roamcast.middleware.lan_update.settings import LanSettings
@@ -29,18 +39,21 @@ from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.settings import SECOND
 
 Sign = Callable[[Entry], bytes]
-"""The own signature over key, version, value and `after` of an entry."""
+"""Returns this node's signature over an entry's key, version, value and `after`."""
 
 
 class LanNode:
-    """One life of one node. Every method but `status`, `peers` and `next_deadline` belongs between `begin` and `flush`.
+    """The replica of one process. Call every method but the queries between `begin` and `flush`.
 
     Args:
-        own: id of this node; never that of a removed one.
-        image: what the store holds; taken over. A newcomer's has its sponsor's membership entry in it.
-        boot: 64 random bits of this start.
-        role: which keys are membership entries, and what they say.
-        sign: makes the own signature. verify: judges others'.
+        own: this node's id. The id of a removed node cannot be reused.
+        image: the stored state. The node takes it over and modifies it. A joining node's image must contain its
+            sponsor's membership entry.
+        boot: 64 random bits that identify this process.
+        settings: the limits and timers.
+        role: recognises and decodes membership entries.
+        sign: signs this node's entries.
+        verify: checks the signatures of received entries.
     """
 
     def __init__(
@@ -58,50 +71,55 @@ class LanNode:
         self._settings = settings
         self._sign = sign
         self._replica = Replica(own, image, role)
-        self._talks = Talks(self._replica, settings, boot)
-        self._freshness = Freshness(self._replica, self._talks, settings)
-        self._clock = ClockGuard(self._replica, self._talks, settings)
-        self._merging = Merging(self._replica, self._talks, self._freshness, settings, verify)
+        self._sessions = Sessions(self._replica, settings, boot)
+        self._freshness = Freshness(self._replica, self._sessions, settings)
+        self._clock = ClockGuard(self._replica, self._sessions, settings)
+        self._merging = Merging(self._replica, self._sessions, self._freshness, settings, verify)
         self._repeat_at: int | None = None
 
     @property
     def entries(self) -> Mapping[str, Entry]:
-        """What is held, by key; it changes with the node. Tombstones have value None."""
+        """A live view of the current entries, by key. Tombstones have the value None."""
         return self._replica.entries
 
     def peers(self) -> tuple[str, ...]:
-        """Ids of the active members but this node, in order."""
+        """Return the sorted ids of the other active members."""
         return self._replica.peers
 
-    # ---- a tick ----
+    # ---- ticks ----
 
     def begin(self, now: int, wall: int) -> None:
-        """Open a tick. now: monotonic, wall: UTC; microseconds."""
-        self._replica.now, self._replica.wall = now, wall
+        """Start a tick at the monotonic time `now` and the UTC time `wall`, both in microseconds."""
+        self._replica.now = now
+        self._replica.wall = wall
 
     def start(self) -> None:
-        """First tick of a life: everybody is told the sums."""
+        """Determine whether this node is stale, and send its digest to all peers. Call this in the first tick."""
         replica = self._replica
         self._repeat_at = replica.now + self._settings.exchange_interval
         if replica.removed:
-            self._talks.fall_silent()
+            self._sessions.stop_after_removal()
             return
         self._freshness.start()
-        self._talks.sync_all()
+        self._sessions.sync_all()
         replica.commit()
 
     def flush(self) -> list[LanEffect]:
-        """Close the tick: the ordered effects of everything since `begin`."""
-        self._talks.pump(self._freshness.says_stale())
+        """End the tick, and return its effects in order."""
+        self._sessions.pump(self._freshness.reports_stale())
         out, self._replica.out = self._replica.out, []
         return out
 
     # ---- local updates ----
 
     def put(self, key: str, value: bytes | None) -> Version:
-        """Set a key here, or delete it (value None). Returns the entry's version.
+        """Set `key` to `value`, or delete it if `value` is None.
 
-        Raises LanRefused, with a text for the operator, if this node may not take local updates now.
+        Returns:
+            The version of the new entry.
+
+        Raises:
+            LanRefused: this node is removed or stale, its clock is wrong, or the key or value is too large.
         """
         self._check_local(key, value)
         replica = self._replica
@@ -111,16 +129,16 @@ class LanNode:
         entry = replace(entry, signature=self._sign(entry))
         replica.store(entry)
         if replica.removed:
-            self._fall_silent(self._own)
+            self._stop_after_removal(self._own)
         else:
             if replica.role(key, value) is not None:
-                self._talks.follow_members()
-            self._talks.owe_all(key)
+                self._sessions.follow_members()
+            self._sessions.enqueue_for_all(key)
         replica.commit()
         return entry.version
 
     def _version(self, held: Entry | None) -> Version:
-        """Above what is held of the key, whatever the clock says."""
+        """Return a version above that of `held`, even if the clock is behind it."""
         wall = self._replica.wall
         if held is None or wall > held.version.time:
             return Version(wall, 0, self._own, self._boot)
@@ -130,10 +148,11 @@ class LanNode:
         settings = self._settings
         if self._replica.removed:
             raise LanRefused(f"station {self._own} was removed from the group; it can only join again under a new id")
-        if not self._freshness.takes_updates:
+        if not self._freshness.accepts_updates:
             raise LanRefused(
                 "this station was away for so long that deletions may have been forgotten meanwhile; it takes no "
-                "updates until it has compared its configuration with a station that was not"
+                "updates until it has compared its configuration with an up-to-date station. If all other stations "
+                "are gone for good, run `mss-station config declare-fresh DIR`"
             )
         if self._clock.is_off():
             skew = self._clock.skew() or 0
@@ -147,118 +166,127 @@ class LanNode:
             raise LanRefused(f"the value of {key!r} is larger than {settings.value_bytes_max} bytes")
 
     def declare_fresh(self) -> None:
-        """The operator's word that no member is left that was not away as long as this node: it need not wait."""
+        """Accept local updates without catching up, because the operator declares that no fresh member remains."""
         self._freshness.declare()
         self._replica.commit()
 
     # ---- peers ----
 
     def receive(self, peer: str, packet: LanPacket) -> None:
-        """A packet of `peer`, which the driver has authenticated; a stranger is answered like a member."""
+        """Process a packet from `peer`, which the driver has authenticated. A non-member is answered like a member."""
         replica = self._replica
-        if not is_sound(packet):
+        if not is_well_formed(packet):
             replica.out.append(Reject(peer, "bad-packet", "no such bucket, or not all sums"))
         elif replica.removed or replica.is_removed(peer):
-            if self._talks.answer_with_membership(peer, self._own if replica.removed else peer, packet):
+            if self._sessions.answer_with_membership(peer, self._own if replica.removed else peer, packet):
                 replica.out.append(Acknowledge(peer, packet.number))
         else:
-            self._merge(peer, self._talks.of(peer), packet)
+            self._merge(peer, self._sessions.of(peer), packet)
             replica.commit()
             replica.out.append(Acknowledge(peer, packet.number))
 
-    def _merge(self, peer: str, talk: Talk, packet: LanPacket) -> None:
-        replica, merging, freshness = self._replica, self._merging, self._freshness
+    def _merge(self, peer: str, session: Session, packet: LanPacket) -> None:
+        replica = self._replica
+        merging = self._merging
+        freshness = self._freshness
         changes = replica.changes
-        talk.clock, talk.says_stale = packet.wall - replica.now, packet.stale
-        self._talks.spoke(talk, bool(packet.sums))
-        merging.take_entries(peer, talk, packet.entries)
+        session.clock = packet.wall - replica.now
+        session.reports_stale = packet.stale
+        self._sessions.resume(session, bool(packet.sums))
+        merging.merge_entries(peer, session, packet.entries)
         if replica.removed:
-            self._fall_silent(peer)
+            self._stop_after_removal(peer)
             return
         if replica.is_removed(peer):
             return
-        merging.take_versions(peer, talk, packet)
-        merging.take_wants(talk, packet.want)
-        if packet.sums and merging.take_sums(talk, packet.sums):
-            talk.sync = talk.sync or (packet.stale and not freshness.says_stale())
-            freshness.judge_equal(talk)
-        freshness.judge()
+        merging.compare_versions(peer, session, packet)
+        merging.answer_requests(session, packet.want)
+        if packet.sums and merging.compare_digest(session, packet.sums):
+            session.sync = session.sync or (packet.stale and not freshness.reports_stale())
+            freshness.on_equal_digest(session)
+        freshness.advance()
         if freshness.stale and replica.changes > changes:
-            talk.sync = True
+            session.sync = True
         self._clock.watch()
 
-    def _fall_silent(self, teller: str) -> None:
-        self._talks.fall_silent()
-        level = "info" if teller == self._own else "alarm"
-        self._replica.notice(level, "lan-removed", station=self._own, told_by=teller)
+    def _stop_after_removal(self, informant: str) -> None:
+        self._sessions.stop_after_removal()
+        level = "info" if informant == self._own else "alarm"
+        self._replica.notice(level, "lan-removed", station=self._own, told_by=informant)
 
     def acked(self, peer: str, number: int) -> None:
-        """A LanAck of `peer`."""
-        self._talks.acked(peer, number)
+        """Process the `LanAck` for the packet `number` from `peer`."""
+        self._sessions.acked(peer, number)
 
     def failed(self, peer: str, number: int) -> None:
-        """The packet could not be sent. (One that is not acknowledged in time fails by itself.)"""
-        self._talks.failed(peer, number)
+        """Record that the packet `number` could not be sent. Timeouts need no call, as `expire` detects them."""
+        self._sessions.failed(peer, number)
 
     def in_transit(self, peer: str) -> None:
         """Restart the timeout of the unacknowledged packet to `peer`, which is still queued on a working link."""
-        self._talks.postpone(peer)
+        self._sessions.postpone(peer)
 
     def heard(self, peer: str, ahead: int | None = None) -> None:
-        """Any other sign of life of a linked peer: if packets to it had failed, the exchange begins again.
+        """Record any other frame from a linked peer. If packets to it have failed, the exchange resumes.
 
-        ahead: how far its clock is ahead of the own one, microseconds, if it has just told it.
+        Args:
+            peer: the peer's id.
+            ahead: how far its clock is ahead of the local one, in microseconds, if the frame shows that.
         """
         if ahead is not None:
-            self._talks.of(peer).clock = self._replica.wall + ahead - self._replica.now
-        self._talks.heard(peer)
+            self._sessions.of(peer).clock = self._replica.wall + ahead - self._replica.now
+        self._sessions.heard(peer)
 
     # ---- time ----
 
     def expire(self) -> None:
-        """Every timer that is due."""
+        """Run the timers that are due."""
         replica = self._replica
-        self._talks.expire()
+        self._sessions.expire()
         if self._repeat_at is not None and self._repeat_at <= replica.now:
             self._repeat_at = replica.now + self._settings.exchange_interval
             self._repeat()
             replica.commit()
 
     def _repeat(self) -> None:
-        """Every T_ae: exchanges that failed begin again; a fresh node notes the time, and purges."""
-        replica, freshness = self._replica, self._freshness
-        self._talks.repeat(everybody=freshness.says_stale())
+        """Retry failed exchanges. At a fresh node with a correct clock, also store `alive` and purge tombstones."""
+        replica = self._replica
+        freshness = self._freshness
+        self._sessions.repeat(everybody=freshness.reports_stale())
         if replica.removed:
             return
-        freshness.judge()
+        freshness.advance()
         self._clock.watch()
         if self._clock.is_off():
-            self._talks.ask_clocks()
-        elif not freshness.says_stale():
+            self._sessions.ask_clocks()
+        elif not freshness.reports_stale():
             replica.note_alive()
             purge(replica, self._settings.purge_after)
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next; None: not before `start`."""
-        candidates = (self._repeat_at, self._talks.next_deadline())
+        """Return when `expire` must be called next; None before `start`."""
+        candidates = (self._repeat_at, self._sessions.next_deadline())
         return min((due for due in candidates if due is not None), default=None)
 
     # ---- status ----
 
     def status(self) -> dict[str, Any]:
-        """What an operator wants to know; plain data.
+        """Return the state for `mss-station status`.
 
-        `skew_s`: own clock ahead of the peers' median, seconds, or None; `lapsed`: peers to which packets failed, not
-        heard since; `unsent`: per peer, keys that it is still to be told; `dropped`: entries refused, by code.
+        `skew_s` is the lead of the local clock over the peers' median in seconds, or None. `lapsed` lists the peers
+        that have not responded since a packet failed. `unsent` counts queued keys by peer, and `dropped` rejected
+        entries by code.
         """
-        replica, talks, skew = self._replica, self._talks.talks, self._clock.skew()
+        replica = self._replica
+        sessions = self._sessions.sessions
+        skew = self._clock.skew()
         return {
             "stale": self._freshness.stale,
             "former": self._freshness.former,
             "removed": replica.removed,
             "skew_s": None if skew is None else skew / SECOND,
-            "lapsed": [peer for peer in replica.peers if talks[peer].lapsed],
-            "unsent": {peer: count for peer in replica.peers if (count := talks[peer].unsent())},
+            "lapsed": [peer for peer in replica.peers if sessions[peer].lapsed],
+            "unsent": {peer: count for peer in replica.peers if (count := sessions[peer].unsent())},
             "entries": len(replica.entries),
             "tombstones": len(replica.tombstones),
             "dropped": dict(self._merging.dropped),

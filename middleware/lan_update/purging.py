@@ -1,7 +1,7 @@
-"""Tombstones go by their holders, not by their age: the second half of deleting a key (lan-update.md C.b, PURGE).
+"""Purge tombstones once every member has stored them for longer than `purge_after`.
 
-A tombstone goes once every member has held it durably for longer than Q: then nobody holds the older live entry. What
-Q is for: a disk that goes back by less holds the tombstone as well, one that goes back by more is stale at its start.
+When all members have the tombstone, none has the older entry, so the age of the deletion alone decides nothing. The
+delay covers restored backups: a more recent backup contains the tombstone, and an older one starts as stale.
 """
 
 from __future__ import annotations
@@ -10,12 +10,11 @@ from roamcast.middleware.lan_update.replica import Replica
 
 
 def purge(replica: Replica, purge_after: int) -> None:
-    """Drop what is old enough. Only a node that speaks with authority may."""
+    """Drop the tombstones that all members have had for `purge_after` microseconds. Only a fresh node may call this."""
     for key in list(replica.tombstones):
         entry = replica.entries[key]
-        if replica.is_settled(entry):
-            since = replica.settled_since(entry)
-        else:
+        if not replica.is_settled(entry):
             continue
+        since = replica.settled_since(entry)
         if replica.wall - since > purge_after:
             replica.drop(key)

@@ -1,6 +1,6 @@
-"""What one node holds: entries, their digest, members, history. Every durable change goes through here.
+"""The state of one node: its entries, digest, members and history. All durable changes go through this module.
 
-The rules of the layer (merging, freshness, talks) share this one object; it holds no rule of theirs.
+The protocol rules are in the modules that share this state: `merging`, `freshness` and `anti_entropy`.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from roamcast.middleware.model.config_records import (
 from roamcast.middleware.model.effects import Notice
 
 Role = Callable[[str, bytes | None], tuple[str, bool] | None]
-"""(key, value) -> (node, is it an active member) if the key is that of a membership entry, else None."""
+"""Maps the (key, value) of a membership entry to (node id, whether it is active), and any other to None."""
 
 
 class Member(NamedTuple):
-    """What the membership entry of a node says."""
+    """The key of a node's membership entry, and whether the node is an active member."""
 
     key: str
     active: bool
 
 
 class Replica:
-    """State shared by the rules of one node, and the effects of the present tick."""
+    """The shared state of one node, and the effects of the current tick."""
 
     def __init__(self, own: str, image: LanImage, role: Role) -> None:
         self.own = own
@@ -45,83 +45,83 @@ class Replica:
         self.entries = image.entries
         self.digest = Digest()
         self.tombstones: dict[str, None] = {}
-        """Keys whose entry says that they are deleted."""
+        """The keys whose entry is a tombstone."""
         self.members: dict[str, Member] = {}
-        """By node, all that were ever members."""
+        """All current and removed members, by id."""
         self.peers: tuple[str, ...] = ()
-        """Active members but this node, in order."""
+        """The sorted ids of the other active members."""
         self.now = 0
         self.wall = 0
         self.changes = 0
-        """Entries put or dropped in this life."""
+        """The number of entries that this process has stored or dropped."""
         self.out: list[LanEffect] = []
         self.role = role
         self._everyone = frozenset({own})
         self._writes: list[LanWrite] = []
-        self._news: list[LanEffect] = []
+        self._notifications: list[LanEffect] = []
         for entry in image.entries.values():
             self._index(entry)
         for key in list(image.history):
             image.forget(key)
 
-    # ---- questions ----
+    # ---- queries ----
 
     @property
     def removed(self) -> bool:
-        """Whether this node is known here to be no member any more."""
+        """True if this node knows that it has been removed."""
         return self.is_removed(self.own)
 
     def is_removed(self, node: str) -> bool:
-        """Whether `node` was a member and is none any more."""
+        """Return whether `node` has been removed from the group."""
         member = self.members.get(node)
         return member is not None and not member.active
 
     def is_settled(self, entry: Entry) -> bool:
-        """Whether every member holds this tombstone: it is news to nobody, and goes when it is old enough."""
+        """Return whether `entry` is a tombstone that every member has stored, other than a membership entry."""
         return entry.value is None and self._everyone <= entry.holders and self.role(entry.key, None) is None
 
     # ---- changes ----
 
     def store(self, entry: Entry) -> None:
-        """A newer entry takes its key's place; the one before is a loser if the new one's author had not seen it."""
+        """Replace a key's entry by a newer one. If they are concurrent, record the old one as the loser."""
         before = self.entries.get(entry.key)
         if before is not None and not has_seen(entry, before.version):
-            self._note(before, entry.version)
+            self._write_history(before, entry.version)
         self._write(PutEntry(entry))
-        self._note(entry, None)
+        self._write_history(entry, None)
         self.image.forget(entry.key)
         self._index(entry)
-        self._news.append(Changed(entry))
+        self._notifications.append(Changed(entry))
 
     def note_loser(self, entry: Entry) -> None:
-        """An older entry came: it goes into the history if the present one's author had not seen it."""
+        """Record a received older entry in the history, if it is concurrent with the current one."""
         present = self.entries[entry.key]
         if not has_seen(present, entry.version) and entry.version not in self.image.history.get(entry.key, ()):
-            self._note(entry, present.version)
+            self._write_history(entry, present.version)
 
     def add_holders(self, entry: Entry, holders: frozenset[str]) -> None:
-        """The tombstone `entry` is held by `holders`."""
+        """Store the tombstone `entry` with the new set of `holders`."""
         entry = replace(entry, holders=holders)
         self._write(PutEntry(entry))
         self._index(entry)
 
     def drop(self, key: str) -> None:
-        """The entry of the key goes without a trace."""
+        """Delete the entry of `key` without leaving a tombstone."""
         self._write(DropEntry(key))
         self.image.forget(key)
         self.digest.drop(key)
         self.tombstones.pop(key, None)
-        self._news.append(Dropped(key))
+        self._notifications.append(Dropped(key))
 
     def set_aside(self, entry: Entry) -> None:
-        """The entry goes to lost+found."""
+        """Move an entry to lost+found."""
         self._write(PutFound(entry, self.wall))
         self.drop(entry.key)
 
     def settled_since(self, entry: Entry) -> int:
-        """Own clock when every member was first known to hold the tombstone; noted now if it was not yet.
+        """Return the UTC time at which all members were first known to have the tombstone, recording it if new.
 
-        It is the `wall` of the tombstone's line in the history, once that names all of them as holders.
+        The time is stored as the `wall` of the tombstone's history line, once that line lists all members as holders.
         """
         line = self.image.history.get(entry.key, {}).get(entry.version)
         if line is None or not self._everyone <= line.entry.holders or line.wall > self.wall:
@@ -130,23 +130,24 @@ class Replica:
         return line.wall
 
     def note_alive(self) -> None:
-        """This node is fresh now."""
+        """Store the current time as the last at which this node was fresh."""
         self._write(PutAlive(self.wall))
 
     def notice(self, level: str, event: str, **fields: object) -> None:
-        """A fact for the operator."""
+        """Emit a `Notice` for the operator."""
         self.out.append(Notice(level, event, fields))
 
     def commit(self) -> None:
-        """Everything since the last commit is one durable step; then it is told."""
+        """Emit the pending writes as one `LanPersist`, followed by the notifications that depend on it."""
         if self._writes:
             self.out.append(LanPersist(tuple(self._writes)))
-            self.out += self._news
-            self._writes, self._news = [], []
+            self.out += self._notifications
+            self._writes = []
+            self._notifications = []
 
-    # ---- books ----
+    # ---- writes and indexes ----
 
-    def _note(self, entry: Entry, lost_to: Version | None) -> None:
+    def _write_history(self, entry: Entry, lost_to: Version | None) -> None:
         line = self.image.history.get(entry.key, {}).get(entry.version)
         self._write(PutHistory(entry, self.wall if line is None else line.wall, lost_to))
 

@@ -1,4 +1,4 @@
-"""Settings of the LAN update layer, in microseconds (lan-update.md C.b)."""
+"""Limits and timers of the configuration's replication."""
 
 from __future__ import annotations
 
@@ -9,22 +9,29 @@ from roamcast.middleware.model.settings import DAY, SECOND
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LanSettings:
-    """Immutable. `stale_after` must stay below `purge_after` minus the weak connection time and the clock error."""
+    """The settings of a `LanNode`. Durations are in microseconds, and sizes in bytes.
+
+    `stale_after` must be less than `purge_after` by more than the clock error plus the time that an update needs to
+    reach all nodes.
+    """
 
     packet_timeout: int = 2 * SECOND
-    """Tw: a packet that is not acknowledged after this has failed."""
+    """The time after which an unacknowledged packet has failed (Tw in Saitoh et al.)."""
     exchange_interval: int = 30 * SECOND
-    """T_ae: lapsed peers get digests; `alive` is noted; purging is looked at."""
+    """The interval at which lapsed peers get the digest, `alive` is stored, and tombstones are purged."""
     entries_max: int = 100
-    """M: entries in one packet."""
+    """The most entries in one packet."""
     entries_bytes_max: int = 512 << 10
+    """The budget for a packet's entries. Its version lists and requests share the same budget again."""
     kept_max: int = 10_000
-    """Keys remembered per peer whose packets failed; more are left to the digests."""
+    """The most keys in each queue for a peer. The digests find any others."""
     stale_after: int = 25 * DAY
-    """A: a node that was not fresh for longer is stale at its start."""
+    """The time without being fresh after which a node starts as stale."""
     purge_after: int = 30 * DAY
-    """Q: a tombstone that every member holds goes after this."""
+    """The time for which a tombstone is kept after every member has stored it."""
     skew_max: int = 300 * SECOND
-    """A node whose clock is further off the median of its peers takes no local updates."""
+    """The largest difference from the peers' median clock at which a node still accepts local updates."""
     value_bytes_max: int = 16 << 10
+    """The largest value."""
     key_bytes_max: int = 200
+    """The longest key, in UTF-8."""

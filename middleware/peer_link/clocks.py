@@ -1,12 +1,13 @@
-"""How far the clocks of peers are from the own one, by an exchange that takes neither the way nor a pause for it.
+"""Measure a lower bound of the clock skew between stations, unaffected by network delay and pauses.
 
-Each station says to each peer what its clocks read, UTC and monotonic, and how it sees the peer's monotonic clock. No
-frame comes before it was sent: a clock that it shows to be ahead is ahead by that at least, however long it was on its
-way. Each end so bounds one side; of the last few frames the fastest counts. The monotonic clock is never set, so
-readings before a step of UTC go on to count; but it stands still while the machine sleeps or a VM is paused, and only
-UTC goes on. The two look alike: UTC has gained. So where it has gained, older readings count as if there had been a
-pause, until there are newer ones, which tell a step.
-Source: RFC 5905 section 8 (offset and root distance); docs/internals/delta-causal.md.
+Each station periodically sends every peer its UTC and monotonic clocks, and its own measurement of the peer's monotonic
+clock. A frame cannot arrive before it is sent, so if it shows the sender's clock to be ahead, that clock is ahead by at
+least as much, whatever the delay. Each end bounds the skew in one direction, using the fastest of the last few frames.
+Compare offset and root distance in RFC 5905, section 8.
+
+The monotonic clock is never set, so samples remain valid across a step of UTC. It does stop while a machine sleeps or a
+VM is paused, when only UTC advances. A forward step and a pause look the same, because UTC gains on the monotonic
+clock. Older samples are then treated as if there had been a pause, until newer samples reveal a step.
 """
 
 from __future__ import annotations
@@ -18,67 +19,69 @@ from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import LiveClock
 
 INTERVAL = 2 * SECOND
-"""Between two frames to one peer."""
+"""The interval between two samples to one peer."""
 KEPT = 4
-"""Frames of a peer that count."""
+"""The number of recent samples used per peer."""
 GAINED = 2 * MS
-"""By less UTC does not gain on the own monotonic clock: two readings are not quite of one moment."""
+"""The smallest gain of UTC on the monotonic clock that counts. The two clocks are not read at the same instant."""
 
 
 @dataclass(slots=True)
 class _Peer:
-    seen: deque[int] = field(default_factory=lambda: deque(maxlen=KEPT))
-    """Its monotonic clock less the own one, on arrival; at most that, if it has stood still since."""
-    heard: int = 0
-    """What it read in the newest frame."""
+    offsets: deque[int] = field(default_factory=lambda: deque(maxlen=KEPT))
+    """For each recent sample, the peer's monotonic clock minus the local one on arrival, reduced by any pause since."""
+    last_reading: int = 0
+    """The peer's monotonic clock in its newest sample."""
     base: int | None = None
-    """Its UTC less that, there."""
+    """The peer's UTC clock minus its monotonic clock in that sample."""
 
-    def take(self, frame: LiveClock, now: int) -> None:
+    def add(self, frame: LiveClock, now: int) -> None:
         base = frame.wall - frame.now
         if self.base is not None and base > self.base:
-            self.seen = deque((one - (base - self.base) for one in self.seen), KEPT)
-        self.base, self.heard = base, frame.now
-        self.seen.append(frame.now - now)
+            self.offsets = deque((offset - (base - self.base) for offset in self.offsets), KEPT)
+        self.base = base
+        self.last_reading = frame.now
+        self.offsets.append(frame.now - now)
 
 
 class PeerClocks:
-    """Of one station process. Sans-IO; all times in microseconds."""
+    """The clock comparison of one station process with its peers. It performs no I/O; times are in microseconds."""
 
     def __init__(self) -> None:
         self._peers: dict[int, _Peer] = {}
         self._base: int | None = None
-        """The own UTC less the own monotonic clock."""
-        self._gained = 0
-        """When it had grown last, monotonic."""
+        """The local UTC clock minus the local monotonic clock."""
+        self._gained_at = 0
+        """The monotonic time at which `_base` last increased."""
 
     def follow(self, slots: frozenset[int]) -> None:
-        """Peers that are linked now; of the others nothing is known."""
+        """Discard the samples of all peers but `slots`, the peers that are currently linked."""
         for slot in self._peers.keys() - slots:
             del self._peers[slot]
 
     def say(self, slot: int, now: int, wall: int) -> LiveClock:
-        """What to tell the peer now."""
-        self._read(now, wall)
+        """Return the sample to send to the peer `slot`."""
+        self._note_local_clocks(now, wall)
         peer = self._peers.get(slot) or _Peer()
-        return LiveClock(wall, now, max(peer.seen, default=None), peer.heard)
+        return LiveClock(wall, now, max(peer.offsets, default=None), peer.last_reading)
 
     def hear(self, slot: int, frame: LiveClock, now: int, wall: int) -> int | None:
-        """By how much the peer's clock is ahead of the own one at least (below 0: behind); None: not known yet."""
-        self._read(now, wall)
+        """Record a peer's sample and return how far its clock is at least ahead (negative: behind); None if unknown."""
+        self._note_local_clocks(now, wall)
         peer = self._peers.setdefault(slot, _Peer())
-        peer.take(frame, now)
-        if frame.yours is None or frame.heard < self._gained:
+        peer.add(frame, now)
+        if frame.yours is None or frame.heard < self._gained_at:
             return None
-        there, here = max(peer.seen), frame.yours
-        if there + here > 0:  # both were here before they were sent: one of the clocks has stood still
-            peer.seen = deque(list(peer.seen)[-1:], KEPT)
+        inbound = max(peer.offsets)
+        outbound = frame.yours
+        if inbound + outbound > 0:  # a negative round trip: one of the monotonic clocks has paused
+            peer.offsets = deque(list(peer.offsets)[-1:], KEPT)
             return None
         ahead = frame.wall - frame.now - (wall - now)
-        return max(0, there + ahead) or min(0, ahead - here)
+        return max(0, inbound + ahead) or min(0, ahead - outbound)
 
-    def _read(self, now: int, wall: int) -> None:
+    def _note_local_clocks(self, now: int, wall: int) -> None:
         base = wall - now
         if self._base is not None and base > self._base + GAINED:
-            self._gained = now
+            self._gained_at = now
         self._base = base

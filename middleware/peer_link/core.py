@@ -1,25 +1,27 @@
-"""Links between stations: who speaks on which connection, and is it still the same store (overview section 8).
+"""The handshake and liveness of the links between stations, and the detection of rolled-back stores.
 
-A station says `Link` on its DEALER to each peer and repeats it until the peer's ROUTER has answered; the peer binds
-the channel on which the Link came to the station's slot and answers on that channel. A DEALER reconnects silently, so
-a frame on a channel without Link is dropped and answered `NoLink`, which makes the other side say Link again.
+Each station has a DEALER socket to every peer, and one ROUTER socket on which peers connect. An outgoing connection is
+in one of three states:
 
-A store that went back in time must not give numbers that others know already. Each side compares a Link with what it
-has seen: a lower start count, an equal one under another boot number (a copied directory), a lower own number, of rows
-or of station mail, or less known of our mail than it had acknowledged means that the sender went back; it is told
-`WentBack` on the channel its Link came on and stops. A Link that was overtaken can look the same (its rows or its mail
-came by way of a third station): the station that is told WentBack compares with what it has *now*, and says Link again
-if the claim does not hold. A boot number that has passed is not compared again: a store does not go back while its
-process lives.
+- *unlinked*: the station sends `Link`, with exponential backoff, until the peer answers with its own `Link`. The peer
+  binds the ROUTER channel to the station's slot. A DEALER reconnects silently, so the peer drops any other frame on an
+  unbound channel and answers `NoLink`, which returns the sender to this state.
+- *linked*: the station repeats `Link` every `PROBE` as a probe.
+- *unresponsive*: too many probes are unanswered, and the driver must reconnect. ZMTP heartbeats would do the same, but
+  libzmq 4.3.5 aborts when it reads one from a connection that broke while its queue was full, as happens after a pause
+  of the process (libzmq issue 4364).
 
-A linked peer is asked every PROBE: Link once more, which it answers. Whoever does not answer is called anew by the
-driver (`is_mute`). The heartbeats of ZMTP would do the same, but libzmq 4.3.5 ends the process when it reads one behind
-a connection that has broken while its queue was full (its issue 4364), as after a pause of the process.
+A store that was restored from a backup must not assign numbers that peers have already seen. Each side therefore
+compares a `Link` with its own records. The sender has rolled back if it reports a lower start count, the same count
+with another boot id (a copied directory), a lower number of its own log entries or station mail, or less of the
+receiver's mail than it has acknowledged. The receiver answers `WentBack`, and the sender stops.
 
-New numbers wait until every peer has answered, or one has and `SETTLE` has passed since the first Link was said (the
-design asks for one answer; the pause lets the others object).
+A healthy station's `Link` can look the same if newer entries or mail overtook it through a third station. The receiver
+of `WentBack` therefore compares the report with its current counters, and resends `Link` if they refute it. A boot id
+that has passed is not checked again, because a store cannot roll back while its process runs.
 
-The link with one peer: when Link is said next, and when the connection is given up. The rules are in `links`.
+After a start, the station assigns no numbers until all peers have answered, or until one has and `SETTLE` has given the
+others time to object.
 """
 
 from __future__ import annotations
@@ -54,110 +56,129 @@ from roamcast.middleware.peer_link.effects import (
 )
 
 RETRY_MIN = SECOND
+"""The first wait for an answer to `Link`. It doubles up to `RETRY_MAX`."""
 RETRY_MAX = 30 * SECOND
 UNSENT_RETRY = 200 * MS
-"""A Link that the DEALER could not take (no connection) is said again after this, without doubling."""
+"""The fixed wait before retrying a `Link` that the DEALER could not queue."""
 
 PROBE = 5 * SECOND
+"""The interval between probes on a linked connection."""
 PROBE_OVERDUE = PROBE + SECOND
-PROBES_MAX, PROBES_MAX_HEARD = 3, 12
-"""So many without an answer: the connection is dead; if the peer is heard on its own one, this one may only be slow."""
+PROBES_MAX = 3
+"""The unanswered probes after which a connection counts as dead."""
+PROBES_MAX_HEARD = 12
+"""The same limit while frames arrive on the peer's own connection, which suggests that this one is only slow."""
 
 
 @dataclass(slots=True)
 class LinkPeer:
-    """One peer, and the DEALER to it. Times in microseconds."""
+    """The state of the link to one peer. Times are monotonic microseconds."""
 
     member: Member
     seen: Seen
     answered: bool = False
+    """True while the outgoing connection is linked."""
     ever_answered: bool = False
     due: int = 0
+    """The time at which the next `Link` is sent."""
     retry: int = RETRY_MIN
-    said_at: int | None = None
-    heard_at: int | None = None
+    sent_at: int | None = None
+    received_at: int | None = None
+    """The time of the last frame from the peer."""
     replied_at: int = 0
-    """When the peer was last sent a Link on its own connection."""
+    """The time of the last `Link` sent to the peer on its own connection."""
     waiting_since: int | None = None
-    """When the first unanswered Link of this connection was sent."""
+    """The time of the first unanswered `Link` on this connection."""
     first_round_trip: int = 0
     version: tuple[int, int] = (0, 0)
     refusal: str = ""
     unanswered: int = 0
-    """How often a linked peer was asked since its last answer."""
-    mute: bool = False
+    """The number of probes since the last answer."""
+    unresponsive: bool = False
     skew: int = 0
+    """The peer's UTC clock minus this station's."""
     channels: list[Channel] = field(default_factory=list)
+    """The ROUTER channels that are bound to the peer, oldest first."""
 
-    def take_turn(self, now: int) -> bool:
-        """Whether Link has to be said now; then it is due again later."""
+    def take_due_link(self, now: int) -> bool:
+        """Return whether a `Link` must be sent now, and if so schedule the next one."""
         if now < self.due:
             return False
         if not self.answered:
             if self.waiting_since is None:
                 self.waiting_since = now
-            self.due, self.retry = now + self.retry, min(2 * self.retry, RETRY_MAX)
+            self.due = now + self.retry
+            self.retry = min(2 * self.retry, RETRY_MAX)
             return True
         self.due = now + PROBE
-        heard = self.heard_at is not None and now - self.heard_at < PROBES_MAX * PROBE
-        self.mute = self.unanswered >= (PROBES_MAX_HEARD if heard else PROBES_MAX)
+        is_active = self.received_at is not None and now - self.received_at < PROBES_MAX * PROBE
+        self.unresponsive = self.unanswered >= (PROBES_MAX_HEARD if is_active else PROBES_MAX)
         self.unanswered += 1
-        return not self.mute
+        return not self.unresponsive
 
     def begin(self, now: int) -> None:
-        """The connection is new, or not linked any more."""
-        self.answered, self.due, self.retry, self.unanswered, self.mute = False, now, RETRY_MIN, 0, False
+        """Restart the handshake, because the connection is new or has become unlinked."""
+        self.answered = False
+        self.unresponsive = False
+        self.unanswered = 0
+        self.due = now
+        self.retry = RETRY_MIN
         self.waiting_since = None
 
     def end(self) -> None:
-        """The connection is lost."""
-        self.answered = self.mute = False
+        """Record that the connection is lost."""
+        self.answered = self.unresponsive = False
 
     def unsent(self, now: int) -> None:
-        """Link could not be sent. On a connection that is linked that is like no answer."""
+        """Record that a `Link` could not be sent. On a linked connection it counts as an unanswered probe."""
         if not self.answered:
-            self.due, self.retry = now + UNSENT_RETRY, RETRY_MIN
+            self.due = now + UNSENT_RETRY
+            self.retry = RETRY_MIN
             self.waiting_since = None
 
-    def take_answer(self, now: int) -> None:
-        """Link was answered."""
+    def record_answer(self, now: int) -> None:
+        """Record that the peer has answered a `Link`."""
         if not self.answered:
             self.due = now + PROBE
         if self.waiting_since is not None:
             self.first_round_trip = now - self.waiting_since
             self.waiting_since = None
         self.answered = self.ever_answered = True
-        self.refusal, self.unanswered, self.mute = "", 0, False
+        self.refusal = ""
+        self.unanswered = 0
+        self.unresponsive = False
 
 
 NOLINK_INTERVAL = 200 * MS
+"""The shortest interval between two `NoLink` frames on a channel, and between the `Link` frames they cause."""
 SETTLE = SECOND
+"""The time after the first `Link` during which peers can report a rollback before numbers are assigned."""
 CHANNELS_MAX = 2
-"""Channels bound to one slot: the present one, and one that may still hold frames of the connection before."""
+"""The channels bound to one slot: the current one, and the previous one, which may still hold frames."""
 SKEW_MAX = 300 * SECOND
+"""The clock difference above which the operator is warned."""
 
 REMEDY = (
-    "this station's store is older than what its peers have seen of it: an old copy, or a second, newer copy of "
-    "the directory is running somewhere. Stop all copies but the newest, or bring back the newer directory and start "
-    "again; the numbers it would give now have been given before. If the newer one is gone for good, give this station "
-    "up at another one (mss-station stations retire DIR ID --lost), and let it join under another id (mss-station join "
-    "DIR TOKEN --rejoin)"
+    "this station's store is older than what its peers have seen, so it would reuse message numbers. The directory is "
+    "an old copy, or a newer copy is running elsewhere. Stop all copies but the newest, or restore the newer directory "
+    "and start again. If the newer directory is gone for good, remove this station at another one (mss-station "
+    "stations retire DIR ID --lost), and let it join under a new id (mss-station join DIR TOKEN --rejoin)"
 )
 
 
 class Links:
-    """Link state of one station process towards all its peers. Sans-IO; `now` and `wall` in microseconds.
+    """The links from one station process to all its peers. It performs no I/O; times are in microseconds.
 
-    A driver that does not see its DEALERs' connections may leave `connected` and `disconnected` out: NoLink and the
-    timer find out later.
+    A driver that cannot observe its DEALERs' connections may omit `connected` and `disconnected`. `NoLink` and the
+    timers then detect the change later.
 
     Args:
-        me: what this process says of itself.
-        members: the configured peers, without the own station.
-        seen: per slot the newest life seen, from before this process.
-        highest: highest number known of a slot's stream (of the own slot: highest given).
-        alone: give numbers without any answer (`run --alone`).
-        mail: the station mail that is known of here.
+        me: this process's identity.
+        members: the configured peers.
+        seen: the newest boot of each peer that earlier processes have seen, by slot.
+        highest: returns the highest number known in a slot's stream.
+        alone: assign numbers without waiting for any peer (`mss-station run --alone`).
+        mail: the counters of station mail.
     """
 
     def __init__(
@@ -176,12 +197,12 @@ class Links:
         self._peers: dict[int, LinkPeer] = {}
         self._slots: dict[Channel, int] = {}
         self._nolink_at: dict[Channel, int] = {}
-        self._first_said: int | None = None
+        self._first_sent_at: int | None = None
         self._effects: list[LinkEffect] = []
         self.set_members(members, seen)
 
     def set_members(self, members: Sequence[Member], seen: Mapping[int, Seen]) -> None:
-        """The configuration changed: new peers are linked, peers that went lose their channels."""
+        """Apply a new list of peers: link the new ones, and unbind the channels of those removed or changed."""
         wanted = {member.slot: member for member in sorted(members, key=lambda member: member.slot)}
         ensure(self._me.slot not in wanted, "a station is not its own peer")
         for slot in [slot for slot in self._peers if self._peers[slot].member != wanted.get(slot)]:
@@ -191,31 +212,31 @@ class Links:
             if slot not in self._peers:
                 self._peers[slot] = LinkPeer(member, seen.get(slot, Seen(0, 0)))
 
-    # ---- questions ----
+    # ---- queries ----
 
     def slot_of(self, channel: Channel) -> int | None:
-        """The slot a ROUTER channel speaks for; None: it has not said Link."""
+        """Return the slot that a ROUTER channel is bound to; None before its handshake."""
         return self._slots.get(channel)
 
     def is_linked(self, slot: int) -> bool:
-        """Whether the DEALER to `slot` stands on a connection whose Link was answered, as far as is known."""
+        """Return whether the outgoing connection to `slot` has completed its handshake."""
         return slot in self._peers and self._peers[slot].answered
 
     def may_number(self, now: int) -> bool:
-        """Whether new numbers may be given: no peers, `alone`, all answered, or one answered and the pause is over."""
+        """Return whether the rollback check allows this station to number new log entries and station mail."""
         if self._alone or not self._peers:
             return True
         answered = sum(peer.ever_answered for peer in self._peers.values())
-        settled = self._first_said is not None and now >= self._first_said + SETTLE
+        settled = self._first_sent_at is not None and now >= self._first_sent_at + SETTLE
         return answered == len(self._peers) or (answered > 0 and settled)
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do; None: nothing to wait for."""
+        """Return when `expire` must be called next; None without peers."""
         return min((peer.due for peer in self._peers.values()), default=None)
 
     def is_mute(self, slot: int) -> bool:
-        """Whether the connection of the DEALER to `slot`, which was linked, is dead: it has to be made anew."""
-        return self._peers[slot].mute
+        """Return whether the linked connection to `slot` has stopped answering, so that the driver must reconnect."""
+        return self._peers[slot].unresponsive
 
     def takes_fragments(self, slot: int) -> bool:
         """Return whether a linked peer understands `Fragment` and `Mark`."""
@@ -226,17 +247,17 @@ class Links:
         return self._peers[slot].first_round_trip
 
     def ahead(self, slot: int) -> int:
-        """How far the clock of a linked peer was ahead of the own one when it was linked, microseconds."""
+        """Return how far the peer's UTC clock was ahead of this station's at its last `Link`, in microseconds."""
         return self._peers[slot].skew
 
     def status(self, now: int) -> list[dict[str, object]]:
-        """One entry per peer: id, slot, linked, seconds since heard, refusal, clock skew in seconds, starts seen."""
+        """Return the link state of each peer for `mss-station status`. Durations are in seconds."""
         return [
             {
                 "id": peer.member.id,
                 "slot": slot,
                 "linked": peer.answered,
-                "heard_s": None if peer.heard_at is None else (now - peer.heard_at) / SECOND,
+                "heard_s": None if peer.received_at is None else (now - peer.received_at) / SECOND,
                 "refusal": peer.refusal,
                 "skew_s": peer.skew / SECOND,
                 "starts": peer.seen.starts,
@@ -247,129 +268,131 @@ class Links:
     # ---- inputs ----
 
     def expire(self, now: int, wall: int) -> list[LinkEffect]:
-        """Say the Links that are due."""
+        """Send the `Link` frames that are due."""
         for slot, peer in self._peers.items():
-            if peer.take_turn(now):
-                self._say(slot, peer, now, wall)
-        return self._take()
+            if peer.take_due_link(now):
+                self._send_link(slot, peer, now, wall)
+        return self._take_effects()
 
     def connected(self, slot: int, now: int) -> None:
-        """The DEALER to `slot` has a new connection: nothing was said on it yet."""
+        """Start the handshake, because the DEALER to `slot` has a new connection."""
         self._peers[slot].begin(now)
 
     def disconnected(self, slot: int) -> None:
-        """The DEALER to `slot` has lost its connection."""
+        """Record that the DEALER to `slot` has lost its connection."""
         self._peers[slot].end()
 
     def unsent(self, slot: int, now: int) -> None:
-        """The DEALER to `slot` has no connection, or its queue is full: try again; without a connection soon."""
+        """Schedule a retry, because the DEALER to `slot` has no connection or a full queue."""
         self._peers[slot].unsent(now)
 
     def heard(self, slot: int, now: int) -> None:
-        """Note a frame that `slot` has published."""
-        self._peers[slot].heard_at = now
+        """Record the arrival of a frame that `slot` has published."""
+        self._peers[slot].received_at = now
 
     def received(self, channel: Channel, now: int, wall: int) -> list[LinkEffect]:
-        """Note a frame on a bound channel, and answer unasked if the peer's probe is overdue.
+        """Record a frame on a bound channel, and send an unsolicited answer if the peer's probe is overdue.
 
         The probe is then queued behind data. The answer shows the peer that its connection makes progress.
         """
         peer = self._peers[self._slots[channel]]
-        peer.heard_at = now
+        peer.received_at = now
         if now - peer.replied_at >= PROBE_OVERDUE:
             self._reply(channel, peer, now, wall)
-        return self._take()
+        return self._take_effects()
 
     def stray(self, channel: Channel, now: int) -> list[LinkEffect]:
-        """A frame other than Link on an unbound channel: dropped, and answered NoLink now and then."""
+        """Handle a frame other than `Link` on an unbound channel: answer `NoLink`, at a limited rate."""
         if now - self._nolink_at.get(channel, -NOLINK_INTERVAL) >= NOLINK_INTERVAL:
             if len(self._nolink_at) >= 4 * CHANNELS_MAX * (1 + len(self._peers)):
                 self._nolink_at.clear()
             self._nolink_at[channel] = now
             self._effects.append(Answer(channel, NoLink()))
-        return self._take()
+        return self._take_effects()
 
     def introduced(self, channel: Channel, user: int | None, frame: Link, now: int, wall: int) -> list[LinkEffect]:
-        """A Link on the ROUTER. `user` = slot of the connection's User-Id, None if it is no member's."""
+        """Handle a `Link` on the ROUTER. `user` is the slot that the connection's key belongs to, or None."""
         peer = self._peers.get(frame.slot)
         if user is None or peer is None or frame.slot != user:
             self._refuse(
-                channel, frame, Refusal("slot", f"slot {frame.slot} is not that of the key of this connection")
+                channel, frame, Refusal("slot", f"the key of this connection does not belong to slot {frame.slot}")
             )
-            return self._take()
+            return self._take_effects()
         refusal = self._mismatch(peer.member, frame)
         if refusal is not None:
             peer.refusal = f"{refusal.code}: {refusal.text}"
             self._refuse(channel, frame, refusal)
-            return self._take()
-        if self._judge(peer, frame):
-            return self._take()
-        if self._went_back(peer, frame):
+            return self._take_effects()
+        if self._stop_if_rolled_back(peer, frame):
+            return self._take_effects()
+        if self._has_rolled_back(peer, frame):
             self._notice("alarm", "peer_store_went_back", peer, frame)
             mail = self._mail.known_of(frame.slot), self._mail.acknowledged_by(frame.slot)
             self._effects.append(Answer(channel, WentBack(peer.seen.starts, self._highest(frame.slot), *mail)))
-            return self._take()
-        self._passed(peer, frame, now, wall)
+            return self._take_effects()
+        self._accept(peer, frame, now, wall)
         self._bind(channel, peer)
         self._reply(channel, peer, now, wall)
-        return self._take()
+        return self._take_effects()
 
     def answered(self, slot: int, frame: StationFrame, now: int, wall: int) -> list[LinkEffect]:
-        """A frame on the DEALER to `slot`: the answer to a Link, WentBack, NoLink or Refusal."""
+        """Handle a frame on the DEALER to `slot`: `Link`, `WentBack`, `NoLink` or `Refusal`."""
         peer = self._peers[slot]
         match frame:
             case Link():
-                self._answer(peer, frame, now, wall)
+                self._on_answer(peer, frame, now, wall)
             case NoLink():
-                self._again(peer, now)
+                self._relink(peer, now)
             case Refusal(code, text):
-                self._told_refusal(peer, code, text, now)
+                self._on_refusal(peer, code, text, now)
             case WentBack():
-                self._told_went_back(peer, frame, now)
+                self._on_went_back(peer, frame, now)
             case _:
                 self._effects.append(Reject(slot, "unexpected", f"{type(frame).__name__} on a DEALER"))
-        return self._take()
+        return self._take_effects()
 
-    # ---- the rules ----
+    # ---- handshake rules ----
 
     def _reply(self, channel: Channel, peer: LinkPeer, now: int, wall: int) -> None:
         peer.replied_at = now
         self._effects.append(Answer(channel, self._link(peer, wall)))
 
-    def _answer(self, peer: LinkPeer, frame: Link, now: int, wall: int) -> None:
+    def _on_answer(self, peer: LinkPeer, frame: Link, now: int, wall: int) -> None:
         refusal = self._mismatch(peer.member, frame)
         if refusal is not None:
-            self._told_refusal(peer, refusal.code, refusal.text, now)
-        elif self._judge(peer, frame):
+            self._on_refusal(peer, refusal.code, refusal.text, now)
+        elif self._stop_if_rolled_back(peer, frame):
             pass
-        elif self._went_back(peer, frame):  # it is told when it says Link itself
+        elif self._has_rolled_back(peer, frame):  # the peer gets WentBack in answer to its own Link
             self._notice("alarm", "peer_store_went_back", peer, frame)
         else:
-            self._passed(peer, frame, now, wall)
+            self._accept(peer, frame, now, wall)
             if not peer.answered:
                 self._notice("info", "linked", peer, frame)
                 self._effects.append(Linked(peer.member.slot))
-            peer.take_answer(now)
+            peer.record_answer(now)
 
-    def _passed(self, peer: LinkPeer, frame: Link, now: int, wall: int) -> None:
-        """`frame` is a true Link of the peer's newest life."""
+    def _accept(self, peer: LinkPeer, frame: Link, now: int, wall: int) -> None:
+        """Record a valid `Link` from the peer's newest boot."""
         seen = Seen(frame.starts, frame.boot)
         if seen != peer.seen:
             peer.seen = seen
             self._effects.append(Remember(frame.slot, seen))
-            self._again(peer, now)  # a new life: what was said to the one before is void
-        peer.heard_at = now
+            self._relink(peer, now)  # the peer has restarted, so the previous handshake is void
+        peer.received_at = now
         peer.version = frame.version
-        was_near, peer.skew = abs(peer.skew) <= SKEW_MAX, frame.wall - wall
-        if was_near and abs(peer.skew) > SKEW_MAX:
+        was_within_limit = abs(peer.skew) <= SKEW_MAX
+        peer.skew = frame.wall - wall
+        if was_within_limit and abs(peer.skew) > SKEW_MAX:
             self._notice("warning", "clock_skew", peer, frame)
 
-    def _again(self, peer: LinkPeer, now: int) -> None:
-        """The connection under the DEALER is not linked (any more): say Link now, but not twice within an instant."""
+    def _relink(self, peer: LinkPeer, now: int) -> None:
+        """Repeat the handshake on the outgoing connection, at most once per `NOLINK_INTERVAL`."""
         if peer.answered:
             peer.begin(now)
-        elif peer.said_at is None or now - peer.said_at >= NOLINK_INTERVAL:
-            peer.due, peer.retry = now, RETRY_MIN
+        elif peer.sent_at is None or now - peer.sent_at >= NOLINK_INTERVAL:
+            peer.due = now
+            peer.retry = RETRY_MIN
 
     def _mismatch(self, member: Member, frame: Link) -> Refusal | None:
         if frame.version[0] != LINK_VERSION[0]:
@@ -382,39 +405,42 @@ class Links:
             return Refusal("generation", f"slot {member.slot} belongs to another generation of {member.id!r}")
         return None
 
-    def _judge(self, peer: LinkPeer, frame: Link) -> bool:
-        """True, and Stop, if the peer knows more of this station than the station itself."""
-        told = WentBack(frame.your_starts, frame.highest_yours, frame.mail_yours)
-        if frame.your_starts <= self._me.starts and not self._knows_more(peer, told):
+    def _stop_if_rolled_back(self, peer: LinkPeer, frame: Link) -> bool:
+        """Emit `Stop` and return True if the peer's `Link` shows that this station has rolled back."""
+        report = WentBack(frame.your_starts, frame.highest_yours, frame.mail_yours)
+        if frame.your_starts <= self._me.starts and not self._knows_more(peer, report):
             return False
-        self._stop(peer, told)
+        self._stop(peer, report)
         return True
 
-    def _knows_more(self, peer: LinkPeer, told: WentBack) -> bool:
-        """Whether the peer knows more of this station's rows or mail than the station itself, now."""
+    def _knows_more(self, peer: LinkPeer, report: WentBack) -> bool:
+        """Return whether the peer's report exceeds this station's current counters."""
         mail = self._mail
-        ahead = told.highest > self._highest(self._me.slot) or told.mail_sent > mail.sent_number
-        return ahead or told.mail_acked > mail.known_of(peer.member.slot)
+        ahead = report.highest > self._highest(self._me.slot) or report.mail_sent > mail.sent_number
+        return ahead or report.mail_acked > mail.known_of(peer.member.slot)
 
-    def _went_back(self, peer: LinkPeer, frame: Link) -> bool:
+    def _has_rolled_back(self, peer: LinkPeer, frame: Link) -> bool:
+        """Return whether the peer's `Link` shows that the peer has rolled back."""
         if frame.boot == peer.seen.boot and frame.starts == peer.seen.starts:
             return False
-        mail, slot = self._mail, frame.slot
+        mail = self._mail
+        slot = frame.slot
         older = frame.mail_own < mail.known_of(slot) or frame.mail_yours < mail.acknowledged_by(slot)
         return older or frame.starts <= peer.seen.starts or frame.highest_own < self._highest(slot)
 
-    def _told_went_back(self, peer: LinkPeer, told: WentBack, now: int) -> None:
-        if told.starts >= self._me.starts or self._knows_more(peer, told):
-            self._stop(peer, told)
+    def _on_went_back(self, peer: LinkPeer, report: WentBack, now: int) -> None:
+        if report.starts >= self._me.starts or self._knows_more(peer, report):
+            self._stop(peer, report)
         else:
-            self._again(peer, now)  # that Link was overtaken by rows or mail
+            self._relink(peer, now)  # newer entries or mail had overtaken the Link
 
-    def _told_refusal(self, peer: LinkPeer, code: str, text: str, now: int) -> None:
+    def _on_refusal(self, peer: LinkPeer, code: str, text: str, now: int) -> None:
         peer.answered = False
-        peer.due, peer.retry = now + RETRY_MAX, RETRY_MAX
-        told = f"{code}: {text}"
-        if told != peer.refusal:
-            peer.refusal = told
+        peer.due = now + RETRY_MAX
+        peer.retry = RETRY_MAX
+        refusal = f"{code}: {text}"
+        if refusal != peer.refusal:
+            peer.refusal = refusal
             fields = {"peer": peer.member.id, "slot": peer.member.slot, "code": code, "text": text}
             self._effects.append(Notice("alarm", "link_refused", fields))
         self._effects.append(Reject(peer.member.slot, code, text))
@@ -432,10 +458,10 @@ class Links:
         if len(peer.channels) > CHANNELS_MAX:
             del self._slots[peer.channels.pop(0)]
 
-    def _say(self, slot: int, peer: LinkPeer, now: int, wall: int) -> None:
-        peer.said_at = now
-        if self._first_said is None:
-            self._first_said = now
+    def _send_link(self, slot: int, peer: LinkPeer, now: int, wall: int) -> None:
+        peer.sent_at = now
+        if self._first_sent_at is None:
+            self._first_sent_at = now
         self._effects.append(SayLink(slot, self._link(peer, wall)))
 
     def _link(self, peer: LinkPeer, wall: int) -> Link:
@@ -455,12 +481,13 @@ class Links:
             mail_yours=self._mail.known_of(peer.member.slot),
         )
 
-    def _stop(self, peer: LinkPeer, told: WentBack) -> None:
-        mail, slot = self._mail, peer.member.slot
+    def _stop(self, peer: LinkPeer, report: WentBack) -> None:
+        mail = self._mail
+        slot = peer.member.slot
         mine = f"own start {self._me.starts}, own number {self._highest(self._me.slot)}, mail {mail.sent_number}"
-        theirs = f"{peer.member.id} has seen start {told.starts}, number {told.highest}, mail {told.mail_sent}"
-        if told.mail_acked > mail.known_of(slot):
-            theirs += f", and was told that its mail {told.mail_acked} is here, where {mail.known_of(slot)} is known"
+        theirs = f"{peer.member.id} has seen start {report.starts}, number {report.highest}, mail {report.mail_sent}"
+        if report.mail_acked > mail.known_of(slot):
+            theirs += f"; its mail {report.mail_acked} was acknowledged, but this store has {mail.known_of(slot)}"
         self._effects.append(Stop(f"{REMEDY} ({mine}; {theirs})"))
 
     def _notice(self, level: str, event: str, peer: LinkPeer, frame: Link) -> None:
@@ -474,7 +501,7 @@ class Links:
         }
         self._effects.append(Notice(level, event, fields))
 
-    def _take(self) -> list[LinkEffect]:
+    def _take_effects(self) -> list[LinkEffect]:
         effects, self._effects = self._effects, []
         return effects
 

@@ -1,4 +1,4 @@
-"""What the link machine is told of stations, and what it asks of its driver (see links.py)."""
+"""The inputs and effects of `peer_link.core.Links`."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from roamcast.middleware.model.station_frames import Link, LinkFrame
 
 @dataclass(slots=True, frozen=True)
 class Identity:
-    """What this process says of itself."""
+    """The values with which this process introduces itself in `Link`."""
 
     group: str
     id: str
     slot: int
     generation: int
     boot: int
-    """Random 64 bits of this life."""
+    """64 random bits that identify this process."""
     starts: int
-    """Count of lives, this one included; durable before the first Link."""
+    """The number of starts, this one included. It must be durable before the first `Link`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -34,43 +34,43 @@ class Member:
 
 @dataclass(slots=True, frozen=True)
 class Seen:
-    """The newest life of a peer that has linked here."""
+    """The start count and boot id of the newest process of a peer that has linked here."""
 
     starts: int
     boot: int
 
 
 class MailBooks(Protocol):
-    """What a station's books say of station mail (causal_unicast); they are durable, and only grow."""
+    """The durable counters of station mail that the rollback check compares. They never decrease."""
 
     @property
     def sent_number(self) -> int:
-        """Number of the newest own mail."""
+        """The number of this station's newest mail."""
 
     def known_of(self, peer: int) -> int:
-        """The highest number of a mail of `peer` that anything here tells of."""
+        """Return the highest number of mail from `peer` that this station knows of."""
 
     def acknowledged_by(self, peer: int) -> int:
-        """The highest own number that `peer` has acknowledged."""
+        """Return the highest number of this station's mail that `peer` has acknowledged."""
 
 
 class NoMail:
-    """The books of a station that has never heard of any mail."""
+    """The `MailCounters` of a station without station mail."""
 
     sent_number = 0
 
     def known_of(self, peer: int) -> int:
-        """None."""
+        """Return 0."""
         return 0
 
     def acknowledged_by(self, peer: int) -> int:
-        """None."""
+        """Return 0."""
         return 0
 
 
 @dataclass(slots=True)
 class SayLink:
-    """Send `frame` on the DEALER to `slot`; if it cannot take it, report `unsent`."""
+    """Send `frame` on the DEALER to `slot`. If the socket cannot accept it, call `Links.unsent`."""
 
     slot: int
     frame: Link
@@ -78,7 +78,7 @@ class SayLink:
 
 @dataclass(slots=True)
 class Answer:
-    """Send `frame` on the ROUTER to `channel`; if it cannot be sent, forget it."""
+    """Send `frame` on the ROUTER to `channel`. If the socket cannot accept it, drop it."""
 
     channel: Channel
     frame: LinkFrame
@@ -86,7 +86,7 @@ class Answer:
 
 @dataclass(slots=True)
 class Remember:
-    """Keep `seen` of `slot` over restarts (a loss of it weakens the check, nothing else)."""
+    """Store `seen` for `slot` across restarts. Losing it only weakens the rollback check."""
 
     slot: int
     seen: Seen
@@ -94,14 +94,14 @@ class Remember:
 
 @dataclass(slots=True)
 class Linked:
-    """The DEALER to `slot` has come to be linked: what was sent to that peer before may not have reached it."""
+    """Notify the cores that the connection to `slot` is linked: earlier frames to that peer may have been lost."""
 
     slot: int
 
 
 @dataclass(slots=True)
 class Stop:
-    """This store went back in time: the process must end and say `text`."""
+    """End the process and show `text` to the operator, because this station's store has rolled back."""
 
     text: str
 

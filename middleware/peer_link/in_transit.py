@@ -102,7 +102,7 @@ class InTransit:
         return frame
 
     def _hold_earlier_parts(self, part: frames.AdoptPart) -> None:
-        """An adopted record is acknowledged as a whole, so all of it counts as in transit until its last part."""
+        """Keep an adopted record in transit until its last part, because it is acknowledged as a whole."""
         keys = [("adopt", part.key, i) for i in (None, *range(part.index))]
         self.add([key for key in keys if key in self._sent_after])
 

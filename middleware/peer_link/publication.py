@@ -1,14 +1,17 @@
-"""Broadcasts between stations by PUB/SUB: who publishes where, who hears it, and who must be sent to one by one.
+"""Broadcast between stations over PUB/SUB, with a fallback to direct connections.
 
-A publisher cannot know who hears it. So it *offers*: it tells a peer port, token and audiences. The peer subscribes,
-and says which audiences it *hears* once something has come that way, a frame or a beat: only then is its subscription
-known to work. It says so again and again, and at once when it hears nothing any more. Whoever has not said so lately is
-*deaf* and is sent every frame on its own connection. What is lost in between is repaired like all that is lost between
-stations: CLAIMS tell what exists, NACK asks for it.
+A PUB socket cannot know who receives its frames, so reception is confirmed explicitly:
 
-The token is random, of one PUB socket. What is said of another one (of a former life of the publisher, or from before
-its keys changed) counts for nothing, and frames under it reach nobody who has subscribed to this one. An audience is a
-set of slots; number 0 is all peers. Times are monotonic microseconds. Both sides are told the time about once a second.
+1. The publisher offers each peer its port, token and audiences (`Publish`).
+2. The peer subscribes. Once a frame or heartbeat has arrived that way, it confirms the audiences (`Hearing`). It
+   repeats the confirmation periodically, and withdraws it at once when the subscription falls silent.
+3. A confirmation is a lease. A peer without a current one gets every frame on its direct connection.
+
+Frames lost during a transition are repaired like any others, by CLAIMS and NACK.
+
+An *audience* is a numbered set of slots; number 0 is all peers. The *token* is random and identifies one PUB socket.
+Confirmations with another token, from before a restart or key change, are ignored, and frames with it match no current
+subscription. Times are monotonic microseconds. The driver polls both sides about once a second.
 """
 
 from __future__ import annotations
@@ -22,22 +25,27 @@ from roamcast.middleware.model.station_frames import Hearing, Publish
 from roamcast.middleware.model.station_frames import PublishFrame as PublishFrame  # released name
 
 Audience = tuple[int, ...] | None
-"""Slots; None: all peers."""
+"""A tuple of slots; None for all peers."""
 
 EVERYBODY: Final = 0
+"""The number of the audience of all peers."""
 AUDIENCES_MAX: Final = 16
-"""Of one publisher, beside all: the clusters it belongs to, and those of a view of the group before."""
+"""The most audiences of one publisher besides `EVERYBODY`: its clusters, and those of earlier views."""
 
 SILENCE: Final = 4 * SECOND
-"""Publishers send a frame or a beat every second: what has been silent for so long is not heard."""
+"""The silence after which a subscription counts as broken. Publishers send a frame or heartbeat every second."""
 SAY_AGAIN: Final = 5 * SECOND
+"""The interval between confirmations."""
 LEASE: Final = 15 * SECOND
-"""Hearing counts for so long. Above twice `SAY_AGAIN`: one that is lost does no harm."""
+"""The validity of a confirmation. It exceeds twice `CONFIRM_INTERVAL`, so one confirmation can be lost."""
 OFFER_AGAIN: Final = 2 * SECOND
+"""The first wait before an unconfirmed offer is repeated."""
 OFFER_AGAIN_MAX: Final = 60 * SECOND
-"""The pause doubles: a port that is blocked stays so."""
+"""The upper limit of that wait. It doubles, because a blocked port usually stays blocked."""
 TRY_AGAIN: Final = 10 * SECOND
+"""The age at which a silent subscription is reopened when the next offer arrives."""
 GIVE_UP: Final = 180 * SECOND
+"""The time without frames or offers after which a subscription is closed."""
 
 
 @dataclass(slots=True)
@@ -48,128 +56,127 @@ class _Offer:
 
 
 class Publication:
-    """What the owner of one PUB socket knows of those who may hear it. Sans-IO.
+    """The publisher's side: the audiences of one PUB socket and their confirmed receivers. It performs no I/O.
 
     Args:
-        token: random 64 bits.
-        port: where the socket is bound.
+        token: 64 random bits.
+        port: the port that the socket is bound to.
     """
 
     def __init__(self, token: int, port: int) -> None:
         self.token = token
         self.port = port
         self._numbers: dict[Audience, int] = {None: EVERYBODY}
-        self._made = EVERYBODY
-        self._hearers: dict[int, dict[int, int]] = {EVERYBODY: {}}
-        """By audience and slot: until when it counts."""
+        self._last_number = EVERYBODY
+        self._leases: dict[int, dict[int, int]] = {EVERYBODY: {}}
+        """The end of each lease, by audience and slot."""
         self._offers: dict[int, _Offer] = {}
 
     def number(self, to: Audience) -> int:
-        """The number of this audience; a new one replaces the oldest of many."""
+        """Return the number of the audience `to`. Beyond `AUDIENCES_MAX`, a new audience replaces the oldest."""
         if to not in self._numbers:
             if len(self._numbers) > AUDIENCES_MAX:
                 oldest = next(audience for audience in self._numbers if audience is not None)
-                del self._hearers[self._numbers.pop(oldest)]
-            self._made += 1
-            self._numbers[to] = self._made
-            self._hearers[self._made] = {}
+                del self._leases[self._numbers.pop(oldest)]
+            self._last_number += 1
+            self._numbers[to] = self._last_number
+            self._leases[self._last_number] = {}
         return self._numbers[to]
 
     def numbers(self) -> list[int]:
-        """All audiences: each that had no frame is to be sent a beat about once a second."""
+        """Return the numbers of all audiences. The driver sends each idle one a heartbeat about once a second."""
         return list(self._numbers.values())
 
     def hearers(self, number: int) -> Mapping[int, int]:
-        """The slots that hear this audience, as far as is known."""
-        return self._hearers[number]
+        """Return the confirmed receivers of an audience: the end of each lease, by slot."""
+        return self._leases[number]
 
     def offers(self, linked: Iterable[int], now: int) -> list[tuple[int, Publish]]:
-        """What is to be said to whom now. Whoever has not said for long that it hears is taken for deaf.
-
-        Args:
-            linked: slots of the peers that can be told.
-        """
-        for hearers in self._hearers.values():
+        """Expire old leases, and return the (slot, offer) pairs that are due for the `linked` peers."""
+        for hearers in self._leases.values():
             for slot in [slot for slot, until in hearers.items() if until <= now]:
                 del hearers[slot]
-        said = []
+        due = []
         for slot in linked:
             audiences = tuple(number for to, number in self._numbers.items() if to is None or slot in to)
             offer = self._offers.get(slot)
             if offer is None or offer.audiences != audiences:
                 offer = self._offers[slot] = _Offer(audiences, now)
-            if all(slot in self._hearers[number] for number in audiences):
-                offer.due, offer.pause = now, OFFER_AGAIN
+            if all(slot in self._leases[number] for number in audiences):
+                offer.due = now
+                offer.pause = OFFER_AGAIN
             elif now >= offer.due:
-                offer.due, offer.pause = now + offer.pause, min(2 * offer.pause, OFFER_AGAIN_MAX)
-                said.append((slot, Publish(self.token, self.port, audiences)))
-        return said
+                offer.due = now + offer.pause
+                offer.pause = min(2 * offer.pause, OFFER_AGAIN_MAX)
+                due.append((slot, Publish(self.token, self.port, audiences)))
+        return due
 
     def take(self, slot: int, frame: Hearing, now: int) -> bool:
-        """A peer says what it hears. Returns whether it has become deaf to something: it may have missed frames."""
+        """Record a peer's confirmation. Return whether it withdrew an audience, and so may have missed frames."""
         if frame.token != self.token:
             return False
-        deaf = False
-        for number, hearers in self._hearers.items():
+        withdrawn = False
+        for number, hearers in self._leases.items():
             if number in frame.audiences:
                 hearers[slot] = now + LEASE
             else:
-                deaf = hearers.pop(slot, None) is not None or deaf
-        return deaf
+                withdrawn = hearers.pop(slot, None) is not None or withdrawn
+        return withdrawn
 
     def forget(self, slot: int) -> None:
-        """The peer has begun anew, or has gone: it is deaf until it says otherwise, and is offered all again."""
+        """Cancel the leases of a peer that has restarted or was removed. It is offered everything again."""
         self._offers.pop(slot, None)
-        for hearers in self._hearers.values():
+        for hearers in self._leases.values():
             hearers.pop(slot, None)
 
 
 @dataclass(slots=True)
 class Reception:
-    """What one peer publishes, as it is heard here. Sans-IO."""
+    """The subscriber's side: one subscription to one peer. It performs no I/O."""
 
     offer: Publish
     opened_at: int
     offered_at: int
-    _heard_at: dict[int, int] = field(default_factory=dict)
-    _said: tuple[int, ...] = ()
-    _said_at: int = 0
+    _received_at: dict[int, int] = field(default_factory=dict)
+    _confirmed: tuple[int, ...] = ()
+    _confirmed_at: int = 0
 
     def heard(self, number: int, now: int) -> bool:
-        """Something came under this audience. Returns whether it was offered."""
+        """Record a frame or heartbeat for the audience `number`. Return whether that audience was offered."""
         if number not in self.offer.audiences:
             return False
-        self._heard_at[number] = now
+        self._received_at[number] = now
         return True
 
     def hearing(self, now: int) -> tuple[int, ...]:
-        """The audiences that are heard now."""
-        return tuple(number for number, at in sorted(self._heard_at.items()) if now - at < SILENCE)
+        """Return the audiences on which frames have arrived within `SILENCE`."""
+        return tuple(number for number, at in sorted(self._received_at.items()) if now - at < SILENCE)
 
     def to_say(self, now: int) -> Hearing | None:
-        """What is to be said now, if anything; tell `said` if it could be sent."""
+        """Return the confirmation that is due, if any. Call `confirmation_sent` once it is sent."""
         hearing = self.hearing(now)
-        due = hearing != self._said or (hearing and now - self._said_at >= SAY_AGAIN)
+        due = hearing != self._confirmed or (hearing and now - self._confirmed_at >= SAY_AGAIN)
         return Hearing(self.offer.token, hearing) if due else None
 
     def said(self, frame: Hearing, now: int) -> None:
-        """This was sent."""
-        self._said, self._said_at = frame.audiences, now
+        """Record that the confirmation `frame` was sent."""
+        self._confirmed = frame.audiences
+        self._confirmed_at = now
 
     def stays(self, offer: Publish, now: int) -> bool:
-        """An offer came. Whether the subscription serves it; else make a new one."""
+        """Record a repeated offer. Return False if the driver must open a new subscription for it."""
         if (offer.token, offer.port) != (self.offer.token, self.offer.port):
             return False
         if not self.hearing(now) and now - self.opened_at >= TRY_AGAIN:
-            return False  # whoever was refused once is not let in by waiting
+            return False  # a connection that was refused does not recover by itself
         self.offered_at = now
         return True
 
     def is_over(self, now: int) -> bool:
-        """Nothing has been heard or offered for long."""
-        return now - max([self.offered_at, *self._heard_at.values()]) >= GIVE_UP
+        """Return whether neither frames nor offers have arrived for `GIVE_UP`."""
+        return now - max([self.offered_at, *self._received_at.values()]) >= GIVE_UP
 
 
 def deaf(targets: Sequence[int], hearers: Mapping[int, int]) -> list[int]:
-    """Those of `targets` that must be sent to one by one."""
+    """Return the `targets` without a confirmed subscription, which need the frame on their direct connection."""
     return [slot for slot in targets if slot not in hearers]

@@ -185,9 +185,9 @@ MUTANTS = (
         "Changes of the view are announced only within the station's own clusters.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._to",
+            "Announcing._receivers",
             "",
-            "return self._standing.place.near if self._standing.place.far else None",
+            "return self._state.place.near if self._state.place.far else None",
         ),
     ),
     Mutant(
@@ -196,7 +196,7 @@ MUTANTS = (
         Edit(
             "middleware/fifo_broadcast/announcing.py",
             "Announcing._poll",
-            "now < standing.progress + standing.patience",
+            "now < state.progress + state.patience",
             "True",
         ),
         Edit("middleware/fifo_broadcast/announcing.py", "Announcing.next_deadline", "self._lagging(now)", "[]"),
@@ -204,21 +204,31 @@ MUTANTS = (
     Mutant(
         "own_for_all",
         "A gateway reports what it has stored itself instead of the minimum over its cluster.",
-        Edit("middleware/fifo_broadcast/announcing.py", "Announcing._seen", "standing.accepted.seen", "self._own()[0]"),
+        Edit(
+            "middleware/fifo_broadcast/announcing.py",
+            "Announcing._cluster_minima",
+            "state.accepted.seen",
+            "self._own_vectors()[0]",
+        ),
     ),
     Mutant(
         "reduce_for_all",
         "A gateway reports its own GC watermark instead of the minimum over its cluster.",
-        Edit("middleware/fifo_broadcast/announcing.py", "Announcing._seen", "standing.reduce.seen", "self._own()[2]"),
+        Edit(
+            "middleware/fifo_broadcast/announcing.py",
+            "Announcing._cluster_minima",
+            "state.reduce.seen",
+            "self._own_vectors()[2]",
+        ),
     ),
     Mutant(
         "stable_for_all",
         "A gateway reports its own stability vector instead of the minimum over its cluster.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._seen",
-            "standing.stable_claims.seen",
-            "self._own()[1]",
+            "Announcing._cluster_minima",
+            "state.stable_claims.seen",
+            "self._own_vectors()[1]",
         ),
     ),
     Mutant(
@@ -244,7 +254,7 @@ MUTANTS = (
         Edit(
             "middleware/fifo_broadcast/forwarding.py",
             "Forwarding._pump_own",
-            "[i for i in near if standing.is_live(i, now)]",
+            "[i for i in near if state.is_live(i, now)]",
             "near",
         ),
     ),
@@ -255,7 +265,7 @@ MUTANTS = (
             "middleware/fifo_broadcast/forwarding.py",
             "Forwarding._lowest",
             "",
-            "return min((told[origin] for told in self._standing.accepted.beyond.values()), default=default)",
+            "return min((minima[origin] for minima in self._state.accepted.beyond.values()), default=default)",
         ),
     ),
     Mutant(
@@ -268,7 +278,7 @@ MUTANTS = (
         "A station relies on a gateway even if the gateway and the receiver cannot reach each other.",
         Edit(
             "middleware/fifo_broadcast/peer_state.py",
-            "PeerState._is_brought",
+            "PeerState._is_forwarded_to",
             "",
             "return self.leader(group, now) != 0",
         ),
@@ -287,12 +297,12 @@ MUTANTS = (
     Mutant(
         "kept_forgotten",
         "The keys of a failed packet are not sent again first.",
-        Edit("middleware/lan_update/anti_entropy.py", "Talks.failed", "flight.keys", "()"),
+        Edit("middleware/lan_update/anti_entropy.py", "Sessions.failed", "flight.keys", "()"),
     ),
     Mutant(
         "former_speaks",
         "A node that was stale claims authority before it has caught up.",
-        Edit("middleware/lan_update/freshness.py", "Freshness.says_stale", "self.former", "False"),
+        Edit("middleware/lan_update/freshness.py", "Freshness.reports_stale", "self.former", "False"),
     ),
     Mutant(
         "never_stale",
@@ -302,7 +312,7 @@ MUTANTS = (
     Mutant(
         "no_older_answer",
         "A peer that sends an older version does not get the newer one in reply.",
-        Edit("middleware/lan_update/merging.py", "Merging._take", "self._talks.owe(talk, entry.key)", "pass"),
+        Edit("middleware/lan_update/merging.py", "Merging._take", "self._sessions.enqueue(session, entry.key)", "pass"),
     ),
     Mutant(
         "purged_retaken",
@@ -313,12 +323,14 @@ MUTANTS = (
             "line is not None and line.entry.value is None",
             "False",
         ),
-        Edit("middleware/lan_update/merging.py", "Merging._lacking_there", "replica.is_settled(entry)", "False"),
+        Edit(
+            "middleware/lan_update/merging.py", "Merging._handle_missing_at_peer", "replica.is_settled(entry)", "False"
+        ),
     ),
     Mutant(
         "stale_relays",
         "A stale node relays the entries that it receives.",
-        Edit("middleware/lan_update/merging.py", "Merging._pass_on", "self._freshness.stale", "False"),
+        Edit("middleware/lan_update/merging.py", "Merging._relay", "self._freshness.stale", "False"),
     ),
     Mutant(
         "no_boot",
@@ -328,7 +340,7 @@ MUTANTS = (
     Mutant(
         "no_start_exchange",
         "A starting node does not exchange entries with its peers.",
-        Edit("middleware/lan_update/node.py", "LanNode.start", "self._talks.sync_all()", "pass"),
+        Edit("middleware/lan_update/node.py", "LanNode.start", "self._sessions.sync_all()", "pass"),
     ),
     Mutant(
         "raw_clock",
@@ -341,8 +353,8 @@ MUTANTS = (
         Edit(
             "middleware/lan_update/node.py",
             "LanNode._merge",
-            "merging.take_wants(talk, packet.want)",
-            "...\nif packet.described and (not packet.stale):\n    freshness.end_early()",
+            "merging.answer_requests(session, packet.want)",
+            "...\nif packet.described and not packet.stale and freshness.stale:\n    freshness._end(former=False)",
         ),
     ),
     Mutant(
@@ -351,13 +363,19 @@ MUTANTS = (
         Edit(
             "middleware/lan_update/node.py",
             "LanNode._repeat",
-            "self._talks.repeat(everybody=freshness.says_stale())",
+            "self._sessions.repeat(everybody=freshness.reports_stale())",
             "pass",
         ),
     ),
     Mutant(
         "purge_by_age",
         "A tombstone is purged by age, even if some node has not received it.",
-        Edit("middleware/lan_update/purging.py", "purge", "continue", "since = entry.version.time"),
+        Edit("middleware/lan_update/purging.py", "purge", "not replica.is_settled(entry)", "False"),
+        Edit(
+            "middleware/lan_update/purging.py",
+            "purge",
+            "replica.settled_since(entry)",
+            "replica.settled_since(entry) if replica.is_settled(entry) else entry.version.time",
+        ),
     ),
 )

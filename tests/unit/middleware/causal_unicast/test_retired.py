@@ -31,7 +31,7 @@ def test_mail_to_it_is_given_up_and_told(office):
     assert isinstance(notice, Notice) and notice.fields == {"to": Q, "mails": 2}
     assert isinstance(persist, MailPersist)
     assert net.images[A].outgoing == {B: {2: net.mails[b"2"]}} and net.records(A) == {(A, B): 2}
-    with pytest.raises(MailRefused, match="has ended"):
+    with pytest.raises(MailRefused, match="has been removed"):
         net.up[A].send(Q, b"4")
     retire(net, A)
     assert net.effects == []

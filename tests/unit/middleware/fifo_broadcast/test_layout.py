@@ -9,7 +9,7 @@ from itertools import combinations, product
 import pytest
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
-from roamcast.middleware.fifo_broadcast.topology import Place
+from roamcast.middleware.fifo_broadcast.topology import Topology
 from roamcast.middleware.model.view import View
 
 PAIRS = Layout(((1, 2, 7), (1, 3, 8), (2, 3, 9)))
@@ -75,7 +75,7 @@ def test_clusters_are_parted_when_all_gateways_of_two_have_ended() -> None:
     assert not TWO.parted((1, 3, 4))
     assert TWO.parted((1, 4))
     assert not TWO.parted((1,)), "nobody lives in the other one"
-    assert Place(1, TWO, View((1, 2, 3, 4), closed={2: (0, ()), 3: (0, ())})).near == (4,)
+    assert Topology(1, TWO, View((1, 2, 3, 4), closed={2: (0, ()), 3: (0, ())})).near == (4,)
 
 
 def layouts(slots: int, clusters: int, standbys_max: int) -> list[Layout]:
@@ -99,10 +99,10 @@ def test_whoever_is_not_near_is_near_a_gateway_that_is(slots: int, clusters: int
     every = layouts(slots, clusters, standbys)
     assert len(every) > 20
     for layout in every:
-        places = {slot: Place(slot, layout, View(everybody)) for slot in everybody}
+        places = {slot: Topology(slot, layout, View(everybody)) for slot in everybody}
         for slot, place in places.items():
             seen = set(place.rows).union(*(places[gateway].rows for gateway in place.gateways))
             assert seen == set(everybody), (layout, slot)
             assert all(place.far[other] for other in place.far), "somebody forwards its rows there"
             for other in place.far:
-                assert place.bringers[other] == places[other].far[slot], "and both know who"
+                assert place.inbound_gateways[other] == places[other].far[slot], "and both know who"

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.fifo_broadcast.timestamps import BEYOND, UNKNOWN_BASE, StampBook
+from roamcast.middleware.fifo_broadcast.timestamps import BEYOND, UNKNOWN_BASE, DeltaBase
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import CLOCK_MAX, COUNTER_MAX, Kind, Row, Steps
 from roamcast.middleware.model.settings import MS, SECOND
@@ -56,36 +56,36 @@ def forget_rows(group: Any, slot: int) -> None:
 
 
 def test_what_was_said_before_is_said_as_a_step_and_the_rest_as_a_value() -> None:
-    book = StampBook()
+    book = DeltaBase()
     first, second = make(1, (2, 9)), make(2, (2, 11), (3, 7))
     assert book.shorten(first) is first, "nothing is known"
     short = book.shorten(second)
     assert (short.stamp, short.steps) == (((3, 7),), Steps(1, ((2, 2),)))
     assert (second.stamp, second.steps) == (((2, 11), (3, 7)), None), "the row itself stays as it is"
-    assert StampBook([first]).resolve(short) is None and short == second
+    assert DeltaBase([first]).resolve(short) is None and short == second
 
 
 def test_an_entry_that_falls_is_said_as_a_value() -> None:
     """The void rule: the cut of a station that has ended may be below what was said of it."""
-    book = StampBook([make(1, (2, 9))])
+    book = DeltaBase([make(1, (2, 9))])
     short = book.shorten(make(2, (2, 8)))
     assert (short.stamp, short.steps) == (((2, 8),), Steps(1, ()))
 
 
 def test_a_clock_that_does_not_rise_is_said_as_a_value() -> None:
-    book = StampBook([make(1)])
+    book = DeltaBase([make(1)])
     row = make(2, hlc=WALL - 5)
     assert book.shorten(row) is row
 
 
 def test_a_gap_in_what_is_sent_forgets_all() -> None:
-    book = StampBook([make(1, (2, 9))])
+    book = DeltaBase([make(1, (2, 9))])
     row = make(3, (2, 11))
     assert book.shorten(row) is row
 
 
 def test_a_book_that_was_told_to_forget_says_values_and_is_understood() -> None:
-    here, there = StampBook(), StampBook()
+    here, there = DeltaBase(), DeltaBase()
     for n, forgets in enumerate((False, False, True, False), 1):
         if forgets:
             here.forget()
@@ -109,7 +109,7 @@ def test_a_book_that_was_told_to_forget_says_values_and_is_understood() -> None:
     ],
 )
 def test_steps_that_stand_on_nothing_or_go_too_far(steps: Steps, why: str | None) -> None:
-    book = StampBook([make(1, (2, 9))])
+    book = DeltaBase([make(1, (2, 9))])
     row = make(2, steps=steps)
     before = replace(row)
     assert book.resolve(row) == why
@@ -117,7 +117,7 @@ def test_steps_that_stand_on_nothing_or_go_too_far(steps: Steps, why: str | None
 
 
 def test_a_clock_step_without_a_clock_before_stands_on_nothing() -> None:
-    assert StampBook().resolve(make(1, steps=Steps(1, ()))) == UNKNOWN_BASE
+    assert DeltaBase().resolve(make(1, steps=Steps(1, ()))) == UNKNOWN_BASE
 
 
 # ---- between stations ----
