@@ -130,7 +130,7 @@ def test_an_addressee_that_went_back_is_told_and_stops() -> None:
     told, heard = set_up(b, a)
     assert [effect.frame for effect in told if isinstance(effect, Answer)] == [WentBack(1, 0, 0, 3)]
     (text,) = stops(heard)
-    assert "its mail 3 is here, where 2 is known" in text
+    assert "its mail 3 was acknowledged, but this store has 2" in text
 
 
 def test_a_link_that_mail_has_overtaken_is_said_again_and_stops_nobody() -> None:
