@@ -42,7 +42,7 @@ class LiveMessage:
         return slot != self.src and (self.destinations is None or slot in self.destinations)
 
 
-class Why(Enum):
+class DropReason(Enum):
     """The reason for dropping a valid message. None of these is the sender's fault."""
 
     LATE = "late"
@@ -74,7 +74,7 @@ class Drop:
 
     src: int
     stamp: int
-    why: Why
+    why: DropReason
 
 
 LiveEffect = Deliver | Drop | Reject

@@ -25,7 +25,7 @@ from collections.abc import Iterable
 
 from roamcast.middleware.delta_causal.checks import Fault, fault_of
 from roamcast.middleware.delta_causal.errors import LiveRefused
-from roamcast.middleware.delta_causal.messages import Deliver, Drop, LiveEffect, LiveMessage, Why
+from roamcast.middleware.delta_causal.messages import Deliver, Drop, DropReason, LiveEffect, LiveMessage
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.delta_causal.window import Window
 from roamcast.middleware.errors import ensure
@@ -111,7 +111,7 @@ class LiveStation:
         self._window.take(message, self._awaited(message), self._clock)
         return self._poll()
 
-    def refusal(self, message: LiveMessage, now: int) -> Why | None:
+    def refusal(self, message: LiveMessage, now: int) -> DropReason | None:
         """Return the reason for which `receive` would drop `message`, or None. The message is not recorded."""
         self._advance(now)
         return self._dropped_for(message)
@@ -277,22 +277,22 @@ class LiveStation:
             return "live-stranger", f"station {sender} is not a member of the group"
         return fault_of(message, sender, self._own, self._known, self._settings)
 
-    def _dropped_for(self, message: LiveMessage) -> Why | None:
+    def _dropped_for(self, message: LiveMessage) -> DropReason | None:
         clock = self._clock
         settings = self._settings
         if clock <= self.quiet_until:
-            return Why.QUIET
+            return DropReason.QUIET
         if message.delta != settings.delta:
-            return Why.DELTA
+            return DropReason.DELTA
         if message.stamp > clock + settings.skew:
-            return Why.AHEAD
+            return DropReason.AHEAD
         if clock > message.stamp + settings.delta:
-            return Why.LATE
+            return DropReason.LATE
         if message.id in self._window:
-            return Why.DUPLICATE
+            return DropReason.DUPLICATE
         if message.stamp <= self._window.settled:
-            return Why.OVERTAKEN
-        return Why.FULL if self._is_full_for(message) else None
+            return DropReason.OVERTAKEN
+        return DropReason.FULL if self._is_full_for(message) else None
 
     def _is_full_for(self, message: LiveMessage) -> bool:
         window = self._window

@@ -20,7 +20,7 @@ from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.delta_causal.errors import LiveRefused as NotSent
 from roamcast.middleware.delta_causal.messages import Deliver as Arrived
-from roamcast.middleware.delta_causal.messages import LiveEffect, LiveMessage, Why
+from roamcast.middleware.delta_causal.messages import DropReason, LiveEffect, LiveMessage
 from roamcast.middleware.delta_causal.settings import LiveSettings
 from roamcast.middleware.delta_causal.station import LiveStation
 from roamcast.middleware.live.log import LiveLog
@@ -36,7 +36,7 @@ from roamcast.middleware.model.station_frames import DataBatch, LiveCast
 from roamcast.middleware.state.record import EVERYWHERE, Record
 from roamcast.middleware.state.station import StationState
 
-NEVER = frozenset({Why.AHEAD, Why.DELTA, Why.LATE})
+NEVER = frozenset({DropReason.AHEAD, DropReason.DELTA, DropReason.LATE})
 """What is dropped for this does not wait for its floor."""
 EXT = "live"
 """Extension of STATE: what the host may have been given. No part of the record."""

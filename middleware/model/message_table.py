@@ -235,15 +235,15 @@ class MessageTable:
             if row is not None:
                 yield self._to_topics[index], row
 
-    def spoken_behind(self, after: int) -> int:
+    def topic_messages_after(self, after: int) -> int:
         """Return the number of messages on any topic after position `after`."""
         return len(self._to_topics) - bisect_right(self._to_topics, after)
 
-    def is_spoken_on(self, topic: int) -> bool:
+    def has_topic_messages(self, topic: int) -> bool:
         """Return whether the log contains messages on `topic`."""
         return topic in self._to_topic
 
-    def owed(self, host: int, base: Vector, after: int) -> Iterator[tuple[int, Row]]:
+    def pending(self, host: int, base: Vector, after: int) -> Iterator[tuple[int, Row]]:
         """Yield (position, entry) of the broadcasts and direct messages that are pending for `host`, in log order.
 
         An entry is pending if it lies after position `after` and `base` does not cover it.
@@ -270,7 +270,7 @@ class MessageTable:
             if row is not None and row.lean and row.n > entry(base, row.slot):
                 yield positions[index], row
 
-    def owed_count(self, host: int, after: int, upto: int) -> int:
+    def pending_count(self, host: int, after: int, upto: int) -> int:
         """Return the number of broadcasts and direct messages to `host` in (after, upto], received or not."""
         to_host = self._to_host.get(host, ())
         return (

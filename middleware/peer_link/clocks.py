@@ -59,13 +59,13 @@ class PeerClocks:
         for slot in self._peers.keys() - slots:
             del self._peers[slot]
 
-    def say(self, slot: int, now: int, wall: int) -> LiveClock:
+    def sample(self, slot: int, now: int, wall: int) -> LiveClock:
         """Return the sample to send to the peer `slot`."""
         self._note_local_clocks(now, wall)
         peer = self._peers.get(slot) or _Peer()
         return LiveClock(wall, now, max(peer.offsets, default=None), peer.last_reading)
 
-    def hear(self, slot: int, frame: LiveClock, now: int, wall: int) -> int | None:
+    def receive(self, slot: int, frame: LiveClock, now: int, wall: int) -> int | None:
         """Record a peer's sample and return how far its clock is at least ahead (negative: behind); None if unknown."""
         self._note_local_clocks(now, wall)
         peer = self._peers.setdefault(slot, _Peer())

@@ -46,7 +46,7 @@ from roamcast.middleware.peer_link.effects import (
     Identity,
     Linked,
     LinkEffect,
-    MailBooks,
+    MailCounters,
     Member,
     NoMail,
     Remember,
@@ -66,7 +66,7 @@ PROBE = 5 * SECOND
 PROBE_OVERDUE = PROBE + SECOND
 PROBES_MAX = 3
 """The unanswered probes after which a connection counts as dead."""
-PROBES_MAX_HEARD = 12
+PROBES_MAX_ACTIVE = 12
 """The same limit while frames arrive on the peer's own connection, which suggests that this one is only slow."""
 
 
@@ -112,7 +112,7 @@ class LinkPeer:
             return True
         self.due = now + PROBE
         is_active = self.received_at is not None and now - self.received_at < PROBES_MAX * PROBE
-        self.unresponsive = self.unanswered >= (PROBES_MAX_HEARD if is_active else PROBES_MAX)
+        self.unresponsive = self.unanswered >= (PROBES_MAX_ACTIVE if is_active else PROBES_MAX)
         self.unanswered += 1
         return not self.unresponsive
 
@@ -188,7 +188,7 @@ class Links:
         seen: Mapping[int, Seen],
         highest: Callable[[int], int],
         alone: bool,
-        mail: MailBooks | None = None,
+        mail: MailCounters | None = None,
     ) -> None:
         self._me = me
         self._highest = highest
@@ -234,7 +234,7 @@ class Links:
         """Return when `expire` must be called next; None without peers."""
         return min((peer.due for peer in self._peers.values()), default=None)
 
-    def is_mute(self, slot: int) -> bool:
+    def is_unresponsive(self, slot: int) -> bool:
         """Return whether the linked connection to `slot` has stopped answering, so that the driver must reconnect."""
         return self._peers[slot].unresponsive
 

@@ -40,7 +40,7 @@ class Seen:
     boot: int
 
 
-class MailBooks(Protocol):
+class MailCounters(Protocol):
     """The durable counters of station mail that the rollback check compares. They never decrease."""
 
     @property

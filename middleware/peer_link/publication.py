@@ -34,15 +34,15 @@ AUDIENCES_MAX: Final = 16
 
 SILENCE: Final = 4 * SECOND
 """The silence after which a subscription counts as broken. Publishers send a frame or heartbeat every second."""
-SAY_AGAIN: Final = 5 * SECOND
+CONFIRM_INTERVAL: Final = 5 * SECOND
 """The interval between confirmations."""
 LEASE: Final = 15 * SECOND
 """The validity of a confirmation. It exceeds twice `CONFIRM_INTERVAL`, so one confirmation can be lost."""
-OFFER_AGAIN: Final = 2 * SECOND
+OFFER_RETRY: Final = 2 * SECOND
 """The first wait before an unconfirmed offer is repeated."""
-OFFER_AGAIN_MAX: Final = 60 * SECOND
+OFFER_RETRY_MAX: Final = 60 * SECOND
 """The upper limit of that wait. It doubles, because a blocked port usually stays blocked."""
-TRY_AGAIN: Final = 10 * SECOND
+RESUBSCRIBE_AFTER: Final = 10 * SECOND
 """The age at which a silent subscription is reopened when the next offer arrives."""
 GIVE_UP: Final = 180 * SECOND
 """The time without frames or offers after which a subscription is closed."""
@@ -52,7 +52,7 @@ GIVE_UP: Final = 180 * SECOND
 class _Offer:
     audiences: tuple[int, ...]
     due: int
-    pause: int = OFFER_AGAIN
+    pause: int = OFFER_RETRY
 
 
 class Publication:
@@ -87,15 +87,15 @@ class Publication:
         """Return the numbers of all audiences. The driver sends each idle one a heartbeat about once a second."""
         return list(self._numbers.values())
 
-    def hearers(self, number: int) -> Mapping[int, int]:
+    def receivers(self, number: int) -> Mapping[int, int]:
         """Return the confirmed receivers of an audience: the end of each lease, by slot."""
         return self._leases[number]
 
     def offers(self, linked: Iterable[int], now: int) -> list[tuple[int, Publish]]:
         """Expire old leases, and return the (slot, offer) pairs that are due for the `linked` peers."""
-        for hearers in self._leases.values():
-            for slot in [slot for slot, until in hearers.items() if until <= now]:
-                del hearers[slot]
+        for receivers in self._leases.values():
+            for slot in [slot for slot, until in receivers.items() if until <= now]:
+                del receivers[slot]
         due = []
         for slot in linked:
             audiences = tuple(number for to, number in self._numbers.items() if to is None or slot in to)
@@ -104,10 +104,10 @@ class Publication:
                 offer = self._offers[slot] = _Offer(audiences, now)
             if all(slot in self._leases[number] for number in audiences):
                 offer.due = now
-                offer.pause = OFFER_AGAIN
+                offer.pause = OFFER_RETRY
             elif now >= offer.due:
                 offer.due = now + offer.pause
-                offer.pause = min(2 * offer.pause, OFFER_AGAIN_MAX)
+                offer.pause = min(2 * offer.pause, OFFER_RETRY_MAX)
                 due.append((slot, Publish(self.token, self.port, audiences)))
         return due
 
@@ -116,18 +116,18 @@ class Publication:
         if frame.token != self.token:
             return False
         withdrawn = False
-        for number, hearers in self._leases.items():
+        for number, receivers in self._leases.items():
             if number in frame.audiences:
-                hearers[slot] = now + LEASE
+                receivers[slot] = now + LEASE
             else:
-                withdrawn = hearers.pop(slot, None) is not None or withdrawn
+                withdrawn = receivers.pop(slot, None) is not None or withdrawn
         return withdrawn
 
     def forget(self, slot: int) -> None:
         """Cancel the leases of a peer that has restarted or was removed. It is offered everything again."""
         self._offers.pop(slot, None)
-        for hearers in self._leases.values():
-            hearers.pop(slot, None)
+        for receivers in self._leases.values():
+            receivers.pop(slot, None)
 
 
 @dataclass(slots=True)
@@ -152,31 +152,31 @@ class Reception:
         """Return the audiences on which frames have arrived within `SILENCE`."""
         return tuple(number for number, at in sorted(self._received_at.items()) if now - at < SILENCE)
 
-    def to_say(self, now: int) -> Hearing | None:
+    def due_confirmation(self, now: int) -> Hearing | None:
         """Return the confirmation that is due, if any. Call `confirmation_sent` once it is sent."""
         hearing = self.hearing(now)
-        due = hearing != self._confirmed or (hearing and now - self._confirmed_at >= SAY_AGAIN)
+        due = hearing != self._confirmed or (hearing and now - self._confirmed_at >= CONFIRM_INTERVAL)
         return Hearing(self.offer.token, hearing) if due else None
 
-    def said(self, frame: Hearing, now: int) -> None:
+    def confirmation_sent(self, frame: Hearing, now: int) -> None:
         """Record that the confirmation `frame` was sent."""
         self._confirmed = frame.audiences
         self._confirmed_at = now
 
-    def stays(self, offer: Publish, now: int) -> bool:
+    def renew_offer(self, offer: Publish, now: int) -> bool:
         """Record a repeated offer. Return False if the driver must open a new subscription for it."""
         if (offer.token, offer.port) != (self.offer.token, self.offer.port):
             return False
-        if not self.hearing(now) and now - self.opened_at >= TRY_AGAIN:
+        if not self.hearing(now) and now - self.opened_at >= RESUBSCRIBE_AFTER:
             return False  # a connection that was refused does not recover by itself
         self.offered_at = now
         return True
 
-    def is_over(self, now: int) -> bool:
+    def is_expired(self, now: int) -> bool:
         """Return whether neither frames nor offers have arrived for `GIVE_UP`."""
         return now - max([self.offered_at, *self._received_at.values()]) >= GIVE_UP
 
 
-def deaf(targets: Sequence[int], hearers: Mapping[int, int]) -> list[int]:
+def unconfirmed(targets: Sequence[int], receivers: Mapping[int, int]) -> list[int]:
     """Return the `targets` without a confirmed subscription, which need the frame on their direct connection."""
-    return [slot for slot in targets if slot not in hearers]
+    return [slot for slot in targets if slot not in receivers]

@@ -56,7 +56,7 @@ def subs_after(ledger: StationState, record: Record, position: int) -> Subs:
 def owed(ledger: StationState, record: Record, after: int) -> Iterator[Owed]:
     """Everything behind `after` that the host is owed and that `base` does not cover, in order."""
     table, host = ledger.table, record.host_id[0]
-    plain = table.owed(host, record.base, after)
+    plain = table.pending(host, record.base, after)
     if given_up := ledger.given_up:
         plain = (one for one in plain if one[1].id not in given_up)
     if not record.subs and not table.changes(host):
@@ -69,7 +69,7 @@ def owed(ledger: StationState, record: Record, after: int) -> Iterator[Owed]:
 
     def close(topic: int, upto: int) -> None:
         begun = now[topic] if topic in now else _since_base(record, topic)
-        if begun is not None and begun[1] < upto and table.is_spoken_on(topic):
+        if begun is not None and begun[1] < upto and table.has_topic_messages(topic):
             sub, begin = begun
             sources.append(_on_topic(ledger, record.base, topic, sub, max(after, begin), upto))
 
@@ -85,7 +85,7 @@ def owed(ledger: StationState, record: Record, after: int) -> Iterator[Owed]:
             own.append((position, SpoolItem(row.slot, row.n, row.item, row.size, row.addressee, sub)))
     unchanged = record.subs if not now else record.subs.keys() - now.keys()
     end = table.last_position
-    if table.spoken_behind(after) <= len(unchanged):
+    if table.topic_messages_after(after) <= len(unchanged):
         sources.append(_on_any(ledger, record, unchanged, after))
     else:
         for topic in unchanged:
@@ -117,7 +117,7 @@ def _on_topic(ledger: StationState, base: Vector, topic: int, sub: MessageId, af
 def owed_count(ledger: StationState, record: Record, after: int, upto: int) -> int:
     """How many entries in (after, upto] the host is owed, or, if it has no subscriptions, at most."""
     if not record.subs and not ledger.table.changes(record.host_id[0]):
-        return ledger.table.owed_count(record.host_id[0], after, upto)
+        return ledger.table.pending_count(record.host_id[0], after, upto)
     return sum(1 for _ in takewhile(lambda one: one[0] <= upto, owed(ledger, record, after)))
 
 

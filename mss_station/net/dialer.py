@@ -127,7 +127,7 @@ class Dialer:
         now = self._loop.clock.now()
         for slot, peer in self._known.items():
             failure = self._peers.failures.get(slot)
-            if peer.connection is None or self._peers.links.is_mute(slot):
+            if peer.connection is None or self._peers.links.is_unresponsive(slot):
                 self._disconnect(peer)
                 self._try_next_address(peer)
             elif failure in REFUSED:

@@ -68,7 +68,7 @@ class LivePort:
 
     def receive_clock(self, slot: int, frame: LiveClock) -> ClockOffset | None:
         """Handle a linked peer's clock reading. Return its offset if the reading completes a measurement."""
-        ahead = self._clocks.hear(slot, frame, *self._clock.both())
+        ahead = self._clocks.receive(slot, frame, *self._clock.both())
         return None if ahead is None else ClockOffset(ahead)
 
     def send_clocks(self) -> None:
@@ -77,4 +77,4 @@ class LivePort:
             self._due = now + INTERVAL
             self._clocks.follow(frozenset(filter(self._links.is_linked, self._dealers)))
             for slot in self._dealers:
-                self._send(slot, encode_peer(self._clocks.say(slot, *self._clock.both())))
+                self._send(slot, encode_peer(self._clocks.sample(slot, *self._clock.both())))

@@ -22,7 +22,7 @@ import zmq
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.model.station_frames import Claims, DataBatch, Hearing, Publish, PublishFrame, StationFrame
 from roamcast.middleware.peer_link.core import Links
-from roamcast.middleware.peer_link.publication import EVERYBODY, Audience, Publication, Reception, deaf
+from roamcast.middleware.peer_link.publication import EVERYBODY, Audience, Publication, Reception, unconfirmed
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import Wakeup
@@ -222,7 +222,7 @@ class PublishPort:
         if self._publisher is None or self._publication is None or len(targets) <= self._unicast_max:
             return targets
         number = self._publication.number(to)
-        unsubscribed = deaf(targets, self._publication.hearers(number))
+        unsubscribed = unconfirmed(targets, self._publication.receivers(number))
         if len(unsubscribed) < len(targets):
             self._metrics.count("published")
             self._publisher.send(prefix(self._publication.token, number) + data, NOBLOCK)
@@ -310,16 +310,16 @@ class PublishPort:
             self._apply_offer(slot, peer, now)
             if peer.subscription is not None and self._links.is_linked(slot):
                 state = peer.subscription.state
-                if (report := state.to_say(now)) is not None and send(slot, encode_peer(report)):
-                    state.said(report, now)
+                if (report := state.due_confirmation(now)) is not None and send(slot, encode_peer(report)):
+                    state.confirmation_sent(report, now)
 
     def _apply_offer(self, slot: int, peer: _Peer, now: int) -> None:
         offer, peer.offer = peer.offer, None
-        if peer.subscription is not None and (peer.stale or peer.subscription.state.is_over(now)):
+        if peer.subscription is not None and (peer.stale or peer.subscription.state.is_expired(now)):
             self._unsubscribe(peer)
         if offer is None:
             return
-        if peer.subscription is None or not peer.subscription.state.stays(offer, now):
+        if peer.subscription is None or not peer.subscription.state.renew_offer(offer, now):
             self._unsubscribe(peer)
             self._subscribe(slot, peer, offer, now)
         else:
@@ -387,4 +387,4 @@ class PublishPort:
         )
         if self._publication is None:
             return None, frozenset(), sources
-        return self._publication.port, frozenset(self._publication.hearers(EVERYBODY)), sources
+        return self._publication.port, frozenset(self._publication.receivers(EVERYBODY)), sources

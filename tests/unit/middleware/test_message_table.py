@@ -50,7 +50,7 @@ class Naive:
             vector[slot] = max(self.floor[slot], reached)
         return vector
 
-    def owed(self, host: int, base: list[int], after: int) -> list[tuple[int, Row]]:
+    def pending(self, host: int, base: list[int], after: int) -> list[tuple[int, Row]]:
         return [
             (row.position or 0, row)
             for row in self.log()
@@ -120,7 +120,7 @@ def compare(rng: Random, table: MessageTable, naive: Naive, drops_counted: bool)
     for topic in TOPICS:
         told = [row for row in here if row.kind in (Kind.TOPIC, Kind.ONLINE) and row.addressee == topic]
         assert list(table.on_topic(topic, after, upto)) == [(row.position, row) for row in told]
-        assert table.is_spoken_on(topic) or not told
+        assert table.has_topic_messages(topic) or not told
     counted = within if drops_counted else here
     assert table.bytes_between(after, upto) == sum(row.size for row in counted)
     for row in log:
@@ -128,9 +128,9 @@ def compare(rng: Random, table: MessageTable, naive: Naive, drops_counted: bool)
     for host in HOSTS:
         own = [row.position for row in log if naive.here(row) and row.kind in CHANGES and row.host == host]
         assert [position for position in table.changes(host) if table.row_at(position) is not None] == own
-        assert table.owed_count(host, after, upto) == sum(concerns(row, host) for row in counted)
+        assert table.pending_count(host, after, upto) == sum(concerns(row, host) for row in counted)
         base = [rng.randint(0, len(naive.of(slot))) for slot in range(max(MEMBERS) + 1)]
-        assert list(table.owed(host, tuple(base), after)) == naive.owed(host, base, after)
+        assert list(table.pending(host, tuple(base), after)) == naive.pending(host, base, after)
         assert table.first_position_beyond(tuple(base)) == naive.first_beyond(base)
 
 

@@ -24,9 +24,9 @@ class Two:
     def exchange(self, there: int = 0, back: int = 0) -> tuple[int | None, int | None]:
         """A frame each way, which take so long. Returns what 1 and 2 find: how far the other is ahead."""
         now, off, apart = self.now, self.off, self.apart
-        to_two, to_one = self.one.say(2, now, UTC + now), self.two.say(1, now + apart, UTC + now + off)
-        at_two = self.two.hear(1, to_two, now + there + apart, UTC + now + there + off)
-        at_one = self.one.hear(2, to_one, now + back, UTC + now + back)
+        to_two, to_one = self.one.sample(2, now, UTC + now), self.two.sample(1, now + apart, UTC + now + off)
+        at_two = self.two.receive(1, to_two, now + there + apart, UTC + now + there + off)
+        at_one = self.one.receive(2, to_one, now + back, UTC + now + back)
         self.now += 2 * SECOND
         return at_one, at_two
 
@@ -78,9 +78,9 @@ def test_frames_of_before_a_pause_that_come_after_it_accuse_nobody() -> None:
     two = Two()
     for _ in range(3):
         two.exchange(MS, MS)
-    waited = [two.one.say(2, two.now + i * SECOND, UTC + two.now + i * SECOND) for i in (0, 2)]
+    waited = [two.one.sample(2, two.now + i * SECOND, UTC + two.now + i * SECOND) for i in (0, 2)]
     now = two.now + 3 * SECOND
-    assert {two.two.hear(1, frame, now - 3 * SECOND + THERE, UTC + now) for frame in waited} == {None}
+    assert {two.two.receive(1, frame, now - 3 * SECOND + THERE, UTC + now) for frame in waited} == {None}
 
 
 def test_both_clocks_of_a_station_stood_still_and_its_utc_is_behind_since() -> None:
@@ -96,14 +96,14 @@ def test_frames_that_waited_while_a_station_slept_accuse_nobody() -> None:
     two = Two()
     for _ in range(3):
         two.exchange(MS, MS)
-    slept = [two.one.say(2, two.now + i * SECOND, UTC + two.now + i * SECOND) for i in (0, 2, 4, 6, 8)]
+    slept = [two.one.sample(2, two.now + i * SECOND, UTC + two.now + i * SECOND) for i in (0, 2, 4, 6, 8)]
     now = two.now + 10 * SECOND
-    assert {two.two.hear(1, frame, now + THERE, UTC + now) for frame in slept} == {0}
+    assert {two.two.receive(1, frame, now + THERE, UTC + now) for frame in slept} == {0}
 
 
 def test_of_peers_that_are_not_linked_nothing_is_kept() -> None:
     clocks = PeerClocks()
-    clocks.hear(2, LiveClock(9, 1_000, None, 0), 0, 0)
-    assert clocks.say(2, 5, 7) == LiveClock(7, 5, 1_000, 1_000)
+    clocks.receive(2, LiveClock(9, 1_000, None, 0), 0, 0)
+    assert clocks.sample(2, 5, 7) == LiveClock(7, 5, 1_000, 1_000)
     clocks.follow(frozenset({3}))
-    assert clocks.say(2, 5, 7) == LiveClock(7, 5, None, 0)
+    assert clocks.sample(2, 5, 7) == LiveClock(7, 5, None, 0)

@@ -8,17 +8,17 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Hearing, Publish
 from roamcast.middleware.peer_link.publication import (
     AUDIENCES_MAX,
+    CONFIRM_INTERVAL,
     EVERYBODY,
     GIVE_UP,
     LEASE,
-    OFFER_AGAIN,
-    OFFER_AGAIN_MAX,
-    SAY_AGAIN,
+    OFFER_RETRY,
+    OFFER_RETRY_MAX,
+    RESUBSCRIBE_AFTER,
     SILENCE,
-    TRY_AGAIN,
     Publication,
     Reception,
-    deaf,
+    unconfirmed,
 )
 
 TOKEN = 77
@@ -34,7 +34,7 @@ def heard_by(*slots: int, now: int = 0) -> Publication:
 
 
 def alone(made: Publication, *slots: int, to: tuple[int, ...] | None = None) -> list[int]:
-    return deaf(slots, made.hearers(made.number(to)))
+    return unconfirmed(slots, made.receivers(made.number(to)))
 
 
 def test_who_says_that_it_hears_is_not_deaf_for_the_time_of_the_lease() -> None:
@@ -69,8 +69,8 @@ def test_offers_are_repeated_ever_less_often_until_the_peer_hears() -> None:
     made = Publication(TOKEN, 7_000)
     said = [now for now in range(0, 400 * SECOND, SECOND) if made.offers([2], now)]
     pauses = [after - before for before, after in pairwise(said)]
-    assert pauses[:4] == [OFFER_AGAIN, 2 * OFFER_AGAIN, 4 * OFFER_AGAIN, 8 * OFFER_AGAIN]
-    assert pauses[-1] == OFFER_AGAIN_MAX
+    assert pauses[:4] == [OFFER_RETRY, 2 * OFFER_RETRY, 4 * OFFER_RETRY, 8 * OFFER_RETRY]
+    assert pauses[-1] == OFFER_RETRY_MAX
     now = 400 * SECOND
     made.take(2, Hearing(TOKEN, ALL), now)
     assert made.offers([2], now) == [] == made.offers([2], now + LEASE - 1)
@@ -104,18 +104,18 @@ def test_of_many_audiences_the_oldest_goes_and_its_number_is_not_given_again() -
 
 def test_what_comes_is_said_at_once_and_again_and_silence_at_once() -> None:
     state = Reception(Publish(TOKEN, 7_000, ALL), 0, 0)
-    assert state.to_say(0) is None
+    assert state.due_confirmation(0) is None
     assert state.heard(EVERYBODY, 1)
-    frame = state.to_say(1)
-    assert frame == Hearing(TOKEN, ALL) and state.to_say(2) == frame, "until it was sent"
-    state.said(frame, 2)
-    assert state.to_say(3) is None
-    state.heard(EVERYBODY, 2 + SAY_AGAIN)
-    assert state.to_say(2 + SAY_AGAIN) == frame
-    state.said(frame, 2 + SAY_AGAIN)
-    assert state.to_say(2 + SAY_AGAIN + SILENCE) == Hearing(TOKEN, ())
-    state.said(Hearing(TOKEN, ()), 2 + SAY_AGAIN + SILENCE)
-    assert state.to_say(100 * SECOND) is None
+    frame = state.due_confirmation(1)
+    assert frame == Hearing(TOKEN, ALL) and state.due_confirmation(2) == frame, "until it was sent"
+    state.confirmation_sent(frame, 2)
+    assert state.due_confirmation(3) is None
+    state.heard(EVERYBODY, 2 + CONFIRM_INTERVAL)
+    assert state.due_confirmation(2 + CONFIRM_INTERVAL) == frame
+    state.confirmation_sent(frame, 2 + CONFIRM_INTERVAL)
+    assert state.due_confirmation(2 + CONFIRM_INTERVAL + SILENCE) == Hearing(TOKEN, ())
+    state.confirmation_sent(Hearing(TOKEN, ()), 2 + CONFIRM_INTERVAL + SILENCE)
+    assert state.due_confirmation(100 * SECOND) is None
 
 
 def test_an_audience_that_was_not_offered_is_not_heard() -> None:
@@ -126,19 +126,19 @@ def test_an_audience_that_was_not_offered_is_not_heard() -> None:
 def test_a_subscription_stays_unless_it_is_for_another_socket_or_does_not_come_about() -> None:
     offer = Publish(TOKEN, 7_000, ALL)
     state = Reception(offer, 0, 0)
-    assert state.stays(offer, TRY_AGAIN - 1) and not state.stays(offer, TRY_AGAIN)
-    state.heard(EVERYBODY, TRY_AGAIN)
-    assert state.stays(Publish(TOKEN, 7_000, (0, 1)), TRY_AGAIN)
-    assert not state.stays(Publish(TOKEN + 1, 7_000, ALL), TRY_AGAIN)
-    assert not state.stays(Publish(TOKEN, 7_001, ALL), TRY_AGAIN)
+    assert state.renew_offer(offer, RESUBSCRIBE_AFTER - 1) and not state.renew_offer(offer, RESUBSCRIBE_AFTER)
+    state.heard(EVERYBODY, RESUBSCRIBE_AFTER)
+    assert state.renew_offer(Publish(TOKEN, 7_000, (0, 1)), RESUBSCRIBE_AFTER)
+    assert not state.renew_offer(Publish(TOKEN + 1, 7_000, ALL), RESUBSCRIBE_AFTER)
+    assert not state.renew_offer(Publish(TOKEN, 7_001, ALL), RESUBSCRIBE_AFTER)
 
 
 def test_a_subscription_that_is_offered_no_more_is_given_up() -> None:
     state = Reception(Publish(TOKEN, 7_000, ALL), 0, 0)
     state.heard(EVERYBODY, SECOND)
-    assert not state.is_over(GIVE_UP) and state.is_over(GIVE_UP + SECOND)
+    assert not state.is_expired(GIVE_UP) and state.is_expired(GIVE_UP + SECOND)
 
 
 def test_leases_and_pauses_fit_together() -> None:
     """One lost word does no harm, and a stall of a second makes nobody deaf."""
-    assert 2 * SAY_AGAIN < LEASE and SILENCE > 2 * SECOND
+    assert 2 * CONFIRM_INTERVAL < LEASE and SILENCE > 2 * SECOND

@@ -278,7 +278,7 @@ def test_losses_are_told_once_in_a_session_until_they_are_taken(station: Any, cl
 def test_what_was_not_given_cannot_be_taken(station: Any, client: Client) -> None:
     client.read()
     client.take()
-    with pytest.raises(Error, match="was not given"):
+    with pytest.raises(Error, match="does not exist"):
         client.say("messages taken", upto=7, lost=[])
     station.loop.committer.state = "closed"
     with pytest.raises(Error, match="nothing can be changed"):

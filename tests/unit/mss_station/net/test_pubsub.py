@@ -119,7 +119,7 @@ def test_a_small_audience_is_sent_to_one_by_one_and_a_larger_one_has_its_own_sub
     one.port.broadcast(rows(2), (2, 3))
     world.until(lambda: numbers(two) == [1, 2] and numbers(three) == [2])
     number = publication(one).number((2, 3))
-    world.until(lambda: {2, 3} == set(publication(one).hearers(number)))
+    world.until(lambda: {2, 3} == set(publication(one).receivers(number)))
     assert counted(one, "published") == 0
     one.port.broadcast(rows(3), (2, 3))
     one.port.broadcast(rows(4))

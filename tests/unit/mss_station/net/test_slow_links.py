@@ -115,7 +115,7 @@ class Network:
                 router.arrive(channel, f"station:s{source}", data)
             for data in reverse.carry([data for to, data in router.sent if to == channel], self.now):
                 dealer.arrive(data)
-            assert not self.nodes[source].port.links.is_mute(target), "a working link was given up"
+            assert not self.nodes[source].port.links.is_unresponsive(target), "a working link was given up"
         for node in self.nodes.values():
             node.router.sent.clear()
             node.tick(self.now)
