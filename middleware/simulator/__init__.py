@@ -1,1 +1,6 @@
-"""The deterministic composite simulator: the real cores in a hostile, virtual world, judged from outside."""
+"""Deterministic simulator: runs the protocol cores in virtual time, injects faults and checks the guarantees.
+
+A run is a function of its scenario, seed and overridden options. The layers, each of which imports only later ones, are
+`cli`, `campaign`, `studies`, `scenarios`, `checkers`, `nodes`, `engine` and `reference`.
+See docs/internals/simulator.md.
+"""

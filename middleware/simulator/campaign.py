@@ -1,13 +1,16 @@
-"""Many seeds on several processes; results come in the order of the seeds."""
+"""The table of scenarios, and campaigns: many seeds of one scenario, run on several processes."""
 
 from __future__ import annotations
 
 import multiprocessing
 import signal
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from roamcast.middleware.simulator.engine.result import Drawn, Result
+from roamcast.middleware.simulator.engine.result import Result, RunOptions
+from roamcast.middleware.simulator.scenarios.base import require_one_of
 from roamcast.middleware.simulator.scenarios.clusters.options import draw_clusters
 from roamcast.middleware.simulator.scenarios.clusters.run import run_clusters
 from roamcast.middleware.simulator.scenarios.lan.options import draw_keys
@@ -21,32 +24,46 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
 from roamcast.middleware.simulator.scenarios.unicast.options import draw_unicast
 from roamcast.middleware.simulator.scenarios.unicast.run import run_unicast
 
-LAN = "lan"
-"""The LAN update layer alone."""
-CMD = "cmd"
-"""The causal unicast alone."""
-LIVE = "live"
-"""Delta-causal messages alone."""
-CLUSTERS = "clusters"
-"""Composite clusters of stations and gateways alone; all other scenarios are of stations and hosts."""
-NETWORKS = "networks"
-"""Slow and delayed host links, with default timers."""
-SCENARIOS = (*stations.SCENARIOS, LAN, CMD, LIVE, CLUSTERS, NETWORKS)
 
-Job = tuple[str, int, frozenset[str], Mapping[str, Any]]
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """One value of `--scenario`."""
+
+    summary: str
+    draw: Callable[[int, Mapping[str, Any]], RunOptions]
+    """Function from a seed and overrides to the options."""
+    run: Callable[..., Result]
+    """Function that runs a seed. It takes the keyword `overrides` and, if the scenario has disks, `disk_faults`."""
 
 
-def draw(scenario: str, seed: int, overrides: Mapping[str, Any]) -> Drawn:
-    """The options of a seed. Raises ValueError for an unknown scenario or option."""
-    if scenario == CMD:
-        return draw_unicast(seed, overrides)
-    if scenario == LIVE:
-        return draw_live(seed, overrides)
-    if scenario == CLUSTERS:
-        return draw_clusters(seed, overrides)
-    if scenario == NETWORKS:
-        return draw_networks(seed, overrides)
-    return draw_keys(seed, overrides) if scenario == LAN else stations.draw(scenario, seed, overrides)
+def _full_system(name: str, summary: str) -> tuple[str, Scenario]:
+    return name, Scenario(summary, partial(stations.draw, name), partial(run, name))
+
+
+TABLE: dict[str, Scenario] = dict(
+    [
+        _full_system("mixed", "stations and roaming hosts, with crashes and link faults"),
+        _full_system("few", "like mixed, with at most three hosts and many handoffs"),
+        _full_system("long", "like mixed, with more messages and more faults"),
+        _full_system("group", "stations join, retire and are lost"),
+        _full_system("topics", "subscriptions, retained messages, permissions and presence"),
+        _full_system("mixed-live", "live messages among durable ones, with clock errors"),
+        _full_system("composite", "like group, with clusters and gateways"),
+        ("lan", Scenario("configuration replication alone", draw_keys, run_keys)),
+        ("cmd", Scenario("causal unicast (station mail) alone", draw_unicast, run_unicast)),
+        ("live", Scenario("delta-causal ordering alone", draw_live, run_live)),
+        ("clusters", Scenario("the LOP reference protocol alone", draw_clusters, run_clusters)),
+        ("networks", Scenario("slow and delayed host links, with default timers", draw_networks, run_networks)),
+    ]
+)
+SCENARIOS = tuple(TABLE)
+"""The names of all scenarios."""
+
+
+def draw(scenario: str, seed: int, overrides: Mapping[str, Any]) -> RunOptions:
+    """Return the options of a seed. Raises ValueError for an unknown scenario or option."""
+    require_one_of("scenario", scenario, SCENARIOS)
+    return TABLE[scenario].draw(seed, overrides)
 
 
 def campaign(
@@ -56,31 +73,26 @@ def campaign(
     disk_faults: frozenset[str] = frozenset(),
     overrides: Mapping[str, Any] | None = None,
 ) -> Iterator[Result]:
-    """Run `seeds` of `scenario` on `jobs` processes. Closing the iterator ends them."""
-    work = [(scenario, seed, disk_faults, dict(overrides or {})) for seed in seeds]
-    if jobs <= 1 or len(work) == 1:
-        yield from map(_one, work)
+    """Run `seeds` of `scenario` on `jobs` processes, and yield the results in the order of the seeds.
+
+    Closing the iterator terminates the processes. `disk_faults` are the names of injected disk faults (see
+    `parse_disk_faults`); the scenarios `live`, `clusters` and `networks` do not take any.
+
+    Raises:
+        ValueError: The scenario or an overridden option is unknown.
+    """
+    require_one_of("scenario", scenario, SCENARIOS)
+    run_seed = partial(TABLE[scenario].run, overrides=dict(overrides or {}))
+    if disk_faults:
+        run_seed = partial(run_seed, disk_faults=disk_faults)
+    if jobs <= 1 or len(seeds) == 1:
+        yield from map(run_seed, seeds)
         return
     with multiprocessing.get_context("spawn").Pool(jobs, initializer=_ignore_interrupt) as pool:
-        yield from pool.imap(_one, work, chunksize=max(1, min(16, len(work) // (4 * jobs))))
-
-
-def _one(job: Job) -> Result:
-    scenario, seed, disk_faults, overrides = job
-    if scenario == LAN:
-        return run_keys(seed, disk_faults, overrides)
-    if scenario == CMD:
-        return run_unicast(seed, disk_faults, overrides)
-    if scenario == LIVE:
-        return run_live(seed, overrides)
-    if scenario == CLUSTERS:
-        return run_clusters(seed, overrides)
-    if scenario == NETWORKS:
-        return run_networks(seed, overrides)
-    return run(scenario, seed, disk_faults, overrides)
+        yield from pool.imap(run_seed, seeds, chunksize=max(1, min(16, len(seeds) // (4 * jobs))))
 
 
 def _ignore_interrupt() -> None:
-    """Ctrl-C reaches the parent alone, which ends the workers."""
+    """Leave Ctrl-C to the parent process, which terminates the workers."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -1,8 +1,7 @@
-"""`roamcast-simulate`: run seeds, print what they drew, their digests, and for a failure how to see it again.
+"""The command `roamcast-simulate`.
 
-`roamcast-simulate study NAME` measures something over many seeds instead: a table, and a chart in a file.
-
-Exit codes: 0 all promises kept, 1 a violation was found, 2 wrong use, 3 could not run (interrupted).
+It runs seeds of a scenario and prints their options and trace digests. For a failure it also prints the evidence and
+the command that reproduces it. `roamcast-simulate study NAME` runs a measurement, prints a table and writes a chart.
 """
 
 from __future__ import annotations
@@ -11,45 +10,55 @@ import argparse
 import signal
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from roamcast.middleware.simulator.campaign import SCENARIOS, campaign, draw
+from roamcast.middleware.simulator.campaign import SCENARIOS, TABLE, campaign, draw
 from roamcast.middleware.simulator.engine.result import Result
+from roamcast.middleware.simulator.studies.base import Finding, Progress, show_progress
 from roamcast.middleware.simulator.studies.clusters import study_clusters
-from roamcast.middleware.simulator.studies.lan import Finding, study_theorems, study_windows
+from roamcast.middleware.simulator.studies.lan import study_theorems, study_windows
 from roamcast.middleware.simulator.studies.max_cb import study_max_cb
 from roamcast.middleware.simulator.studies.s_records import study_records
 
-Study = Callable[[range, Callable[[str], None]], Finding]
-"""Of seeds; the second argument hears of the progress."""
+EXIT_CODES = "exit codes: 0 no violation, 1 violation found, 2 usage error, 3 interrupted or I/O error"
 
-STUDIES: dict[str, tuple[Study, str, int]] = {
-    "lan": (study_windows, "how briefly nodes of a LAN may run together before updates come late (paper 004)", 300),
-    "lan-theorems": (study_theorems, "whether the theorems of paper 004 hold, and how near runs come to them", 300),
-    "s-records": (study_records, "what a mail between stations carries beside the matrix and SES (paper 002)", 3),
-    "max-cb": (study_max_cb, "how long live messages wait, and what their tags hold, by MAX_CB (paper 003)", 3),
-    "clusters": (study_clusters, "what clusters with gateways cost and save, beside the paper's loads (paper 001)", 3),
+
+@dataclass(frozen=True, slots=True)
+class Study:
+    """One name for `roamcast-simulate study`."""
+
+    run: Callable[[range, Progress], Finding]
+    summary: str
+    default_seeds: int
+
+
+STUDIES = {
+    "lan": Study(study_windows, "late configuration updates as uptimes overlap less (Saitoh et al.)", 300),
+    "lan-theorems": Study(study_theorems, "measured queues and times against the bounds of Saitoh et al.", 300),
+    "s-records": Study(study_records, "header sizes of station mail (Manabe et al.) and of other protocols", 3),
+    "max-cb": Study(study_max_cb, "waiting time and tag size of live messages by MAX_CB (Yoshimoto et al.)", 3),
+    "clusters": Study(study_clusters, "load and latency with clusters and gateways (Takamura et al.)", 3),
 }
-"""Name -> (the study, what it measures, seeds that are enough)."""
 
 
 class _Stopped(BaseException):
-    """SIGTERM or SIGINT; not an Exception, so that no run takes it for its own finding."""
+    """SIGTERM or SIGINT. It is not an `Exception`, so that a run does not report it as a violation."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command. Returns the exit code."""
+    """Run the command and return its exit code."""
     parser = _parser()
     try:
-        chosen = parser.parse_args(arguments)
-        overrides = dict(_override(text) for text in chosen.set)
-        draw(chosen.scenario, chosen.seed, overrides)
-        if chosen.count < 1 or chosen.jobs < 1:
-            raise ValueError("--count and --jobs are at least 1")
-        if chosen.command == "study" and chosen.seeds is not None and chosen.seeds < 1:
-            raise ValueError("--seeds is at least 1")
+        options = parser.parse_args(arguments)
+        overrides = dict(_override(text) for text in options.set)
+        draw(options.scenario, options.seed, overrides)
+        if options.count < 1 or options.jobs < 1:
+            raise ValueError("--count and --jobs must be at least 1")
+        if options.command == "study" and options.seeds is not None and options.seeds < 1:
+            raise ValueError("--seeds must be at least 1")
     except SystemExit as stop:
         return 0 if stop.code == 0 else 2
     except ValueError as error:
@@ -57,7 +66,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 2
     before = {number: signal.signal(number, _stop) for number in (signal.SIGTERM, signal.SIGINT)}
     try:
-        return _study(chosen) if chosen.command == "study" else _run(chosen, overrides)
+        return _study(options) if options.command == "study" else _run(options, overrides)
     except _Stopped:
         print("roamcast-simulate: stopped", file=sys.stderr)
         return 3
@@ -70,75 +79,100 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser("roamcast-simulate", description="Run the protocol cores in a simulated world.")
-    parser.add_argument("--scenario", choices=SCENARIOS, default="mixed")
-    parser.add_argument("--seed", type=int, default=1, help="the first seed")
-    parser.add_argument("--count", type=int, default=1, help="how many seeds, one after the other")
-    parser.add_argument("--jobs", type=int, default=1, help="processes")
-    parser.add_argument("--set", action="append", default=[], metavar="OPTION=VALUE", help="override one drawn option")
-    parser.add_argument("--quiet", action="store_true", help="no banner and no digest of runs that pass")
+    parser = argparse.ArgumentParser(
+        "roamcast-simulate",
+        description="Run the protocol cores under simulated faults and check their guarantees.",
+        epilog=_listing("scenarios", {name: scenario.summary for name, scenario in TABLE.items()}),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "--scenario", choices=SCENARIOS, default="mixed", metavar="NAME", help="scenario to run (default: mixed)"
+    )
+    parser.add_argument("--seed", type=int, default=1, help="first seed (default: 1)")
+    parser.add_argument("--count", type=int, default=1, help="number of consecutive seeds (default: 1)")
+    parser.add_argument("--jobs", type=int, default=1, help="number of processes (default: 1)")
+    parser.add_argument(
+        "--set",
+        action="append",
+        default=[],
+        metavar="OPTION=VALUE",
+        help="override an option of the scenario with a number, True or False; may be repeated",
+    )
+    parser.add_argument("--quiet", action="store_true", help="print only failures and the summary")
     commands = parser.add_subparsers(dest="command", metavar="study NAME")
-    study = commands.add_parser("study", help=f"measure over many seeds: {', '.join(STUDIES)}")
-    listing = "; ".join(f"{name}: {what}" for name, (_, what, _) in STUDIES.items())
-    study.add_argument("name", choices=STUDIES, metavar="NAME", help=listing)
-    study.add_argument("--out", type=Path, default=Path(), metavar="DIR", help="where NAME.svg goes (default: here)")
-    enough = ", ".join(f"{seeds} for {name}" for name, (_, _, seeds) in STUDIES.items())
-    study.add_argument("--seeds", type=int, metavar="N", help=f"seeds 1 .. N, default {enough}")
+    study = commands.add_parser(
+        "study",
+        help=f"run a measurement: {', '.join(STUDIES)}",
+        description="Run a measurement over many seeds, print a table, and write a chart. Progress goes to stderr.",
+        epilog=_listing("studies", {name: study.summary for name, study in STUDIES.items()}),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    study.add_argument("name", choices=STUDIES, metavar="NAME", help="study to run")
+    study.add_argument("--out", type=Path, default=Path(), metavar="DIR", help="directory for NAME.svg (default: .)")
+    defaults = ", ".join(f"{study.default_seeds} for {name}" for name, study in STUDIES.items())
+    study.add_argument("--seeds", type=int, metavar="N", help=f"use seeds 1 to N (default: {defaults})")
     return parser
 
 
+def _listing(title: str, summaries: dict[str, str]) -> str:
+    """Return the end of a help text: a list of names with summaries, and the exit codes."""
+    lines = [f"  {name + ':':14}{summary}" for name, summary in summaries.items()]
+    return "\n".join([f"{title}:", *lines, "", EXIT_CODES])
+
+
 def _override(text: str) -> tuple[str, Any]:
-    """'hosts=3' as an option and its value."""
+    """Parse an argument of `--set`, such as "hosts=3". Raises ValueError."""
     name, separator, value = text.partition("=")
     if not separator:
-        raise ValueError(f"--set {text!r}: OPTION=VALUE is wanted")
+        raise ValueError(f"--set {text!r}: expected OPTION=VALUE")
     if value in ("True", "False"):
         return name, value == "True"
     try:
         number = float(value) if "." in value else int(value)
     except ValueError:
-        raise ValueError(f"--set {text!r}: the value is a number, True or False") from None
+        raise ValueError(f"--set {text!r}: the value must be a number, True or False") from None
     if number < 0:
         raise ValueError(f"--set {text!r}: the value must not be negative")
     return name, number
 
 
-def _run(chosen: argparse.Namespace, overrides: dict[str, Any]) -> int:
+def _run(options: argparse.Namespace, overrides: dict[str, Any]) -> int:
     failures = 0
     totals: dict[str, int] = {}
-    seeds = range(chosen.seed, chosen.seed + chosen.count)
-    for done, result in enumerate(campaign(chosen.scenario, seeds, chosen.jobs, overrides=overrides), start=1):
+    seeds = range(options.seed, options.seed + options.count)
+    for done, result in enumerate(campaign(options.scenario, seeds, options.jobs, overrides=overrides), start=1):
         for name, count in result.counts.items():
             totals[name] = totals.get(name, 0) + count
         if result.rule:
             failures += 1
-            _explain(result, chosen.set)
-        elif not chosen.quiet:
+            _explain(result, options.set)
+        elif not options.quiet:
             print(f"{result.scenario} seed {result.seed}: {result.options.banner()}")
-        if result.rule or not chosen.quiet:
+        if result.rule or not options.quiet:
             print(f"trace sha256 {result.sha256}", flush=True)
-        if chosen.count > 1 and (done % 100 == 0 or done == chosen.count):
-            print(f"[{done}/{chosen.count}] {failures} failed", file=sys.stderr, flush=True)
+        if options.count > 1 and (done % 100 == 0 or done == options.count):
+            print(f"[{done}/{options.count}] {failures} failed", file=sys.stderr, flush=True)
     words = " ".join(f"{name}={count}" for name, count in totals.items())
-    print(f"{chosen.scenario}: {chosen.count} seeds from {chosen.seed}, {failures} failed; {words}", flush=True)
+    print(f"{options.scenario}: {options.count} seeds from {options.seed}, {failures} failed; {words}", flush=True)
     return 1 if failures else 0
 
 
-def _study(chosen: argparse.Namespace) -> int:
-    """The table on stdout, the chart in a file, progress on stderr."""
-    study, _, enough = STUDIES[chosen.name]
-    chosen.out.mkdir(parents=True, exist_ok=True)
-    finding = study(range(1, (chosen.seeds or enough) + 1), lambda line: print(line, file=sys.stderr, flush=True))
-    path = chosen.out / f"{chosen.name}.svg"
+def _study(options: argparse.Namespace) -> int:
+    """Run a study: print its table, write its chart, and show progress on stderr."""
+    study = STUDIES[options.name]
+    options.out.mkdir(parents=True, exist_ok=True)
+    with show_progress(options.name, sys.stderr) as progress:
+        finding = study.run(range(1, (options.seeds or study.default_seeds) + 1), progress)
+    path = options.out / f"{options.name}.svg"
     path.write_text(finding.chart, encoding="utf-8")
     print(f"{finding.table}\nchart: {path}", flush=True)
     return 1 if finding.broken else 0
 
 
 def _explain(result: Result, overrides: Sequence[str]) -> None:
-    """A failed run: what was drawn, the witness, the end of the trace, and the line that replays it."""
+    """Print a failed run: its options, the evidence, the end of the trace, and the command that reproduces it."""
     print(f"FAILED {result.scenario} seed {result.seed}: {result.options.banner()}")
-    print(f"broken: {result.rule}")
+    print(f"violation: {result.rule}")
     for sentence in result.witness:
         print(f"  {sentence}")
     print("last events:")

@@ -1,4 +1,4 @@
-"""The disk: what a crash keeps, and the injected faults."""
+"""The simulated disk: the writes that survive a crash, and the injected faults."""
 
 from __future__ import annotations
 
@@ -46,58 +46,58 @@ def disk(seed: int, *faults: DiskFault) -> Disk[list[int]]:
 def test_synced_units_survive_and_of_the_others_a_prefix_of_whole_units() -> None:
     kept = []
     for seed in range(60):
-        made = disk(seed)
-        made.write((Fact(1), Fact(2)))
-        made.sync()
-        told: list[int] = []
+        store = disk(seed)
+        store.write((Fact(1), Fact(2)))
+        store.sync()
+        durable: list[int] = []
         for first in (3, 5, 7):
-            made.write((Fact(first), Fact(first + 1)), partial(told.append, first))
-        made.crash()
-        assert made.load() == list(range(1, 3 + 2 * len(told)))
-        assert told == [3, 5, 7][: len(told)]
-        kept.append(len(told))
+            store.write((Fact(first), Fact(first + 1)), partial(durable.append, first))
+        store.crash()
+        assert store.load() == list(range(1, 3 + 2 * len(durable)))
+        assert durable == [3, 5, 7][: len(durable)]
+        kept.append(len(durable))
     assert sorted(dict.fromkeys(kept)) == [0, 1, 2, 3]
 
 
 def test_a_start_sees_nothing_unsynced_and_owns_its_copy() -> None:
-    made = disk(1)
-    made.write((Fact(1),))
-    assert made.load() == []
-    made.sync()
-    made.load().append(99)
-    assert made.load() == [1]
+    store = disk(1)
+    store.write((Fact(1),))
+    assert store.load() == []
+    store.sync()
+    store.load().append(99)
+    assert store.load() == [1]
 
 
-def test_forgotten_facts_are_lost_in_the_crash_and_only_there() -> None:
-    made = disk(1, DiskFault("disk", "Fact"))
-    made.write((Fact(1), Other(2)))
-    made.sync()
-    assert made.state == [1, 2]
-    made.crash()
-    assert made.load() == [2]
-    made.crash()
-    assert made.load() == [2]
+def test_a_disk_fault_loses_its_facts_only_in_a_crash() -> None:
+    store = disk(1, DiskFault("disk", "Fact"))
+    store.write((Fact(1), Other(2)))
+    store.sync()
+    assert store.state == [1, 2]
+    store.crash()
+    assert store.load() == [2]
+    store.crash()
+    assert store.load() == [2]
 
 
 def test_late_facts_are_lost_only_if_they_are_the_newest() -> None:
     lost = []
     for seed in range(40):
-        made = disk(seed, DiskFault("late", "Fact"))
+        store = disk(seed, DiskFault("late", "Fact"))
         for value in range(10):
-            made.write((Fact(value),))
-        made.sync()
-        made.crash()
-        lost.append(10 - len(made.load()))
+            store.write((Fact(value),))
+        store.sync()
+        store.crash()
+        lost.append(10 - len(store.load()))
     assert sorted(dict.fromkeys(lost)) == [1, 2, 3, 4]
 
 
 def test_a_split_step_can_be_cut_in_its_middle() -> None:
     seen = []
     for seed in range(40):
-        made = disk(seed, DiskFault("split", "Other"))
-        made.write((Fact(1), Other(2), Fact(3)))
-        made.crash()
-        seen.append(len(made.load()))
+        store = disk(seed, DiskFault("split", "Other"))
+        store.write((Fact(1), Other(2), Fact(3)))
+        store.crash()
+        seen.append(len(store.load()))
     assert sorted(dict.fromkeys(seen)) == [0, 1, 2, 3]
 
 
@@ -117,12 +117,12 @@ def test_faults_are_named_by_class_and_field() -> None:
     assert not DiskFault("disk", "PutStart", "starts", "3").hits(PutStart(4))
 
 
-def test_a_wiped_disk_holds_what_it_was_given() -> None:
-    made = disk(1)
-    made.write((Fact(1),))
-    made.reset([7])
-    made.crash()
-    assert made.load() == [7]
+def test_reset_replaces_the_contents() -> None:
+    store = disk(1)
+    store.write((Fact(1),))
+    store.reset([7])
+    store.crash()
+    assert store.load() == [7]
 
 
 ENTRY = Entry("k", Version(5, 0, "a", 1), b"")

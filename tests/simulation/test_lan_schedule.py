@@ -1,4 +1,4 @@
-"""Timelines of a LAN's nodes, the earliest paths through them, and the medium between the nodes."""
+"""Uptime schedules of LAN nodes, the earliest paths through them, and the medium between the nodes."""
 
 from __future__ import annotations
 
@@ -30,25 +30,28 @@ def drawn(kind: str, seed: int, crashes: int = 0) -> Schedule:
 
 
 class Lan:
-    """Nodes that do nothing, under a schedule."""
+    """Passive nodes that follow a schedule."""
 
     def __init__(self, *runs: Runs, **model: Any) -> None:
         self.world = World()
-        self.heard: list[tuple[int, str, int]] = []
+        self.events: list[tuple[int, str, int]] = []
         self.got: list[tuple[int, int, int, str]] = []
-        self.takes = True
+        self.accepted_entry = True
         end = max(stop for one in runs for _, stop in one)
         self.power = Power(
-            self.world, Random(1), Schedule("directed", runs, end), TW,
-            lambda node: self.heard.append((self.world.now, "start", node)),
-            lambda node: self.heard.append((self.world.now, "stop", node)),
-        )  # fmt: skip
+            self.world,
+            Random(1),
+            Schedule("directed", runs, end),
+            TW,
+            lambda node: self.events.append((self.world.now, "start", node)),
+            lambda node: self.events.append((self.world.now, "stop", node)),
+        )
         self.medium = Medium(self.world, Random(2), MediumModel(timeout=TW, **model), self.power, self.deliver)
         self.done: list[tuple[int, bool]] = []
 
     def deliver(self, target: int, source: int, packet: str) -> bool:
         self.got.append((self.world.now, source, target, packet))
-        return self.takes
+        return self.accepted_entry
 
     def send(self, source: int, target: int) -> None:
         self.medium.send(source, target, "x", lambda arrived: self.done.append((self.world.now, arrived)))
@@ -98,7 +101,7 @@ def test_joint_runs_are_the_common_times() -> None:
     assert joint_runs(((0, 10),), ((10, 20),)) == []
 
 
-def test_the_earliest_path_leads_over_nodes_between() -> None:
+def test_the_earliest_path_uses_intermediate_nodes() -> None:
     runs = (((0, 30),), ((20, 60),), ((50, 90), (200, 300)), ((0, 15), (205, 214)))
     assert earliest_paths(runs, {0: 3}, 10) == [3, 30, 60, 13]
     assert earliest_paths(runs, {0: 6}, 10) == [6, 30, 60, None]  # 0 and 3 have 9 left, 2 and 3 have 9 in all
@@ -135,13 +138,13 @@ def test_a_crashed_node_comes_back_while_it_is_planned_to_run() -> None:
     (first, crash), (again, stop) = lan.power.runs()[0]
     assert (first, crash, stop) == (0, 1_000, 10_000)
     assert TW <= again - crash <= 4 * TW
-    assert lan.power.lives == [2, 2]
+    assert lan.power.boots == [2, 2]
     assert lan.power.runs()[1][1][0] >= 2_500
     with pytest.raises(ValueError, match="node 0 is down already"):
         lan.power.crash(0)
 
 
-def test_in_the_end_all_run_whatever_the_plan_says() -> None:
+def test_all_on_overrides_the_schedule() -> None:
     lan = Lan(((0, 1_000),), ((0, 100),), ((0, 5_000),))
     lan.advance(1_000)
     lan.power.all_on()
@@ -193,10 +196,10 @@ def test_a_send_to_a_node_that_comes_up_meanwhile_may_do_either() -> None:
     assert {time for time, arrived in lan.done if not arrived} == {1 + TW}
 
 
-@pytest.mark.parametrize("takes", [True, False])
-def test_what_arrived_may_be_said_to_have_failed_and_what_is_not_taken_fails(takes: bool) -> None:
-    lan = Lan(((0, 10_000),), ((0, 10_000),), unsure=1.0 if takes else 0.0)
-    lan.takes = takes
+@pytest.mark.parametrize("accepts", [True, False])
+def test_a_delivered_packet_may_be_reported_as_failed_and_a_rejected_one_always_is(accepts: bool) -> None:
+    lan = Lan(((0, 10_000),), ((0, 10_000),), unsure=1.0 if accepts else 0.0)
+    lan.accepted_entry = accepts
     lan.advance(1)
     lan.send(0, 1)
     lan.advance(5_000)
@@ -205,7 +208,7 @@ def test_what_arrived_may_be_said_to_have_failed_and_what_is_not_taken_fails(tak
 
 
 @pytest.mark.parametrize(("orphans", "count"), [(1.0, 20), (0.0, 0)])
-def test_a_packet_may_outlive_its_sender_who_hears_no_more_of_it(orphans: float, count: int) -> None:
+def test_a_packet_may_outlive_its_sender_which_gets_no_result(orphans: float, count: int) -> None:
     lan = Lan(((0, 10_000),), ((0, 10_000),), slow=True, orphans=orphans)
     lan.advance(1)
     for _ in range(20):

@@ -1,4 +1,4 @@
-"""Host connections and the wired net as an adversary: what they may do, and what they may not."""
+"""The faults that simulated host connections and the wired network may and may not produce."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from roamcast.middleware.simulator.engine.world import Trace, World
 
 
 class FakeHost:
-    """Obeys the contract of HostSide."""
+    """A `HostSide` that records its calls."""
 
     name = "h1"
     number = 7
@@ -21,7 +21,7 @@ class FakeHost:
     def __init__(self) -> None:
         self.frozen_until = 0
         self.on = True
-        self.heard: list[int] = []
+        self.received: list[int] = []
         self.cuts: list[Connection] = []
         self.links: list[Connection] = []
 
@@ -34,31 +34,31 @@ class FakeHost:
     def cut(self, connection: Connection, reason: str) -> None:
         self.cuts.append(connection)
 
-    def hear(self, connection: Connection, frame: DownFrame) -> None:
+    def receive(self, connection: Connection, frame: DownFrame) -> None:
         assert isinstance(frame, Pong)
-        self.heard.append(frame.sent)
+        self.received.append(frame.sent)
 
 
 class FakeStation:
-    """Obeys the contract of StationSide."""
+    """A `StationSide` that records its calls."""
 
     slot = 1
-    life = 1
+    boot = 1
 
     def __init__(self) -> None:
         self.up = True
         self.known = True
-        self.heard: list[int] = []
+        self.received: list[int] = []
         self.frames: list[tuple[int, PeerFrame]] = []
 
     def admits(self, number: int) -> bool:
         return self.known
 
-    def hear_host(self, connection: Connection, frame: UpFrame) -> None:
+    def receive_host(self, connection: Connection, frame: UpFrame) -> None:
         assert isinstance(frame, UpAck)
-        self.heard.append(frame.cursor)
+        self.received.append(frame.c)
 
-    def hear_peer(self, slot: int, frame: PeerFrame) -> None:
+    def receive_peer(self, slot: int, frame: PeerFrame) -> None:
         self.frames.append((slot, frame))
 
 
@@ -66,7 +66,7 @@ class Radio:
     def __init__(self, seed: int, **knobs: float) -> None:
         self.world = World()
         model = LinkModel(**knobs)  # type: ignore[arg-type]
-        self.net = RadioNet(self.world, Trace(self.world, lambda event: None), model, Random(seed))
+        self.net = RadioNet(self.world, Trace(self.world), model, Random(seed))
         self.host, self.station = FakeHost(), FakeStation()
         self.connection = self.net.connect(self.host, self.station)
 
@@ -74,7 +74,7 @@ class Radio:
         assert self.world.run_until(self.world.now + duration, 10_000)
 
 
-def test_a_living_connection_is_fifo_both_ways_and_loses_nothing() -> None:
+def test_an_open_connection_is_fifo_both_ways_and_loses_nothing() -> None:
     for seed in range(20):
         radio = Radio(seed)
         for number in range(30):
@@ -85,7 +85,7 @@ def test_a_living_connection_is_fifo_both_ways_and_loses_nothing() -> None:
             assert radio.net.send_down(radio.connection, Pong(number)) == "sent"
             radio.run(100)
         radio.run()
-        assert radio.station.heard == radio.host.heard == list(range(30))
+        assert radio.station.received == radio.host.received == list(range(30))
 
 
 def test_a_cut_loses_a_suffix_in_each_direction() -> None:
@@ -100,9 +100,9 @@ def test_a_cut_loses_a_suffix_in_each_direction() -> None:
         radio.net.break_(radio.connection)
         radio.net.send_up(radio.connection, UpAck(1, 99))
         radio.run()
-        for heard in (radio.station.heard, radio.host.heard):
-            assert heard == list(range(len(heard)))
-        ends.append((len(radio.station.heard), len(radio.host.heard)))
+        for received in (radio.station.received, radio.host.received):
+            assert received == list(range(len(received)))
+        ends.append((len(radio.station.received), len(radio.host.received)))
     assert len(dict.fromkeys(ends)) > 10
 
 
@@ -126,10 +126,10 @@ def test_frames_of_a_closed_connection_may_arrive_late_but_none_comes_down() -> 
         radio.net.send_down(radio.connection, Pong(0))
         radio.net.close(radio.connection)
         radio.run(6_000)
-        early = len(radio.station.heard)
+        early = len(radio.station.received)
         radio.run()
-        late += len(radio.station.heard) - early
-        assert radio.host.heard == []
+        late += len(radio.station.received) - early
+        assert radio.host.received == []
     assert late > 5
 
 
@@ -139,8 +139,8 @@ def test_a_frame_can_vanish_inside_a_session() -> None:
     for number in range(40):
         radio.net.send_down(radio.connection, Pong(number))
     radio.run()
-    assert 5 < len(radio.host.heard) < 35
-    assert radio.host.heard == sorted(radio.host.heard)
+    assert 5 < len(radio.host.received) < 35
+    assert radio.host.received == sorted(radio.host.received)
 
 
 def test_a_full_queue_refuses_and_a_frozen_host_fills_it() -> None:
@@ -149,9 +149,9 @@ def test_a_full_queue_refuses_and_a_frozen_host_fills_it() -> None:
     radio.host.frozen_until = radio.world.now + 50_000
     assert [radio.net.send_down(radio.connection, Pong(number)) for number in range(4)] == ["sent"] * 3 + ["full"]
     radio.run(40_000)
-    assert radio.host.heard == []
+    assert radio.host.received == []
     radio.run()
-    assert radio.host.heard == [0, 1, 2]
+    assert radio.host.received == [0, 1, 2]
 
 
 def test_no_handshake_without_station_coverage_or_key() -> None:
@@ -160,16 +160,16 @@ def test_no_handshake_without_station_coverage_or_key() -> None:
         setattr(radio.host if obstacle == "on" else radio.station, obstacle, False)
         radio.net.send_up(radio.connection, UpAck(1, 0))
         radio.run()
-        assert (radio.host.links, radio.station.heard, radio.connection.cut) == ([], [], True)
+        assert (radio.host.links, radio.station.received, radio.connection.cut) == ([], [], True)
 
 
 def test_a_connection_dies_with_the_process_of_the_station() -> None:
     radio = Radio(1)
     radio.run()
-    radio.station.life = 2
+    radio.station.boot = 2
     radio.net.send_up(radio.connection, UpAck(1, 0))
     radio.run()
-    assert radio.station.heard == []
+    assert radio.station.received == []
 
 
 def wired(seed: int, **knobs: float) -> tuple[World, WiredNet, FakeStation]:
@@ -203,7 +203,7 @@ def test_a_partition_lasts_until_its_time_or_the_healing() -> None:
     assert station.frames == [(2, Nack(2, 2, 2))]
 
 
-def test_rows_arrive_as_copies_without_position_and_with_their_item() -> None:
+def test_entries_arrive_as_copies_without_position_and_with_their_payload() -> None:
     row = Row(2, 1, (), 5, Kind.BROADCAST, 9, 8, 1, (1, 0), 0, None, 4, position=17)
     sent = on_the_wire(DataBatch(2, (row,)), lambda slot, n: b"from the store")
     assert isinstance(sent, DataBatch)

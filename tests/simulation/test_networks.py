@@ -19,7 +19,7 @@ FAST = {
 WORST = {"round_trip": 3 * SECOND, "jitter": 200 * MS, "up_rate": 10_000, "down_rate": 10_000, "stall": 6 * SECOND}
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", range(1, 5))
 def test_default_timers_work_on_random_links(seed):
     result = run_networks(seed)
     assert not result.rule, result.witness

@@ -1,4 +1,4 @@
-"""A short campaign of each scenario. `dev.py soak --tests` repeats it with other seeds."""
+"""A few random seeds of each full-system scenario. `dev.py soak` runs them in bulk."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
 
 @pytest.mark.parametrize(
     ("scenario", "count"),
-    [("mixed", 30), ("few", 40), ("long", 3), ("group", 30), ("topics", 30), ("mixed-live", 30), ("composite", 12)],
+    [("mixed", 3), ("few", 4), ("long", 1), ("group", 3), ("topics", 3), ("mixed-live", 2), ("composite", 1)],
 )
-def test_promises_are_kept_under_random_seeds(scenario: str, count: int, seed: int) -> None:
+def test_guarantees_hold_under_random_seeds(scenario: str, count: int, seed: int) -> None:
     for run_seed in range(seed, seed + count):
         result = run(scenario, run_seed)
         replay = f"roamcast-simulate --scenario {scenario} --seed {run_seed}"

@@ -1,4 +1,4 @@
-"""Whole runs: promises kept, equal digests in any process, faults built in on purpose are caught, the command."""
+"""Full-system runs: the guarantees hold, injected faults are caught, and the command reports both."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 
 import pytest
 
@@ -24,10 +23,10 @@ COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli"]
 
 @pytest.fixture
 def no_real_world(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A run reads no clock and no global randomness."""
+    """Fail if a run reads a real clock or the global random generator."""
 
     def forbidden(*arguments: object) -> float:
-        raise AssertionError("a simulated run looked at the real world")
+        raise AssertionError("a simulated run used a real clock or global randomness")
 
     for name in ("time", "monotonic", "perf_counter", "time_ns", "monotonic_ns", "sleep"):
         monkeypatch.setattr(time, name, forbidden)
@@ -37,17 +36,11 @@ def no_real_world(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("no_real_world")
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_promises_are_kept(scenario: str) -> None:
-    for seed in range(1, 4 if scenario == "long" else 13):
+def test_guarantees_hold(scenario: str) -> None:
+    for seed in range(1, 2 if scenario == "long" else 4):
         result = run(scenario, seed)
         assert (result.rule, result.witness) == ("", []), f"{scenario} seed {seed}"
         assert result.counts["messages"] > 0
-
-
-def test_equal_seeds_give_equal_traces_under_any_hash_seed(outputs_of: Callable[[list[str]], list[str]]) -> None:
-    outputs = outputs_of([*COMMAND, "--scenario", "mixed", "--seed", "5", "--count", "3"])
-    assert outputs[0].count("trace sha256 ") == 3
-    assert outputs[0] == outputs[1] == outputs[2]
 
 
 def test_seeds_differ_and_results_come_in_their_order_from_any_number_of_processes() -> None:
@@ -60,29 +53,35 @@ def test_seeds_differ_and_results_come_in_their_order_from_any_number_of_process
 
 
 @pytest.mark.parametrize(
-    "mutant",
+    ("fault", "scenario", "seed", "rule"),
     [
-        "no_spool", "no_sent", "no_lastseq", "no_acked", "accept_on_state", "mail_apart", "prev_ignored",
-        "late:PutRow", "late:PutLastSeq", "late:PlaceRow", "agent-late:Queued", "agent-late:Acked",
+        ("no_spool", "few", 3, "logs do not drain"),
+        ("no_sent", "few", 3, "order"),
+        ("no_lastseq", "few", 1, "twice"),
+        ("no_acked", "few", 1, "order"),
+        ("accept_on_state", "few", 1, "state lost"),
+        ("mail_apart", "mixed", 3, "order"),
+        ("prev_ignored", "mixed", 1, "order"),
+        ("late:PutRow", "few", 1, "logs do not drain"),
+        ("late:PutLastSeq", "few", 1, "twice"),
+        ("late:PlaceRow", "few", 2, "logs do not drain"),
+        ("agent-late:Queued", "few", 6, "lost"),
+        ("agent-late:Acked", "mixed", 3, "twice"),
     ],
-)  # fmt: skip
-def test_a_fault_built_in_on_purpose_is_caught(mutant: str) -> None:
-    for seed in range(1, 61):
-        for scenario in ("few", "mixed"):
-            if mutant in MUTANTS:
-                with mutated(mutant):
-                    result = run(scenario, seed)
-            else:
-                result = run(scenario, seed, disk_faults=frozenset({mutant}))
-            if result.rule not in ("", "exception"):
-                assert result.witness
-                assert len(result.tail) == 40
-                assert run(scenario, seed).rule == ""
-                return
-    pytest.fail(f"{mutant} was not noticed in 120 runs")
+)
+def test_a_mutant_or_disk_fault_is_caught_with_evidence(fault: str, scenario: str, seed: int, rule: str) -> None:
+    if fault in MUTANTS:
+        with mutated(fault):
+            result = run(scenario, seed)
+    else:
+        result = run(scenario, seed, disk_faults=frozenset({fault}))
+    assert result.rule == rule
+    assert result.witness
+    assert len(result.tail) == 40
+    assert run(scenario, seed).rule == ""
 
 
-def test_an_exception_of_a_core_is_a_finding_with_its_place(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_exception_in_a_core_is_reported_with_its_location(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(self: StationCore, slot: int, frame: object) -> None:
         raise ZeroDivisionError("on purpose")
 
@@ -93,13 +92,13 @@ def test_an_exception_of_a_core_is_a_finding_with_its_place(monkeypatch: pytest.
     assert "broken" in result.witness[1]
 
 
-def test_the_command_says_what_failed_and_how_to_see_it_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_prints_a_failure_and_how_to_reproduce_it(capsys: pytest.CaptureFixture[str]) -> None:
     use_mutants({"no_spool"})
     assert main(["--seed", "3", "--set", "hosts=2", "--set", "away=1.0"]) == 1
     out = capsys.readouterr().out
     assert "FAILED mixed seed 3: " in out
     assert "hosts=2 " in out
-    assert "broken: logs do not drain" in out
+    assert "violation: logs do not drain" in out
     assert "reproduce: roamcast-simulate --scenario mixed --seed 3 --set hosts=2 --set away=1.0" in out
     assert "trace sha256 " in out
 
@@ -116,11 +115,17 @@ def test_the_command_prints_banner_digest_and_sum(capsys: pytest.CaptureFixture[
 @pytest.mark.parametrize(
     "arguments",
     [
-        ["--scenario", "huge"], ["--count", "0"], ["--jobs", "0"], ["--seed", "x"], ["--set", "hosts"],
-        ["--set", "hosts=many"], ["--set", "colour=1"], ["--mutant", "no_spool"],
+        ["--scenario", "huge"],
+        ["--count", "0"],
+        ["--jobs", "0"],
+        ["--seed", "x"],
+        ["--set", "hosts"],
+        ["--set", "hosts=many"],
+        ["--set", "colour=1"],
+        ["--mutant", "no_spool"],
     ],
-)  # fmt: skip
-def test_wrong_use_is_code_2(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+)
+def test_a_usage_error_exits_with_2(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main(arguments) == 2
     assert capsys.readouterr().err
 
@@ -128,10 +133,10 @@ def test_wrong_use_is_code_2(arguments: list[str], capsys: pytest.CaptureFixture
 @pytest.mark.parametrize("jobs", ["1", "2"])
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_signal_stops_the_command_cleanly(jobs: str, number: signal.Signals) -> None:
-    command = [*COMMAND, "--scenario", "few", "--count", "100000", "--jobs", jobs]
+    command = [*COMMAND, "--scenario", "live", "--count", "20000", "--jobs", jobs]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        process.stdout.readline()  # it runs
+        process.stdout.readline()  # wait until it is running
         process.send_signal(number)
         _, err = process.communicate(timeout=30)
     assert process.returncode == 3

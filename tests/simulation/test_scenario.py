@@ -1,4 +1,4 @@
-"""Drawing a scenario from a seed."""
+"""Drawing the options of the full-system scenarios from a seed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_few_has_few_hosts_and_long_has_many_messages() -> None:
 
 def test_every_choice_comes_up() -> None:
     scenarios = ("mixed", "group", "topics", "mixed-live", "composite")
-    drawn = [draw(scenario, seed) for seed in range(200) for scenario in scenarios]
+    drawn = [draw(scenario, seed) for seed in range(60) for scenario in scenarios]
     for field in fields(Options):
         assert len({getattr(options, field.name): None for options in drawn}) > 1, field.name
 

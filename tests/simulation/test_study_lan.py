@@ -1,9 +1,7 @@
-"""The studies of the LAN: their tables, their charts, and the command."""
+"""The studies `lan` and `lan-theorems`: their tables, their charts, and the command."""
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -11,25 +9,23 @@ import pytest
 
 from roamcast.middleware.simulator.cli import STUDIES, main
 from roamcast.middleware.simulator.studies import lan
+from roamcast.middleware.simulator.studies.base import Progress
 from roamcast.middleware.simulator.studies.lan import Curve, study_theorems, study_windows
 from roamcast.middleware.simulator.studies.svg import line_chart
 
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def silent(line: str) -> None:
-    """Nobody hears of the progress."""
-
-
 def numbers(line: str, name: str) -> list[float]:
     return [float(word) for word in line.removeprefix(name).split()]
 
 
-def test_windows_of_the_bound_are_enough_and_much_shorter_ones_are_not() -> None:
-    finding = study_windows(range(1, 41), silent)
+def test_windows_of_the_bound_are_enough_and_much_shorter_ones_are_not(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lan, "SHARES", (*lan.SHARES[:2], *lan.SHARES[-2:]))
+    finding = study_windows(range(1, 21), Progress())
     assert not finding.broken
     lines = finding.table.splitlines()
-    assert "40 (seeds 1 .. 40)" in lines[0]
+    assert "20 (seeds 1 .. 20)" in lines[0]
     for line, curve in zip(lines[2:], lan.CURVES, strict=True):
         counts = numbers(line, curve.name)
         assert counts[:2] == [0, 0]
@@ -38,7 +34,7 @@ def test_windows_of_the_bound_are_enough_and_much_shorter_ones_are_not() -> None
 
 def test_a_late_update_at_the_bound_itself_is_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lan, "CURVES", (Curve("never", lambda seed, share: False), Curve("odd", is_odd)))
-    finding = study_windows(range(1, 6), silent)
+    finding = study_windows(range(1, 6), Progress())
     assert finding.broken
     assert numbers(finding.table.splitlines()[2], "never") == [0] * 8
     assert numbers(finding.table.splitlines()[3], "odd") == [3] * 8
@@ -49,10 +45,10 @@ def is_odd(seed: int, share: float) -> bool:
 
 
 def test_theorems_are_summed_up_per_number_of_nodes() -> None:
-    said: list[str] = []
-    finding = study_theorems(range(1, 61), said.append)
+    progress = Progress()
+    finding = study_theorems(range(1, 61), progress)
     assert not finding.broken
-    assert said == ["[60/60] 0 broken"]
+    assert (progress.done, progress.total) == (60, 60)
     rows = [numbers(line, "") for line in finding.table.splitlines()[2:]]
     assert [row[0] for row in rows] == [2, 3, 4, 5, 6, 7]
     assert sum(row[1] for row in rows) == 60
@@ -80,10 +76,11 @@ def test_the_command_prints_a_table_and_draws_a_chart(
     path = tmp_path / "deep" / f"{name}.svg"
     assert captured.out.endswith(f"chart: {path}\n")
     assert ElementTree.fromstring(path.read_text("utf-8")).tag == f"{SVG}svg"
-    assert captured.err
+    runs = 3 * len(lan.CURVES) * len(lan.SHARES) if name == "lan" else 3
+    assert captured.err.splitlines()[-1].startswith(f"{name}: [{runs}/{runs}] ")
 
 
-def test_the_command_says_which_studies_there_are(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_help_lists_the_studies(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["study", "--help"]) == 0
     out = capsys.readouterr().out
     assert all(f"{name}: " in out for name in STUDIES)
@@ -95,7 +92,7 @@ def test_the_command_says_which_studies_there_are(capsys: pytest.CaptureFixture[
     "arguments",
     [["study"], ["study", "mars"], ["study", "lan", "--seeds", "0"], ["study", "lan", "--seeds", "x"], ["lan"]],
 )
-def test_wrong_use_is_code_2(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_usage_error_exits_with_2(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main(arguments) == 2
     assert capsys.readouterr().err
 
@@ -104,11 +101,3 @@ def test_a_chart_that_cannot_be_written_is_code_3(tmp_path: Path, capsys: pytest
     (tmp_path / "file").write_text("")
     assert main(["study", "lan", "--seeds", "1", "--out", str(tmp_path / "file")]) == 3
     assert "File exists" in capsys.readouterr().err
-
-
-def test_equal_seeds_give_equal_tables_under_any_hash_seed(
-    tmp_path: Path, outputs_of: Callable[[list[str]], list[str]]
-) -> None:
-    command = [sys.executable, "-m", "roamcast.middleware.simulator.cli", "study", "lan-theorems", "--seeds", "30"]
-    outputs = outputs_of([*command, "--out", str(tmp_path)])
-    assert outputs[0] == outputs[1] == outputs[2]

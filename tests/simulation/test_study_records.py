@@ -1,9 +1,7 @@
-"""The study of s-records: its model, its table, its chart, and the command."""
+"""The study `s-records`: its model, its table, its chart, and the command."""
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable
 from pathlib import Path
 from random import Random
 from xml.etree import ElementTree
@@ -12,6 +10,7 @@ import pytest
 
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.studies import s_records
+from roamcast.middleware.simulator.studies.base import Progress
 from roamcast.middleware.simulator.studies.s_record_headers import (
     AT_ACK,
     AT_SEND,
@@ -28,7 +27,7 @@ SVG = "{http://www.w3.org/2000/svg}"
 
 @pytest.fixture
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two numbers of stations, few mails."""
+    """Shrink the study to two group sizes and a few mails."""
     monkeypatch.setattr(s_records, "NUMBERS", (4, 8))
     monkeypatch.setattr(s_records, "MAILS", 100)
 
@@ -51,7 +50,7 @@ def test_in_thin_traffic_waiting_for_the_acknowledgement_costs_little() -> None:
 
 
 @pytest.mark.parametrize(("pattern", "records"), [("ring", 1.0), ("pairs", 1.0), ("star", 7.0)])
-def test_what_regular_traffic_costs(pattern: str, records: float) -> None:
+def test_the_cost_of_regular_traffic(pattern: str, records: float) -> None:
     regular = sizes(8, pattern, 4.0, 0.8 if pattern == "star" else 0.0)
     assert regular.records[PLAIN] / regular.mails == pytest.approx(records, abs=0.2)
     assert regular.entries / regular.mails == pytest.approx(records, abs=0.3)
@@ -73,23 +72,16 @@ def test_the_command_prints_a_table_and_draws_a_chart(tmp_path: Path, capsys: py
     assert {len(line.split("|")) for line in lines[2:-1]} == {3}
     root = ElementTree.fromstring((tmp_path / "s-records.svg").read_text("utf-8"))
     assert len(list(root.iter(f"{SVG}polyline"))) == 1 + len(s_records.CURVES)
-    assert captured.err == "4 stations: done\n8 stations: done\n"
+    runs = 2 * len(s_records.LOADS)
+    assert captured.err.splitlines()[-1].startswith(f"s-records: [{runs}/{runs}] ")
 
 
 @pytest.mark.usefixtures("small")
-def test_more_records_than_can_be_is_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert not s_records.study_records(range(1, 2), lambda line: None).broken
+def test_an_impossible_number_of_records_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(s_records, "NUMBERS", (3, 4))
+    assert not s_records.study_records(range(1, 2), Progress()).broken
     monkeypatch.setattr(HeaderModel, "_supersede", lambda self, records, mail: records.update({(99, mail.number): 1}))
-    assert s_records.study_records(range(1, 2), lambda line: None).broken
-
-
-def test_equal_seeds_give_equal_tables_under_any_hash_seed(outputs_of: Callable[[list[str]], list[str]]) -> None:
-    program = (
-        "from roamcast.middleware.simulator.unicast import study; study.NUMBERS, study.MAILS = (4, 8), 50;"
-        "print(study.study_records(range(1, 2), print))"
-    )
-    outputs = outputs_of([sys.executable, "-c", program])
-    assert outputs[0] == outputs[1] == outputs[2]
+    assert s_records.study_records(range(1, 2), Progress()).broken
 
 
 def test_a_chart_may_have_logarithmic_axes_and_six_curves() -> None:

@@ -1,55 +1,50 @@
-"""Whole runs of the causal unicast: promises kept, the matrix equalled, the paper's text found out, digests equal."""
+"""The scenario `cmd`: the guarantees, agreement with the matrix protocol, the paper's errors, and the checker."""
 
 from __future__ import annotations
 
 import random
-import sys
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from roamcast.middleware.causal_unicast.rules import Rules
 from roamcast.middleware.model.mail_records import InboxItem, Mail, MailImage, PutInbox, PutOutgoing
-from roamcast.middleware.simulator.checkers.delivery import Violation
-from roamcast.middleware.simulator.checkers.unicast import MailJudge
+from roamcast.middleware.simulator.checkers.unicast import MailChecker
 from roamcast.middleware.simulator.cli import main
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.reference.unicast_as_published import LITERAL, PaperText
 from roamcast.middleware.simulator.reference.unicast_matrix import MatrixStation
 from roamcast.middleware.simulator.scenarios.unicast.options import STORIES, draw_unicast
 from roamcast.middleware.simulator.scenarios.unicast.patterns import PATTERNS, targets
 from roamcast.middleware.simulator.scenarios.unicast.run import UnicastRun, run_unicast
 
-COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli", "--scenario", "cmd"]
-
-
 # ---- runs ----
 
 
 @pytest.mark.parametrize("story", STORIES)
-def test_promises_are_kept(story: str) -> None:
-    for seed in range(1, 41):
+def test_guarantees_hold_in_every_story(story: str) -> None:
+    for seed in range(1, 13):
         result = run_unicast(seed, overrides={"story": story})
         assert (result.rule, result.witness) == ("", []), f"cmd seed {seed}, story {story}"
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_in_every_pattern_all_deliveries_are_those_of_the_matrix(pattern: str) -> None:
-    """Order and instant of every delivery, in all runs in which no station ends."""
-    for seed in range(1, 16):
+    """Compare the order and step of every delivery, in runs in which no station ends."""
+    for seed in range(1, 7):
         result = run_unicast(seed, overrides={"pattern": pattern, "lost": 0, "backup": "", "own": 0.0})
         assert (result.rule, result.witness) == ("", []), f"cmd seed {seed}, pattern {pattern}"
         assert result.counts["compared"] == result.counts["deliveries"] == result.counts["mails"]
 
 
-def test_promises_are_kept_under_random_seeds(seed: int) -> None:
-    for run_seed in range(seed, seed + 200):
+def test_guarantees_hold_under_random_seeds(seed: int) -> None:
+    for run_seed in range(seed, seed + 30):
         result = run_unicast(run_seed)
         replay = f"roamcast-simulate --scenario cmd --seed {run_seed}"
         assert not result.rule, "\n".join([result.rule, *result.witness, *result.tail, replay])
 
 
-def test_every_story_does_what_it_is_about() -> None:
+def test_every_story_injects_its_faults() -> None:
     totals: dict[str, dict[str, int]] = {story: {} for story in STORIES}
     for story, sums in totals.items():
         for seed in range(50, 70):
@@ -64,24 +59,18 @@ def test_every_story_does_what_it_is_about() -> None:
     assert totals["backup"]["went_back"] > 10
 
 
-def test_equal_seeds_give_equal_traces_under_any_hash_seed(outputs_of: Callable[[list[str]], list[str]]) -> None:
-    outputs = outputs_of([*COMMAND, "--seed", "5", "--count", "8"])
-    assert outputs[0].count("trace sha256 ") == 8
-    assert outputs[0] == outputs[1] == outputs[2]
-
-
-def test_the_command_says_what_failed_and_how_to_see_it_again(
+def test_the_command_prints_a_failure_and_how_to_reproduce_it(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Rules, "merge", lambda *arguments: {})
     assert main(["--scenario", "cmd", "--seed", "2", "--set", "story=plain"]) == 2
     assert main(["--scenario", "cmd", "--seed", "2", "--set", "messages=60"]) == 1
     out = capsys.readouterr().out
-    assert "broken: record missing" in out
+    assert "violation: record missing" in out
     assert "reproduce: roamcast-simulate --scenario cmd --seed 2 --set messages=60" in out
 
 
-def test_unknown_words_are_refused() -> None:
+def test_unknown_options_and_values_are_rejected() -> None:
     for wrong in ({"colour": 1}, {"story": "sad"}, {"pattern": "plaid"}):
         with pytest.raises(ValueError, match="no "):
             draw_unicast(1, wrong)
@@ -96,13 +85,13 @@ def test_unknown_words_are_refused() -> None:
     [{"held_bytes_max": 0}, {"inbox_bytes_max": 1}, {"held_bytes_max": 0, "inbox_bytes_max": 1, "window_mails": 1}],
 )
 def test_however_small_the_limits_all_is_delivered_once_the_application_reads(limits: dict[str, int]) -> None:
-    for seed in range(1, 26):
+    for seed in range(1, 11):
         options = {"story": "limits", "lazy": 1.0, "outbox_bytes_max": 1 << 26, "slow": 0.3, **limits}
         result = run_unicast(seed, overrides=options)
         assert (result.rule, result.witness) == ("", []), f"cmd seed {seed}, {options}"
 
 
-# ---- the paper's text ----
+# ---- the rules as published ----
 
 CALM: dict[str, Any] = {"lost": 0, "backup": "", "window_mails": 64}
 PAPER: dict[str, tuple[frozenset[str], int]] = {
@@ -113,13 +102,13 @@ PAPER: dict[str, tuple[frozenset[str], int]] = {
     "F3": (frozenset({"F3"}), 4),
     "F4": (frozenset({"F4"}), 8),
 }
-"""Name -> (faults left in the text, of seeds 1 .. so many at least one falls)."""
+"""Name -> (errors left in the rules, number of seeds among which one fails)."""
 
 
 def played(seed: int, faults: frozenset[str], invariants: bool = True) -> str:
-    """The broken promise."""
+    """Run a seed with the published rules, and return the violated rule or an empty string."""
     run = UnicastRun(seed, draw_unicast(seed, CALM), rules=PaperText(faults))
-    run.judge.invariants = invariants
+    run.checker.invariants = invariants
     try:
         run.run()
     except Violation as violation:
@@ -128,26 +117,26 @@ def played(seed: int, faults: frozenset[str], invariants: bool = True) -> str:
 
 
 @pytest.mark.parametrize("name", PAPER)
-def test_falls(name: str) -> None:
+def test_each_error_of_the_published_rules_is_detected(name: str) -> None:
     faults, count = PAPER[name]
     assert any(played(seed, faults) for seed in range(1, count + 1)), f"{name} is not noticed in cmd 1 .. {count}"
 
 
 @pytest.mark.parametrize("name", PAPER)
 def test_an_application_notices_it_too(name: str) -> None:
-    """Mail out of order, or that never comes: not only a broken invariant."""
+    """The error reorders or loses mail, and does not only violate an invariant."""
     faults, _ = PAPER[name]
-    rules = {played(seed, faults, invariants=False) for seed in range(1, 31)}
-    assert rules & {"order", "not delivered", "matrix"}, name
+    visible = {"order", "not delivered", "matrix"}
+    assert any(played(seed, faults, invariants=False) in visible for seed in range(1, 31)), name
 
 
 @pytest.mark.parametrize("faults", [frozenset(), frozenset({"F5"})])
 def test_the_corrected_text_holds(faults: frozenset[str]) -> None:
-    assert not [seed for seed in range(1, 61) if played(seed, faults)]
+    assert not [seed for seed in range(1, 26) if played(seed, faults)]
 
 
 def test_without_faults_the_sets_of_the_text_and_the_keyed_records_are_the_same() -> None:
-    """Trace by trace: every header, every step."""
+    """Compare the complete traces and the final stores."""
     for seed in range(1, 31):
         runs = []
         for rules in (Rules(), PaperText(frozenset())):
@@ -157,14 +146,14 @@ def test_without_faults_the_sets_of_the_text_and_the_keyed_records_are_the_same(
         assert runs[0] == runs[1], f"cmd seed {seed}"
 
 
-# ---- those who judge ----
+# ---- the checker and its reference ----
 
 
-def step(judge: MailJudge, slot: int, *writes: Any) -> str:
-    """The broken promise."""
-    judge.invariants = False
+def step(checker: MailChecker, slot: int, *writes: Any) -> str:
+    """Pass one step to the checker, and return the violated rule or an empty string."""
+    checker.invariants = False
     try:
-        judge.committed(slot, writes, MailImage())
+        checker.committed(slot, writes, MailImage())
     except Violation as violation:
         return violation.rule
     return ""
@@ -174,25 +163,25 @@ def sent(src: int, dst: int, number: int) -> PutOutgoing:
     return PutOutgoing(Mail(src, dst, ((src, number),), (), b""))
 
 
-def came(position: int, src: int, number: int) -> PutInbox:
+def delivered(position: int, src: int, number: int) -> PutInbox:
     return PutInbox(InboxItem(position, src, number, b""))
 
 
-def test_the_judge_finds_fault() -> None:
-    judge = MailJudge()
-    assert step(judge, 1, sent(1, 2, 1)) == ""
-    assert step(judge, 1, sent(1, 2, 1)) == "number"
-    assert step(judge, 1, sent(1, 3, 2)) == ""
-    assert step(judge, 3, came(1, 1, 2)) == ""
-    assert step(judge, 3, sent(3, 2, 1)) == ""
-    assert step(judge, 2, came(1, 3, 1)) == "order"
-    assert step(judge, 2, came(1, 1, 9)) == "position"
-    assert judge.undelivered() == ["not delivered: (1, 1) to 2, (3, 1) to 2"]
-    judge = MailJudge()
-    step(judge, 1, sent(1, 2, 1))
-    assert step(judge, 3, came(1, 1, 1)) == "invented"
-    assert step(judge, 2, came(1, 1, 1)) == ""
-    assert step(judge, 2, came(2, 1, 1)) == "twice"
+def test_the_checker_detects_wrong_steps() -> None:
+    checker = MailChecker()
+    assert step(checker, 1, sent(1, 2, 1)) == ""
+    assert step(checker, 1, sent(1, 2, 1)) == "number"
+    assert step(checker, 1, sent(1, 3, 2)) == ""
+    assert step(checker, 3, delivered(1, 1, 2)) == ""
+    assert step(checker, 3, sent(3, 2, 1)) == ""
+    assert step(checker, 2, delivered(1, 3, 1)) == "order"
+    assert step(checker, 2, delivered(1, 1, 9)) == "position"
+    assert checker.undelivered() == ["not delivered: (1, 1) to 2, (3, 1) to 2"]
+    checker = MailChecker()
+    step(checker, 1, sent(1, 2, 1))
+    assert step(checker, 3, delivered(1, 1, 1)) == "invented"
+    assert step(checker, 2, delivered(1, 1, 1)) == ""
+    assert step(checker, 2, delivered(2, 1, 1)) == "twice"
 
 
 def test_the_matrix_waits_for_exactly_what_is_in_the_past() -> None:

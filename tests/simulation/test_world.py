@@ -9,7 +9,7 @@ import pytest
 from roamcast.middleware.simulator.engine.world import Event, Trace, World
 
 
-def test_events_run_by_time_then_by_the_order_of_their_making() -> None:
+def test_events_run_by_time_then_in_scheduling_order() -> None:
     world = World()
     ran: list[str] = []
     world.at(20, ran.append, "c")
@@ -17,7 +17,7 @@ def test_events_run_by_time_then_by_the_order_of_their_making() -> None:
     world.after(10, ran.append, "b")
     assert world.run_until(15, 100)
     assert (ran, world.now) == (["a", "b"], 15)
-    world.at(3, ran.append, "late")  # a time that has passed: at once, but after what was made before for the same time
+    world.at(3, ran.append, "late")  # a past time means now
     assert world.run_until(30, 100)
     assert ran == ["a", "b", "late", "c"]
 
@@ -33,9 +33,9 @@ def test_a_storm_is_stopped() -> None:
     assert world.now == 0
 
 
-def test_the_digest_tells_traces_apart_and_the_tail_is_readable() -> None:
+def test_the_digest_distinguishes_traces_and_the_tail_is_readable() -> None:
     def trace(last: Any) -> Trace:
-        made = Trace(World(), lambda event: None)
+        made = Trace(World())
         for number in range(5_000):
             made.note("frame", number)
         made.note("frame", last)
@@ -45,14 +45,15 @@ def test_the_digest_tells_traces_apart_and_the_tail_is_readable() -> None:
     assert trace(7).tail(1) == ["       0.000 ms  frame 7"]
 
 
-def test_only_application_events_reach_the_judge() -> None:
-    heard: list[Event] = []
+def test_only_reported_events_reach_the_listener() -> None:
+    reported: list[Event] = []
     world = World()
-    trace = Trace(world, heard.append)
+    trace = Trace(world)
+    trace.listener = reported.append
     world.at(5, trace.note, "crash", 1)
-    world.at(6, trace.tell, "given", "h1", "m1")
+    world.at(6, trace.report, "delivered", "h1", "m1")
     world.run_until(10, 10)
-    assert heard == [(6, "given", "h1", "m1")]
+    assert reported == [(6, "delivered", "h1", "m1")]
     assert len(trace.events) == 2
 
 

@@ -1,1 +1,1 @@
-"""The checkers of the simulator."""
+"""Checkers, which compare the events of a run with the guarantees and raise `Violation` at the first difference."""

@@ -1,4 +1,4 @@
-"""What the judge remembers: messages as their senders know them, and what every identity lived through."""
+"""The delivery checker's records of messages and of host identities."""
 
 from __future__ import annotations
 
@@ -7,59 +7,65 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class Sent:
-    """One message as its sender's application knows it."""
+    """One message, as its sender's application knows it."""
 
     label: str
     host: str
     to: str | None
-    """For a change of a subscription its host itself."""
+    """The addressee, or None for a broadcast or topic message. For a subscription change, the sender itself."""
     known: bool | None
-    """Is the addressee a member that every station knows, or does everybody know that the host may send on the topic?
-    False: nobody of that name, or it may not; None: may be refused or not."""
+    """The expected outcome.
+
+    True: all stations know the addressee, or that the sender may send on the topic. False: the addressee does not exist
+    or the sender lacks permission, so the message must be refused. None: either outcome is allowed.
+    """
     time: int
     sender: int
-    """Index of the sender's identity."""
+    """Number of the sender's identity."""
     index: int
-    """1-based place among the messages of that identity."""
+    """Position among the messages of that identity, from 1."""
     past: dict[int, int]
-    """Identity -> how many of its messages happened before this one."""
+    """Causal past: identity number -> how many of its messages happened before this one."""
     stored: bool = False
-    given_to_any: bool = False
+    """Whether the sender has received the receipt "stored"."""
+    delivered_to_any: bool = False
     refused: bool = False
     refused_by: object = None
     unknown: bool = False
+    """Whether the sender has received the receipt "unknown"."""
     lost: bool = False
-    """Its sender was told that no station has it."""
+    """Whether the sender has received the receipt "lost"."""
     forgotten: bool = False
-    """Its sender's process has ended since: nobody holds its receipt any more."""
+    """Whether the sender's process has restarted since, so that nobody holds the receipt."""
     topic: str | None = None
     kind: str = "send"
-    """On a topic: send, retain; sub, unsub."""
+    """"send", "retain", "sub" or "unsub"."""
 
 
 @dataclass(slots=True)
-class Life:
-    """One identity (incarnation) of a host: what its application lived through."""
+class Identity:
+    """The history of one identity (incarnation) of a host, as its application saw it."""
 
     host: str
     number: int
     excused_before: int
-    """Messages sent before this time may be missing (not yet a member, or an announced gap)."""
+    """Messages sent before this time may be missing: the host was not yet a member, or a gap was reported."""
     past: dict[int, int] = field(default_factory=dict)
-    given: dict[str, bool] = field(default_factory=dict)
-    """Label -> durably acknowledged."""
-    given_at: dict[str, int] = field(default_factory=dict)
+    """Causal past: identity number -> how many of its messages this identity has seen, directly or not."""
+    delivered: dict[str, bool] = field(default_factory=dict)
+    """Label of each delivered message -> whether its acknowledgement is durable."""
+    delivered_at: dict[str, int] = field(default_factory=dict)
     passed: dict[int, int] = field(default_factory=dict)
-    """Identity -> how many of its messages are known to be given or excused here."""
+    """Identity number -> how many of its messages are known to be delivered or excused here."""
     skipped: dict[str, str] = field(default_factory=dict)
-    """Excused message -> the given one that follows it."""
+    """Label of each excused message -> label of the delivered message that follows it."""
     log: list[tuple[str, str]] = field(default_factory=list)
-    """Program order: ('sent' | 'given', label)."""
+    """Program order: ("sent" or "delivered", label)."""
     inherited: frozenset[str] = frozenset()
-    """Acknowledged by older identities: need not come again."""
+    """Messages that earlier identities acknowledged. They need not be delivered again."""
     first: bool = True
-    """The identity that was enrolled."""
-    gap_told: int = 0
-    """When it was last told of one."""
+    """Whether this is the identity that was enrolled."""
+    last_gap: int = 0
+    """Time of the last reported gap."""
     joining: bool = False
-    """Told of a gap as a new identity: a member from some moment before the next sign of it."""
+    """Whether this is a new identity after a gap. It is a member from some time before its next delivery or receipt."""

@@ -1,26 +1,24 @@
-"""Why one message comes before another, in words."""
+"""Explains why one message causally precedes another."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
-if TYPE_CHECKING:
-    from roamcast.middleware.simulator.checkers.accounts import Sent
-    from roamcast.middleware.simulator.checkers.delivery import Judge
+from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
 
 
-def chain(judge: Judge, first: Sent, second: Sent) -> list[str]:
-    """The shortest chain of program-order steps from `first` to `second`."""
+def chain(identities: Sequence[Identity], by_label: Mapping[str, Sent], first: Sent, second: Sent) -> list[str]:
+    """Return the shortest chain of program-order steps from `first` to `second`, one sentence per step."""
     came_from: dict[str, tuple[str, str]] = {}
     frontier = [second.label]
     while frontier and first.label not in came_from:
         following: list[str] = []
         for label in frontier:
-            life = judge.lives[judge.by_label[label].sender]
-            for what, earlier in life.log[: life.log.index(("sent", label))]:
+            identity = identities[by_label[label].sender]
+            for what, earlier in identity.log[: identity.log.index(("sent", label))]:
                 if earlier not in came_from and earlier != second.label:
-                    verb = "sent" if what == "sent" else "was given"
-                    came_from[earlier] = (label, f"{life.host} {verb} {earlier} before it sent {label}")
+                    verb = "sent" if what == "sent" else "received"
+                    came_from[earlier] = (label, f"{identity.host} {verb} {earlier} before it sent {label}")
                     following.append(earlier)
         frontier = following
     words: list[str] = []

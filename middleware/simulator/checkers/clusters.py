@@ -1,61 +1,50 @@
-"""What every element really accepted and said, and whether the promises of fifo-broadcast.md (c) 1-7 were kept.
+"""The checker of the LOP reference protocol: FIFO delivery of every entry, and correct stability levels.
 
-The judge knows rows by what was entered, and who lives by what was done to it; it never asks a core. It checks a level
-at the instant at which an element tells it: level 2 of a row means that every living station has it, level 3 that every
-living station has told level 2.
+The checker learns of entries and membership from the scenario and never queries a core. It checks each level at the
+instant at which an element reports it. Level 2 means that every living station has the entry; level 3 means that every
+living station has reported level 2.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from roamcast.middleware.simulator.checkers.delivery import Violation
-
-Place = tuple[int, int]
-"""(element, cluster)."""
-
-
-@dataclass(frozen=True, slots=True)
-class Entry:
-    """One row, as it travels."""
-
-    slot: int
-    n: int
-    text: str
+from roamcast.middleware.simulator.engine.result import Violation
+from roamcast.middleware.simulator.nodes.cluster_element import Entry, Place
 
 
 @dataclass(slots=True)
 class Seen:
-    """One element in one cluster."""
+    """The progress of one element in one cluster."""
 
     accepted: dict[int, int] = field(default_factory=dict)
-    """By station: how far its rows are here."""
+    """Station -> highest accepted entry number."""
     levels: dict[tuple[int, int], int] = field(default_factory=dict)
-    """(level, station) -> how far; over all lives."""
-    life: dict[tuple[int, int], int] = field(default_factory=dict)
-    """The same in this life."""
+    """(level, station) -> highest reported entry number, over all boots."""
+    boot_levels: dict[tuple[int, int], int] = field(default_factory=dict)
+    """The same for the current boot."""
     base: dict[int, int] = field(default_factory=dict)
-    """What a newcomer begins with."""
+    """Station -> highest entry number that a joining element received from its sponsor."""
 
 
-class ClusterJudge:
-    """Hears of everything; raises Violation at the first broken promise."""
+class ClusterChecker:
+    """Receives all events of a run and raises Violation at the first incorrect one."""
 
     def __init__(self) -> None:
         self.entered: dict[int, list[Entry]] = {}
         self.places: dict[Place, Seen] = {}
         self.stations: dict[int, Place] = {}
-        """Those that live: their rows reach level 3, and all rows reach them."""
+        """Living stations. Their entries must reach level 3, and all entries must reach them."""
         self.ever_stations: set[int] = set()
-        """All that are or were stations."""
+        """All current and former stations."""
         self.removed: set[int] = set()
         self.accepted = 0
-        self.told = {2: 0, 3: 0}
+        self.reports = {2: 0, 3: 0}
 
-    # ---- what happens ----
+    # ---- events ----
 
     def joins(self, element: int, cluster: int, is_station: bool, sponsor: Place | None = None) -> None:
-        """It is there from now on; a newcomer has what its sponsor has."""
+        """Record a new element. A joining station starts with the entries of its sponsor."""
         seen = Seen()
         if sponsor is not None:
             seen.base = dict(self.places[sponsor].accepted)
@@ -66,53 +55,55 @@ class ClusterJudge:
             self.ever_stations.add(element)
 
     def ends(self, element: int) -> None:
-        """It is removed: the others go on without it."""
+        """Record the removal of an element."""
         self.stations.pop(element, None)
         self.removed.add(element)
 
     def starts(self, place: Place) -> None:
-        """A life begins: levels are learned anew."""
-        self.places[place].life.clear()
+        """Record a restart, after which the element learns the levels again."""
+        self.places[place].boot_levels.clear()
 
     def enter(self, station: int) -> Entry:
-        """The station wants to send its next row."""
+        """Create and return the next entry of `station`."""
         rows = self.entered.setdefault(station, [])
         rows.append(Entry(station, len(rows) + 1, f"{station}/{len(rows) + 1}"))
         return rows[-1]
 
-    def takes(self, place: Place, entry: Entry) -> None:
-        """An element has accepted a row (rule 1; of a newcomer, rule 7)."""
+    def accepted_entry(self, place: Place, entry: Entry) -> None:
+        """Check that an accepted entry exists and is the next one of its station."""
         if self._is_out(place):
             return
-        seen, rows = self.places[place], self.entered.get(entry.slot, [])
+        seen = self.places[place]
+        rows = self.entered.get(entry.slot, [])
         before = seen.accepted.get(entry.slot, 0)
         if entry.n > len(rows) or rows[entry.n - 1] != entry:
-            raise Violation("unknown entry", [f"{place} takes {entry}, which nobody has entered"])
+            raise Violation("unknown entry", [f"{place} accepts {entry}, which no station has sent"])
         if entry.n != before + 1:
-            raise Violation("fifo order", [f"{place} takes ({entry.slot}, {entry.n}) after {before}"])
+            raise Violation("fifo order", [f"{place} accepts ({entry.slot}, {entry.n}) after {before}"])
         seen.accepted[entry.slot] = entry.n
         self.accepted += 1
 
-    def tells(self, place: Place, level: int, station: int, number: int) -> None:
-        """An element says that a level has come this far (rules 1, 2, 3)."""
+    def reported_level(self, place: Place, level: int, station: int, number: int) -> None:
+        """Check a report that the entries of `station` up to `number` have reached `level`."""
         if self._is_out(place):
             return
         seen = self.places[place]
         if number > seen.accepted.get(station, 0):
             raise Violation(
-                f"level {level} ahead", [f"{place} tells level {level} of ({station}, {number}): not there"]
+                f"level {level} ahead",
+                [f"{place} reports level {level} of ({station}, {number}), which it does not have"],
             )
         if level == 3 and number > max(seen.levels.get((2, station), 0), seen.base.get(station, 0)):
-            raise Violation("level 3 ahead", [f"{place} tells level 3 of ({station}, {number}), not level 2"])
-        if number < seen.life.get((level, station), 0):
+            raise Violation("level 3 ahead", [f"{place} reports level 3 of ({station}, {number}) before level 2"])
+        if number < seen.boot_levels.get((level, station), 0):
             raise Violation(
-                "level regressed", [f"{place} tells level {level} of ({station}, {number}) after a higher one"]
+                "level regressed", [f"{place} reports level {level} of ({station}, {number}) after a higher one"]
             )
-        seen.life[level, station] = number
+        seen.boot_levels[level, station] = number
         if number <= seen.levels.get((level, station), 0):
             return
         seen.levels[level, station] = number
-        self.told[level] += 1
+        self.reports[level] += 1
         for other in self.stations.values():
             there = self.places[other]
             has = there.accepted.get(station, 0)
@@ -120,17 +111,17 @@ class ClusterJudge:
                 has = max(there.levels.get((2, station), 0), there.base.get(station, 0))
             if has < number:
                 what = "has it" if level == 2 else "knows that all have it"
-                witness = f"{place} tells level {level} of ({station}, {number}); {other} {what} up to {has}"
+                witness = f"{place} reports level {level} of ({station}, {number}); {other} {what} up to {has}"
                 raise Violation(f"level {level} early", [witness])
 
     def _is_out(self, place: Place) -> bool:
-        """A gateway that was removed and has not heard of it yet."""
+        """Return whether `place` belongs to a gateway that was removed but may not know it yet."""
         return place[0] in self.removed and place[0] not in self.ever_stations
 
-    # ---- the end ----
+    # ---- end of the run ----
 
     def is_done(self) -> bool:
-        """Whether all rows of the living are known to be everywhere."""
+        """Return whether all entries have reached level 3 at all living stations."""
         return not self._open()
 
     def _open(self) -> list[str]:
@@ -146,10 +137,10 @@ class ClusterJudge:
         return lacks
 
     def finish(self) -> None:
-        """Nothing more will come (rules 4 and 6)."""
+        """Check that all entries reached level 3, and that survivors have the same prefix of a removed station."""
         if lacks := self._open():
             raise Violation("unfinished", lacks[:5])
         for station in self.removed:
             ends = {place: self.places[place].accepted.get(station, 0) for place in self.stations.values()}
             if len(set(ends.values())) > 1:
-                raise Violation("prefixes differ", [f"of removed {station} the survivors have {ends}"])
+                raise Violation("prefixes differ", [f"for the removed station {station}, the survivors have {ends}"])

@@ -1,8 +1,14 @@
-"""The judge of the many-key LAN update layer: sees commits, stores and packets, and nothing of the rules.
+"""The checker of configuration replication. It sees commits, stores and packets, but not the protocol's rules.
 
-It checks what lan-update.md C.c demands: K1 no version goes back, K2 one version is one value, K3 theorem 1, K4 equal
-and quiet at rest, K5 nothing deleted comes back, K6 holders only grow, K7 a stale node does not tell what the other
-lacks (only here a node is asked: whether it is stale), K8 nothing of a removed node is taken.
+It checks that:
+
+- the version of a key never decreases at a node, and one version has one value;
+- every update arrives within the bound of theorem 1 of Saitoh et al.;
+- all stores are equal at quiescence;
+- a key that all members have deleted does not reappear;
+- the set of holders of a tombstone only grows;
+- a stale node sends no entry that the receiver lacks (the only check that queries a core);
+- a node accepts nothing from a node that it knows to be removed.
 """
 
 from __future__ import annotations
@@ -23,14 +29,14 @@ from roamcast.middleware.model.config_records import (
     PutHistory,
     Version,
 )
-from roamcast.middleware.simulator.checkers.delivery import Violation
 from roamcast.middleware.simulator.engine.lan_schedule import Runs, earliest_paths
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.lan import KeysNode, role
 
 
 @dataclass(slots=True)
 class Update:
-    """A local update, by its first commit."""
+    """A local update, with the time and node of its first commit."""
 
     time: int
     node: int
@@ -39,14 +45,14 @@ class Update:
 
 @dataclass(slots=True)
 class _Store:
-    """What one node has durably, and since when it had what."""
+    """The durable entries of one node, and the history of their versions."""
 
     held: dict[str, Entry] = field(default_factory=dict)
     times: dict[str, list[int]] = field(default_factory=dict)
     versions: dict[str, list[Version | None]] = field(default_factory=dict)
 
     def change(self, time: int, key: str, entry: Entry | None) -> None:
-        """From `time` on there is this entry of the key; None: none."""
+        """Record that `key` has `entry` from `time` on; None means that the key is absent."""
         if entry is None:
             self.held.pop(key, None)
         else:
@@ -55,37 +61,37 @@ class _Store:
         self.versions.setdefault(key, []).append(entry.version if entry else None)
 
     def had(self, time: int, key: str) -> Version | None:
-        """The version that was durable at the end of `time`."""
+        """Return the version of `key` that was durable at the end of `time`."""
         at = bisect_right(self.times.get(key, []), time)
         return self.versions[key][at - 1] if at else None
 
 
-class KeysJudge:
-    """Told of everything durable, everything sent, and everything that a person did to the nodes."""
+class LanChecker:
+    """Receives all commits, packets and operator actions, and raises Violation at the first incorrect one."""
 
     def __init__(self) -> None:
         self.updates: dict[tuple[str, Version], Update] = {}
         self.complete: dict[str, tuple[Version, int]] = {}
-        """Newest tombstone of a key that all members ever held at once, and since when."""
+        """Key -> (the newest tombstone that all members have held at the same time, the time from which they did)."""
         self.checks = 0
-        """Times that theorem 1 demanded an update of a node."""
+        """Number of times that theorem 1 required a node to have an update."""
         self.purged: dict[tuple[str, Version], int] = {}
-        """Tombstones that were purged somewhere, and at how many nodes."""
+        """Purged tombstone -> number of nodes that have purged it."""
         self.commits = 0
         self.members: dict[int, str] = {}
-        """Active members as a person counts them: number -> name."""
-        self.went_back: dict[int, None] = {}
-        """Nodes on which an old backup was restored: what is deleted may lie there until there is rest."""
+        """The active members, as the operator sees them: number -> name."""
+        self.rolled_back: dict[int, None] = {}
+        """Nodes that were restored from a backup. They may hold deleted entries until quiescence."""
         self._stores: dict[int, _Store] = {}
 
     def has(self, node: int) -> dict[str, Entry]:
-        """What a node has durably."""
+        """Return the durable entries of a node."""
         return self._stores.setdefault(node, _Store()).held
 
-    # ---- what people do ----
+    # ---- operator actions ----
 
     def replaced(self, time: int, node: int, image: LanImage) -> None:
-        """The disk of a node now holds `image`."""
+        """Record that the disk of a node has been replaced by `image`."""
         store = self._stores.setdefault(node, _Store())
         for key in {**store.held, **image.entries}:
             store.change(time, key, image.entries.get(key))
@@ -93,17 +99,20 @@ class KeysJudge:
             self.updates.setdefault((entry.key, entry.version), Update(time, node, entry))
 
     def removed(self, time: int, node: int) -> None:
-        """A member is none any more: what all the others have deleted is deleted everywhere from now on."""
+        """Record the removal of a member.
+
+        A key that all remaining members have deleted counts as deleted everywhere.
+        """
         del self.members[node]
         for other in self.members:
             for entry in self.has(other).values():
                 if entry.value is None:
                     self._see_complete(time, entry)
 
-    # ---- what nodes do ----
+    # ---- node events ----
 
     def committed(self, time: int, node: int, name: str, writes: tuple[LanWrite, ...]) -> None:
-        """Writes of a node have become durable. Raises Violation."""
+        """Check writes that have become durable."""
         store = self._stores.setdefault(node, _Store())
         self.commits += 1
         for write in writes:
@@ -139,7 +148,7 @@ class KeysJudge:
             raise Violation(
                 "holders shrank", [f"{name}: {_brief(before)} lost holders {sorted(before.holders - entry.holders)}"]
             )
-        if node not in self.went_back:
+        if node not in self.rolled_back:
             self._check_deleted(name, entry, update.time)
 
     def _check_deleted(self, name: str, entry: Entry, made: int) -> None:
@@ -160,7 +169,7 @@ class KeysJudge:
             self.complete[entry.key] = entry.version, time
 
     def sent(self, node: KeysNode, target: int, packet: LanPacket) -> None:
-        """A packet leaves. Raises Violation."""
+        """Check an outgoing packet."""
         if node.core is None or not node.core.status()["stale"]:
             return
         for entry in packet.entries:
@@ -169,19 +178,20 @@ class KeysJudge:
                     "stale entry sent", [f"{node.name} is stale and sends {_brief(entry)} to n{target}, which lacks it"]
                 )
 
-    def taken(self, source: int, target: int, before: dict[str, Entry], knew: bool) -> None:
-        """A packet was handled; `knew`: the target had it durably that the source was removed. Raises Violation."""
+    def received(self, source: int, target: int, before: dict[str, Entry], knew: bool) -> None:
+        """Check a processed packet. `knew` means that the target had durably stored the removal of the source."""
         if knew and before != self.has(target):
             raise Violation(
-                "removed node accepted", [f"n{target} knew that n{source} was removed, and took its packet"]
+                "removed node accepted", [f"n{target} knew that n{source} was removed, but accepted its packet"]
             )
 
-    # ---- the end ----
+    # ---- end of the run ----
 
     def check_theorem_1(self, runs: Sequence[Runs], window: int, end: int) -> None:
-        """Every update is where theorem 1 demands it, by the earliest path of windows. Raises Violation."""
+        """Check that every update reached every node by the end of the earliest path of windows."""
         for update in self.updates.values():
-            key, version = update.entry.key, update.entry.version
+            key = update.entry.key
+            version = update.entry.version
             if role(key, None) is not None:
                 continue
             for node, by in enumerate(earliest_paths(runs, {update.node: update.time}, window)):
@@ -195,7 +205,7 @@ class KeysJudge:
                     raise Violation("update late", [words, f"n{node} has {had} at {by} us"])
 
     def unequal(self) -> list[str]:
-        """Where the members' stores differ, apart from tombstones that some have purged already."""
+        """Describe the first difference between the members' stores, ignoring tombstones that some have purged."""
         first, *others = [self._without_purged(node) for node in self.members]
         for node, other in zip(list(self.members)[1:], others, strict=True):
             for key in sorted({**first, **other}):
@@ -209,7 +219,7 @@ class KeysJudge:
         return {key: entry for key, entry in held.items() if (key, entry.version) not in self.purged}
 
     def tombstones(self) -> list[str]:
-        """Tombstones that some member still has."""
+        """Describe the tombstones that members still hold."""
         return [
             f"n{node} has {_brief(entry)}"
             for node in self.members
@@ -218,11 +228,12 @@ class KeysJudge:
         ]
 
     def check_newest(self, lost: Iterable[tuple[str, Version]] = ()) -> None:
-        """At rest: every update, but those that may be lost, has a newer one or is what is held. Raises Violation."""
+        """Check at quiescence that every update, except those in `lost`, is stored or superseded."""
         gone = frozenset(lost)
         held = self.has(next(iter(self.members)))
         for (key, version), update in self.updates.items():
-            entry, deleted = held.get(key), self.complete.get(key)
+            entry = held.get(key)
+            deleted = self.complete.get(key)
             is_held = entry is not None and entry.version >= version
             if not (is_held or (deleted and deleted[0] >= version) or (key, version) in gone):
                 raise Violation("not converged", [f"{_brief(update.entry)} of n{update.node} is lost"])
@@ -239,7 +250,7 @@ def _brief(entry: Entry | None) -> str:
 
 
 def line_of(write: LanWrite) -> str:
-    """A write for the trace."""
+    """Describe a write for the trace."""
     match write:
         case PutEntry(entry):
             return " ".join((f"put {_brief(entry)}", *sorted(entry.holders)))

@@ -1,8 +1,8 @@
-"""What really happened, by the true order of events, and whether every promise of delta-causal.md B.c was kept.
+"""The checker of delta-causal ordering between stations (docs/internals/delta-causal.md).
 
-Happened-before is rebuilt from sends and deliveries alone: each message has the set of all messages in its past, as
-bits of a number. What a station's clock reads is told, never asked of the core. A message waits rightly for what is
-*open*: a message in its past to the same station, stamped at most delta before it, neither delivered there nor over.
+Happened-before is rebuilt from sends and deliveries alone; the causal past of a message is a bit set. Clock readings
+come from the driver, not from the core. A message may wait only for an *open* predecessor: one that is addressed to the
+same station, has a timestamp at most delta older, and is neither delivered there nor expired.
 """
 
 from __future__ import annotations
@@ -11,16 +11,15 @@ from bisect import bisect_left, insort
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from roamcast.middleware.simulator.checkers.delivery import Violation
-from roamcast.middleware.simulator.scenarios.live.options import UNBOUNDED, LiveOptions
+from roamcast.middleware.simulator.engine.result import Violation
 
 Name = tuple[int, int]
-"""(stamp, sender)."""
+"""The id of a message: (timestamp, sender)."""
 
 
 @dataclass(slots=True)
 class Sent:
-    """One message."""
+    """One sent message."""
 
     name: Name
     bit: int
@@ -28,75 +27,89 @@ class Sent:
     is_broadcast: bool
     delta: int
     past: int
-    """Messages before it."""
+    """Bit set of the messages that happened before it."""
     time: int
-    """When it was sent truly."""
+    """True time of the send."""
     reach: dict[int, int] = field(default_factory=dict)
-    """Station -> when this message is settled there, everything stamped up to this is."""
+    """By station: once this message is delivered or expired there, so is every predecessor up to this timestamp."""
 
     @property
-    def over(self) -> int:
-        """The first reading at which it is over."""
+    def expiry(self) -> int:
+        """The first clock reading at which the message has expired."""
         return self.name[0] + self.delta + 1
 
     def is_in_list(self, slot: int) -> bool:
-        """Whether it may stand in the list for `slot`: broadcasts stand in that for their sender too."""
+        """Return whether the message may be in a tag's list for `slot`. A broadcast is also in its sender's list."""
         return slot in self.to or (self.is_broadcast and slot == self.name[1])
 
 
 @dataclass(slots=True)
-class Taken:
-    """A message that a station has accepted and not delivered."""
+class Waiting:
+    """A message that a station has accepted but not delivered."""
 
     sent: Sent
     awaited: list[Sent]
-    """Open when it came."""
+    """The predecessors that were open when it arrived."""
     is_prompt: bool
-    """Nothing that matters was cut from its list: it has to be delivered as soon as it may."""
+    """Whether its list was complete, so that it must be delivered as soon as no predecessor is open."""
 
 
 @dataclass(slots=True)
 class Place:
-    """One station."""
+    """The state of one station."""
 
     reading: int = 0
-    """The largest of this life."""
+    """The highest clock reading in this boot."""
     delta: int = 0
     quiet: int = 0
-    """In this life, nothing has to be taken up to this reading."""
+    """End of the pause after a start or a change of delta. Up to this reading the station may drop messages."""
     seen: int = 0
-    """Messages in its past, over all lives."""
+    """Bit set of the messages in the station's causal past, over all boots."""
     newest: int = 0
-    """The largest stamp among them."""
+    """The highest timestamp among them."""
     delivered: set[Name] = field(default_factory=set)
-    """Over all lives."""
+    """Delivered messages, over all boots."""
     passed: int = 0
-    """The past of all that was delivered."""
+    """Bit set of the predecessors of all delivered messages."""
     accepted: set[Name] = field(default_factory=set)
-    waiting: dict[Name, Taken] = field(default_factory=dict)
+    waiting: dict[Name, Waiting] = field(default_factory=dict)
 
 
-class LiveJudge:
-    """Hears of everything; raises Violation at the first broken promise."""
+class LiveChecker:
+    """Receives all events of a run and raises Violation at the first incorrect one.
 
-    def __init__(self, options: LiveOptions) -> None:
-        self.options = options
-        self.skew = options.spread + options.allowance
+    Args:
+        spread: Maximum offset of a clock from the true time.
+        allowance: The part of the setting `skew` that exceeds `spread`.
+        sane: Whether clocks always stay within `spread`. Only then are true ages checked.
+        entries_max: Maximum length of a list in a tag, or None for no limit.
+        rule: The rule by which stations shorten lists: "horizon" or "paper".
+    """
+
+    def __init__(
+        self, *, spread: int, allowance: int, clocks_bounded: bool, entries_max: int | None, rule: str
+    ) -> None:
+        self.skew = spread + allowance
+        self.clocks_bounded = clocks_bounded
         self.invariants = True
-        """Stamps and tags are checked too; a test of what an application notices does without."""
-        self.sane = not options.leaps and not options.mad
-        """Clocks are never further from the truth than the spread."""
+        """Whether timestamps and tags are checked too. Tests turn this off to see what an application would notice."""
+        self._spread = spread
+        self._allowance = allowance
+        self._entries_max = entries_max
+        self._rule = rule
         self.places: dict[int, Place] = {}
         self.messages: dict[Name, Sent] = {}
-        self.deliveries = self.waits = self.prompt = 0
+        self.deliveries = 0
+        self.waits = 0
+        self.prompt = 0
         self.drops: dict[str, int] = {}
         self._by_stamp: list[tuple[Name, Sent]] = []
         self._delta_max = 0
 
-    # ---- what a station does ----
+    # ---- station events ----
 
-    def life(self, slot: int, reading: int, delta: int, pause_from: int | None = None) -> None:
-        """It starts, or changes delta; then `pause_from` is the delta that it had, and its clock goes on."""
+    def started(self, slot: int, reading: int, delta: int, pause_from: int | None = None) -> None:
+        """Record a start or a change of delta. For a change, `pause_from` is the old delta and the clock continues."""
         place = self.places.setdefault(slot, Place())
         before = pause_from or delta
         if pause_from is not None and place.waiting:
@@ -109,8 +122,8 @@ class LiveJudge:
         place.waiting.clear()
         place.accepted.clear()
 
-    def sent(self, slot: int, reading: int, time: int, name: Name, to: frozenset[int], is_broadcast: bool) -> Sent:
-        """A message leaves."""
+    def sent(self, slot: int, reading: int, time: int, name: Name, to: frozenset[int], is_broadcast: bool) -> None:
+        """Check the timestamp of a sent message, and record the message."""
         place = self._at(slot, reading)
         is_wrong = name[0] <= place.newest or name[0] < place.reading
         if name in self.messages or (is_wrong and self.invariants):
@@ -122,12 +135,12 @@ class LiveJudge:
         insort(self._by_stamp, (name, sent), key=lambda entry: entry[0])
         place.seen |= bit
         place.newest = name[0]
-        return sent
 
-    def came(self, slot: int, reading: int, time: int, name: Name, dropped: str) -> None:
-        """A copy came and was accepted (dropped = ''), or dropped for this reason."""
-        place, sent = self._at(slot, reading), self.messages[name]
-        is_late = place.reading >= sent.over
+    def arrived(self, slot: int, reading: int, time: int, name: Name, dropped: str) -> None:
+        """Check that an arriving copy may be accepted (`dropped` is empty) or dropped for the reason `dropped`."""
+        place = self._at(slot, reading)
+        sent = self.messages[name]
+        is_late = place.reading >= sent.expiry
         if dropped:
             self._check_drop(slot, place, sent, dropped, time)
             self.drops[dropped] = self.drops.get(dropped, 0) + 1
@@ -135,90 +148,94 @@ class LiveJudge:
         if is_late:
             raise Violation(
                 "accepted after deadline",
-                [f"station {slot} takes {name} at {place.reading}, it is over at {sent.over}"],
+                [f"station {slot} accepts {name} at {place.reading}, but it expires at {sent.expiry}"],
             )
         if name in place.accepted or name in place.delivered:
-            raise Violation("delivered twice", [f"station {slot} takes {name} again"])
+            raise Violation("delivered twice", [f"station {slot} accepts {name} again"])
         if name[0] > place.reading + self.skew:
-            raise Violation("ahead", [f"station {slot} takes {name} at {place.reading}"])
-        ahead = max(0, name[0] - sent.time - self.options.spread)
-        if self.sane and time - sent.time > sent.delta + self.options.spread + ahead:
-            raise Violation("age", [f"station {slot} takes {name} at the true age of {time - sent.time}"])
+            raise Violation("ahead", [f"station {slot} accepts {name} at {place.reading}"])
+        ahead = max(0, name[0] - sent.time - self._spread)
+        if self.clocks_bounded and time - sent.time > sent.delta + self._spread + ahead:
+            raise Violation("age", [f"station {slot} accepts {name} at the true age of {time - sent.time}"])
         related = self._related(sent, slot)
-        awaited = [one for one in related if slot in one.to and self._is_open(place, one)]
+        awaited = [message for message in related if slot in message.to and self._is_open(place, message)]
         place.accepted.add(name)
-        place.waiting[name] = Taken(sent, awaited, self._is_prompt(related))
+        place.waiting[name] = Waiting(sent, awaited, self._is_prompt(related))
         self.waits += bool(awaited)
 
-    def delivered(self, slot: int, reading: int, name: Name, is_last_call: bool) -> None:
-        """The application has it. is_last_call: what waits is handed down because delta changes."""
+    def delivered(self, slot: int, reading: int, name: Name, is_flush: bool) -> None:
+        """Check a delivery. `is_flush` means that waiting messages are being flushed because delta changes."""
         place = self._at(slot, reading)
-        taken = place.waiting.pop(name, None)
-        if taken is None or name in place.delivered:
-            raise Violation("delivered twice", [f"station {slot} delivers {name}, which it has not, or had before"])
-        sent = taken.sent
+        waiting = place.waiting.pop(name, None)
+        if waiting is None or name in place.delivered:
+            raise Violation("delivered twice", [f"station {slot} delivers {name}, which is not waiting there"])
+        sent = waiting.sent
         if place.passed & sent.bit:
             for other in place.delivered:
                 after = self.messages[other]
-                if after.past & sent.bit and sent.over > other[0]:
+                if after.past & sent.bit and sent.expiry > other[0]:
                     raise Violation("causal order", [f"station {slot} delivers {name} after {other}"])
-        if not is_last_call and (early := [one.name for one in taken.awaited if self._is_open(place, one)]):
+        if not is_flush and (early := [message.name for message in waiting.awaited if self._is_open(place, message)]):
             raise Violation("causal order", [f"station {slot} delivers {name} at {place.reading}, before {early}"])
         place.delivered.add(name)
         place.passed |= sent.past
         place.seen |= sent.past | sent.bit
         place.newest = max(place.newest, name[0])
         self.deliveries += 1
-        self.prompt += taken.is_prompt
+        self.prompt += waiting.is_prompt
 
-    def rests(self, slot: int, reading: int, due: int | None) -> None:
-        """It has done all that there was to do at this reading, and wants to be called when its clock reads `due`."""
+    def step_ended(self, slot: int, reading: int, due: int | None) -> None:
+        """Check at the end of a step that no message waits too long, and that the timer `due` is early enough."""
         place = self._at(slot, reading)
-        for name, taken in place.waiting.items():
-            deadline = taken.sent.over - 1
+        for name, waiting in place.waiting.items():
+            deadline = waiting.sent.expiry - 1
             if place.reading >= deadline:
-                raise Violation("held past deadline", [f"station {slot} still keeps {name} back at {place.reading}"])
-            opened = [one for one in taken.awaited if self._is_open(place, one)]
-            if taken.is_prompt:
+                raise Violation("held past deadline", [f"station {slot} still holds {name} at {place.reading}"])
+            opened = [message for message in waiting.awaited if self._is_open(place, message)]
+            if waiting.is_prompt:
                 if not opened:
                     raise Violation(
-                        "held needlessly", [f"station {slot} keeps {name} back at {place.reading} for nothing"]
+                        "held needlessly",
+                        [f"station {slot} holds {name} at {place.reading} without an open predecessor"],
                     )
-                deadline = max(one.over for one in opened)
+                deadline = max(message.expiry for message in opened)
             if due is None or due > deadline:
-                raise Violation("timer", [f"station {slot} wants none until {due}, but {name} is due at {deadline}"])
+                raise Violation("timer", [f"station {slot} sets its timer to {due}, but {name} is due at {deadline}"])
 
-    def check_tag(self, slot: int, sent: Sent, entries: Iterable[Name], horizon: int, bound: int | None) -> None:
-        """One list of the tag of a message that leaves (J6); and all that it has to say is in it."""
+    def check_tag(self, slot: int, name: Name, entries: Iterable[Name], horizon: int, bound: int | None) -> None:
+        """Check that the list for `slot` in the tag of the message `name` is well-formed and complete."""
         if not self.invariants:
             return
+        sent = self.messages[name]
         entries = list(entries)
         known = [self.messages.get(entry) for entry in entries]
-        oldest, stamp = sent.name[0] - sent.delta, sent.name[0]
+        oldest = sent.name[0] - sent.delta
+        stamp = sent.name[0]
         if bound is not None and len(entries) > bound:
             raise Violation("malformed tag", [f"{len(entries)} entries for {slot} in {sent.name}"])
-        if any(not one or not one.bit & sent.past or not one.is_in_list(slot) for one in known):
-            raise Violation("malformed tag", [f"{entries} for {slot} in {sent.name}: some is not in its past"])
+        if any(not message or not message.bit & sent.past or not message.is_in_list(slot) for message in known):
+            raise Violation("malformed tag", [f"{entries} for {slot} in {sent.name}: an entry is not in its past"])
         if any(not max(oldest, horizon + 1) <= entry[0] < stamp for entry in entries) or (
             horizon and not oldest <= horizon < stamp
         ):
             raise Violation("malformed tag", [f"{entries} and {horizon} for {slot} in {sent.name}, delta {sent.delta}"])
-        keyed = self.options.rule == "horizon"
+        keyed = self._rule == "horizon"
         if keyed and len({sender for _, sender in entries}) < len(entries):
-            raise Violation("malformed tag", [f"{entries} for {slot} in {sent.name}: a sender twice"])
-        covered, reach = 0, horizon
-        for one in filter(None, known):
-            covered |= one.bit | one.past
-            reach = max(reach, one.reach[slot])
+            raise Violation("malformed tag", [f"{entries} for {slot} in {sent.name}: a sender is listed twice"])
+        covered = 0
+        reach = horizon
+        for message in filter(None, known):
+            covered |= message.bit | message.past
+            reach = max(reach, message.reach[slot])
         if not keyed and bound is not None and len(entries) == bound:
             reach = max(reach, entries[0][0])
         sent.reach[slot] = reach
-        for one in self._related(sent, slot):
-            is_settled = one.name in self.places[slot].delivered or slot == sent.name[1]
-            if slot in one.to and not is_settled and not covered & one.bit and one.name[0] > reach:
-                raise Violation("tag", [f"{sent.name} does not say that {one.name} comes first at {slot}"])
+        for message in self._related(sent, slot):
+            is_settled = message.name in self.places[slot].delivered or slot == sent.name[1]
+            if slot in message.to and not is_settled and not covered & message.bit and message.name[0] > reach:
+                raise Violation("tag", [f"{sent.name} does not cover its predecessor {message.name} at station {slot}"])
 
-    # ---- facts ----
+    # ---- helpers ----
 
     def _at(self, slot: int, reading: int) -> Place:
         place = self.places[slot]
@@ -226,36 +243,40 @@ class LiveJudge:
         return place
 
     def _related(self, sent: Sent, slot: int) -> list[Sent]:
-        """What has to stand in its list for `slot`. Those of another delta are kept apart by pauses."""
+        """Return the predecessors that the list for `slot` must cover. Pauses separate messages of different deltas."""
         start = bisect_left(self._by_stamp, (sent.name[0] - self._delta_max, 0), key=lambda entry: entry[0])
         return [
-            one
-            for _, one in self._by_stamp[start:]
-            if one.bit & sent.past and one.delta == sent.delta and one.over > sent.name[0] and one.is_in_list(slot)
+            message
+            for _, message in self._by_stamp[start:]
+            if message.bit & sent.past
+            and message.delta == sent.delta
+            and message.expiry > sent.name[0]
+            and message.is_in_list(slot)
         ]
 
-    def _is_open(self, place: Place, one: Sent) -> bool:
-        return place.reading < one.over and one.name not in place.delivered
+    def _is_open(self, place: Place, message: Sent) -> bool:
+        return place.reading < message.expiry and message.name not in place.delivered
 
     def _is_prompt(self, related: list[Sent]) -> bool:
-        """By the true number of constraints (J5)."""
-        bound = self.options.entries_max
-        if bound == UNBOUNDED:
+        """Return whether the list has room for all of the `related` predecessors."""
+        bound = self._entries_max
+        if bound is None:
             return True
-        if self.options.rule == "paper":
+        if self._rule == "paper":
             return len(related) < bound
-        return len({one.name[1] for one in related}) <= bound
+        return len({message.name[1] for message in related}) <= bound
 
     def _check_drop(self, slot: int, place: Place, sent: Sent, why: str, time: int) -> None:
-        reading, stamp = place.reading, sent.name[0]
+        reading = place.reading
+        stamp = sent.name[0]
         is_true = {
-            "late": reading >= sent.over,
+            "late": reading >= sent.expiry,
             "duplicate": sent.name in place.accepted,
             "quiet": reading <= place.quiet,
-            "ahead": stamp > reading + self.skew and not (self.sane and self.options.allowance > 10_000),
+            "ahead": stamp > reading + self.skew and not (self.clocks_bounded and self._allowance > 10_000),
             "delta": sent.delta != place.delta,
         }
         if not is_true.get(why, False):
             raise Violation("dropped", [f"station {slot} drops {sent.name} at {reading}: {why}"])
-        if why == "late" and self.sane and time - sent.time <= sent.delta - self.options.spread:
+        if why == "late" and self.clocks_bounded and time - sent.time <= sent.delta - self._spread:
             raise Violation("age", [f"station {slot} drops {sent.name} at the true age of {time - sent.time}"])

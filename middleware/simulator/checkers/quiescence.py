@@ -1,60 +1,63 @@
-"""What must be true when nothing happens any more (I10, O10, O11, idle promise of Q5). The stores may be looked at."""
+"""Conditions that must hold at quiescence: empty logs and spools, one custody record per host, and idle links.
+
+The functions read the stations' disks and return one sentence for each condition that does not hold yet.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from roamcast.middleware.model.host_frames import Ping, Pong
 from roamcast.middleware.model.station_frames import Claims, PeerFrame
 from roamcast.middleware.model.writes import RecordImage
+from roamcast.middleware.simulator.engine.links import RadioNet, WiredNet
+from roamcast.middleware.simulator.engine.world import World
+from roamcast.middleware.simulator.nodes.group import Group
+from roamcast.middleware.simulator.nodes.host import HostNode
 
-if TYPE_CHECKING:
-    from roamcast.middleware.simulator.nodes.host import HostNode
-    from roamcast.middleware.simulator.scenarios.stations.run import Simulation
-
-QUESTIONS = ("Query", "Probe", "NoRec", "Cancel", "Spooled", "Expire", "XAck", "Accept", "Released", "GroupQuery")
-"""Custody frames that a host which vanished in mid-handoff may still cause, ever more rarely."""
+CUSTODY_RETRIES = ("Query", "Probe", "NoRec", "Cancel", "Spooled", "Expire", "XAck", "Accept", "Released", "GroupQuery")
+"""Custody frames that stations may repeat, at growing intervals, if a host vanished during a handoff."""
 
 
-def undrained(simulation: Simulation) -> list[str]:
-    """Rows that a station still holds: none may stay for a host that is away, since it has its spool."""
+def undrained(group: Group) -> list[str]:
+    """Describe log entries that stations still hold. An absent host has a spool, so it must not retain any."""
     left = []
-    for slot in simulation.slots:
-        station = simulation.stations[slot]
+    for slot in group.slots:
+        station = group.stations[slot]
         station.disk.sync()
         rows = station.disk.state.rows
         if rows:
             waiting = sum(row.position is None for row in rows.values())
-            left.append(f"station {slot} holds {len(rows)} rows ({waiting} undelivered), the first is {min(rows)}")
+            left.append(f"station {slot} holds {len(rows)} entries ({waiting} undelivered), the first is {min(rows)}")
     return left
 
 
-def unsettled(simulation: Simulation, living: Sequence[HostNode]) -> list[str]:
-    """Spools not yet acknowledged, and hosts without exactly one open, unlinked custody record."""
-    left = simulation.operators.unfinished()
-    for slot in simulation.slots:
-        station = simulation.stations[slot]
+def unsettled(group: Group, living: Sequence[HostNode]) -> list[str]:
+    """Describe unacknowledged spools, unreferenced payloads, and hosts without exactly one open, unlinked record."""
+    left = []
+    for slot in group.slots:
+        station = group.stations[slot]
         station.disk.sync()
         state = station.disk.state
-        spooled = [key for key, entries in state.spools.items() if entries and _lives(key[0], living)]
+        spooled = [key for key, entries in state.spools.items() if entries and _is_living(key[0], living)]
         if spooled:
             left.append(f"station {slot} still holds a spool of record {spooled[0]}")
         kept = {(value.slot, value.n) for value in state.last.values()}
         if (idle := state.items.keys() - kept) and not any(state.spools.values()):
-            left.append(f"station {slot} holds items {sorted(idle)[:3]} that no spool and no topic names")
+            left.append(f"station {slot} holds payloads {sorted(idle)[:3]} that no spool or topic refers to")
     for host in living:
-        left += _custody(simulation, host)
+        left += _custody(group, host)
     return left
 
 
-def _custody(simulation: Simulation, host: HostNode) -> list[str]:
+def _custody(group: Group, host: HostNode) -> list[str]:
     incarnation = host.disk.state.incarnation
     records = [
         (slot, record)
-        for slot in simulation.slots
-        for record in simulation.stations[slot].disk.state.records.values()
-        if record.host_id[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
+        for slot in group.slots
+        for record in group.stations[slot].disk.state.records.values()
+        if record.mh[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
     ]
     if len(records) == 1:
         record = records[0][1]
@@ -68,43 +71,69 @@ def _custody(simulation: Simulation, host: HostNode) -> list[str]:
 
 
 def _never_joined(record: RecordImage, incarnation: int) -> bool:
-    """A join that an incarnation, gone since, never confirmed: it holds nothing and goes when its time is up."""
-    return bool(record.join) and record.host_id[1] != incarnation
+    """Return whether the record is an unconfirmed join of a former incarnation, which holds nothing and expires."""
+    return bool(record.join) and record.mh[1] != incarnation
 
 
-def _lives(number: int, living: Sequence[HostNode]) -> bool:
+def _is_living(number: int, living: Sequence[HostNode]) -> bool:
     return any(host.number == number for host in living)
 
 
-class Meter:
-    """Counts what is sent from now on. The idle promise: one CLAIMS per station and heartbeat, and pings."""
+def unstable(group: Group) -> list[str]:
+    """Describe streams that are not yet known to be stable at every station."""
+    left = []
+    for slot in group.slots:
+        core = group.stations[slot].core
+        if core is None or core.newcomer is not None:
+            left.append(f"station {slot} is not up")
+            continue
+        fifo = core.ledger.fifo
+        for origin in fifo.origins:
+            levels = fifo.table.origins[origin].stored, fifo.stable[origin], fifo.known_stable[origin]
+            if len(set(levels)) > 1:
+                left.append(f"station {slot} has (stored, stable, known stable) = {levels} for stream {origin}")
+    return left
 
-    def __init__(self, simulation: Simulation) -> None:
-        self._simulation = simulation
-        self._since = simulation.world.now
-        self._claims = dict.fromkeys(simulation.slots, 0)
+
+class IdleMeter:
+    """Watches idle links, which may carry only pings and one CLAIMS frame per peer and `heartbeat`.
+
+    `expiring` means that absent hosts expire in this run.
+    """
+
+    def __init__(
+        self, group: Group, world: World, radio: RadioNet, wired: WiredNet, *, heartbeat: int, expiring: bool
+    ) -> None:
+        self._group = group
+        self._world = world
+        self._radio = radio
+        self._wired = wired
+        self._heartbeat = heartbeat
+        self._since = world.now
+        self._claims = dict.fromkeys(group.slots, 0)
         self._noise: list[str] = []
-        lost = bool(simulation.operators.lost)  # and with it, perhaps, a LEAVE
-        vanished = any(host.vanished or (lost and host.left) for host in simulation.hosts)
-        self._excused = QUESTIONS if vanished or simulation.options.expiry else ()
-        simulation.wired.tap = self._wired
-        simulation.radio.tap = self._radio
+        # A host's LEAVE may have disappeared with a lost station.
+        vanished = any(host.vanished or (group.lost and host.left) for host in group.hosts)
+        self._excused = CUSTODY_RETRIES if vanished or expiring else ()
+        wired.tap = self._on_wired
+        radio.tap = self._on_radio
 
-    def _wired(self, slot: int, frame: PeerFrame) -> None:
+    def _on_wired(self, slot: int, frame: PeerFrame) -> None:
         if isinstance(frame, Claims):
             self._claims[slot] += 1
         elif type(frame).__name__ not in self._excused:
-            self._noise.append(f"{type(frame).__name__} of station {slot} at {self._simulation.world.now} us")
+            self._noise.append(f"{type(frame).__name__} of station {slot} at {self._world.now} us")
 
-    def _radio(self, frame: Any) -> None:
+    def _on_radio(self, frame: Any) -> None:
         if not isinstance(frame, (Ping, Pong)):
-            self._noise.append(f"{type(frame).__name__} on a host link at {self._simulation.world.now} us")
+            self._noise.append(f"{type(frame).__name__} on a host link at {self._world.now} us")
 
     def noise(self) -> list[str]:
-        """What else was sent; stops counting."""
-        self._simulation.wired.tap = self._simulation.radio.tap = None
-        peers = len(self._simulation.slots) - 1
-        beats = 1 + (self._simulation.world.now - self._since) // self._simulation.options.heartbeat
+        """Stop watching, and describe all traffic that was not allowed."""
+        self._wired.tap = None
+        self._radio.tap = None
+        peers = len(self._group.slots) - 1
+        beats = 1 + (self._world.now - self._since) // self._heartbeat
         for slot, count in self._claims.items():
             if count > beats * peers:
                 self._noise.append(f"{count} CLAIMS of station {slot} to {peers} peers in {beats} heartbeats")

@@ -1,110 +1,124 @@
-"""What the judge demands of topics: intervals of subscription, last values, no word after a subscription has ended.
+"""The part of the delivery checker that covers subscriptions and retained messages.
 
-A host is owed what was sent on a topic iff it certainly comes behind its SUB: what causally follows the call of
-subscribe(), or anything that the host was given behind the SUB; until the end of the subscription.
-Source: one-order.md 4.1, 4.3, 4.4.
+A host must receive a topic message if the message certainly follows its SUB and the subscription has not ended. A
+message certainly follows the SUB if it causally follows the call of `subscribe`, or any message that the host received
+after the SUB. Nothing is delivered outside a subscription. See docs/internals/subscriptions.md.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import NoReturn, Protocol
 
-if TYPE_CHECKING:
-    from roamcast.middleware.simulator.checkers.accounts import Life, Sent
-    from roamcast.middleware.simulator.checkers.delivery import Judge
-    from roamcast.middleware.simulator.scenarios.stations.permissions import Rights
+from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
+from roamcast.middleware.simulator.engine.result import Violation
 
 Stamp = tuple[int, int]
 SENT_KINDS = ("send", "retain")
 
 
+class PermissionHistory(Protocol):
+    """The true permissions of a run."""
+
+    ever_denied: set[tuple[str, str]]
+    """(host, topic) for each permission to receive that was ever revoked."""
+
+    def certain(self, host: str, topic: str, what: str) -> tuple[bool, int]:
+        """Return whether `what` ("send" or "receive") is allowed, and the time from which all stations agree."""
+
+
 @dataclass(slots=True)
 class Interval:
-    """A subscription as an application sees it."""
+    """A subscription, as the application sees it."""
 
     sub: Sent
     firsts: dict[int, int] = field(default_factory=dict)
-    """Identity -> its first message that was given behind the SUB."""
+    """Identity number -> index of its first message that was delivered after the SUB."""
     sure: bool = True
-    """No right was touched that could have ended it."""
+    """Whether the subscription certainly still exists: no permission change or gap can have ended it."""
     value: str = ""
-    """Label of the last value that came with it."""
+    """Label of the retained message that came with the subscription."""
 
 
 @dataclass(slots=True)
 class Seen:
-    """What one identity knows of topics."""
+    """The topic state of one identity."""
 
     subs: dict[str, Interval] = field(default_factory=dict)
     changes: list[tuple[str, str, Interval | None]] = field(default_factory=list)
-    """(label, topic, what holds from there): to see what is left of them after a kill."""
+    """(label, topic, resulting subscription) of each change, used to rebuild `subs` after a restart."""
     newest: dict[str, tuple[Stamp, str]] = field(default_factory=dict)
-    """Topic -> (largest stamp, label) of retained messages and values."""
+    """Topic -> (timestamp, label) of the newest retained message received."""
     retained: dict[str, list[Sent]] = field(default_factory=dict)
     ended_upto: int = 0
-    """SUBs up to this one of its own messages mean nothing."""
+    """SUBs up to this index among the identity's own messages are void."""
     before_ends: list[tuple[dict[str, Interval], list[tuple[str, str, Interval | None]], int]] = field(
         default_factory=list
     )
-    """`subs`, `changes` and `ended_upto` as they were before each end."""
+    """The values of `subs`, `changes` and `ended_upto` before each end of a subscription."""
     loose: set[str] = field(default_factory=set)
-    """Since a kill: the replay may begin before an end of a subscription that was acknowledged late."""
+    """Topics for which the replay after a restart may begin before an unsubscription that was acknowledged late."""
 
 
-class TopicRules:
-    """The rules of topics, for a judge."""
+class TopicChecker:
+    """Checks topic events for the delivery checker, whose records of identities and messages it shares."""
 
-    def __init__(self, judge: Judge) -> None:
-        self._judge = judge
+    def __init__(
+        self, identities: Sequence[Identity], by_label: Mapping[str, Sent], is_gone: Callable[[Sent], bool]
+    ) -> None:
+        self._identities = identities
+        self._by_label = by_label
+        self._is_gone = is_gone
         self._seen: dict[int, Seen] = {}
-        self.rights: Rights | None = None
+        self.permissions: PermissionHistory | None = None
         self.values = 0
+        """Number of retained messages that were delivered with a subscription."""
 
-    def of(self, life: Life) -> Seen:
-        """What an identity knows."""
-        return self._seen.setdefault(life.number, Seen())
+    def of(self, identity: Identity) -> Seen:
+        """Return the topic state of an identity."""
+        return self._seen.setdefault(identity.number, Seen())
 
-    def _broken(self, rule: str, *witness: str) -> None:
-        self._judge.fail(rule, list(witness))
+    def _fail(self, rule: str, *witness: str) -> NoReturn:
+        raise Violation(rule, list(witness))
 
-    # ---- what a host may be given ----
+    # ---- deliveries ----
 
-    def owed(self, message: Sent, life: Life) -> bool:
-        """Whether a message on a topic, or a change of a subscription, certainly has to come to this identity."""
+    def must_receive(self, message: Sent, identity: Identity) -> bool:
+        """Return whether a topic message or a subscription change must be delivered to this identity."""
         if message.kind not in SENT_KINDS:
-            same = message.sender == life.number
-            ended = message.index <= self.of(life).ended_upto
+            same = message.sender == identity.number
+            ended = message.index <= self.of(identity).ended_upto
             return same and (message.kind == "unsub" or (self._stays(message) and not ended))
-        interval = self.of(life).subs.get(message.topic or "")
-        entered = message.given_to_any or (message.known is True and not message.refused)
+        interval = self.of(identity).subs.get(message.topic or "")
+        entered = message.delivered_to_any or (message.known is True and not message.refused)
         if interval is None or not interval.sure or not entered:
             return False
-        past, sub = message.past, interval.sub
-        if past.get(sub.sender, 0) >= sub.index and sub.sender == life.number:
+        past = message.past
+        sub = interval.sub
+        if past.get(sub.sender, 0) >= sub.index and sub.sender == identity.number:
             return True
         return any(past.get(sender, 0) >= index for sender, index in interval.firsts.items())
 
     def _stays(self, sub: Sent) -> bool:
-        """Whether nobody can have ended this SUB since it was sent."""
-        if self.rights is None or sub.topic is None:
+        """Return whether no permission change can have ended this SUB since it was sent."""
+        if self.permissions is None or sub.topic is None:
             return True
-        _, since = self.rights.certain(sub.host, sub.topic, "receive")
+        _, since = self.permissions.certain(sub.host, sub.topic, "receive")
         return sub.time >= since
 
-    def given(self, life: Life, message: Sent, stamp: Stamp) -> None:
-        """A message was given: on a topic only between a SUB and its end."""
-        seen = self.of(life)
+    def delivered(self, identity: Identity, message: Sent, stamp: Stamp) -> None:
+        """Check a delivery. A topic message is allowed only between a SUB and the end of that subscription."""
+        seen = self.of(identity)
         if message.kind in SENT_KINDS and message.topic:
             interval = seen.subs.get(message.topic)
             if interval is None and message.topic in seen.loose:
                 return
             if interval is None:
-                what = f"{life.host} was given {message.label} on {message.topic}"
-                self._broken("not subscribed", what, "it is not subscribed there")
-                return
+                what = f"{identity.host} received {message.label} on {message.topic}"
+                self._fail("not subscribed", what, "it is not subscribed there")
             if interval.value == message.label:
-                self._broken("retained twice", f"{message.label} was {life.host}'s last value with its subscription")
+                self._fail("retained twice", f"{message.label} already came with the subscription of {identity.host}")
             if message.kind == "retain":
                 self._know(seen, message, stamp)
         for interval in seen.subs.values():
@@ -115,9 +129,10 @@ class TopicRules:
         seen.retained.setdefault(topic, []).append(message)
         seen.newest[topic] = max(seen.newest.get(topic, ((0, 0), "")), (stamp, message.label))
 
-    def changed(self, life: Life, message: Sent, state: str) -> None:
-        """A SUB ('subscribed'), UNSUB ('unsubscribed') or refusal ('refused') came in its place."""
-        seen, topic = self.of(life), message.topic or ""
+    def changed(self, identity: Identity, message: Sent, state: str) -> None:
+        """Record a delivered subscription change: "subscribed", "unsubscribed" or "refused"."""
+        seen = self.of(identity)
+        topic = message.topic or ""
         seen.subs.pop(topic, None)
         seen.loose.discard(topic)
         interval = None
@@ -126,73 +141,75 @@ class TopicRules:
         seen.changes.append((message.label, topic, interval))
 
     def refused(self, message: Sent) -> bool:
-        """Whether a refusal of a message on a topic may be right."""
+        """Return whether the refusal of a topic message may be correct."""
         what = "send" if message.kind in SENT_KINDS else "receive"
-        return message.known is not True or not self._untouched(message, what)
+        return message.known is not True or not self._unchanged(message, what)
 
-    def _untouched(self, message: Sent, what: str) -> bool:
-        if self.rights is None or message.topic is None:
+    def _unchanged(self, message: Sent, what: str) -> bool:
+        if self.permissions is None or message.topic is None:
             return True
-        return message.time >= self.rights.certain(message.host, message.topic, what)[1]
+        return message.time >= self.permissions.certain(message.host, message.topic, what)[1]
 
-    def value(self, life: Life, message: Sent, stamp: Stamp) -> None:
-        """A last value came with a SUB."""
-        seen, topic = self.of(life), message.topic or ""
+    def value(self, identity: Identity, message: Sent, stamp: Stamp) -> None:
+        """Check a retained message that is delivered with a subscription."""
+        seen = self.of(identity)
+        topic = message.topic or ""
         self.values += 1
         if message.kind != "retain":
-            self._broken(
-                "not retained", f"{message.label} was sent without retain; {life.host} was given it as last value"
+            self._fail(
+                "not retained", f"{message.label} was sent without retain; {identity.host} received it as retained"
             )
         interval = seen.subs.get(topic)
         if interval is None:
-            self._broken("not subscribed", f"{life.host} was given the last value {message.label} of {topic}")
-            return
+            self._fail("not subscribed", f"{identity.host} received the retained message {message.label} of {topic}")
         for known in seen.retained.get(topic, ()):
             older = known.past.get(message.sender, 0) >= message.index and known is not message
-            if older and known.label in life.given and not self._judge.is_gone(known):
-                newer = f"{known.label} follows it, and {life.host} had been given that"
-                self._broken("stale retained message", f"{message.label} came as last value of {topic}", newer)
+            if older and known.label in identity.delivered and not self._is_gone(known):
+                newer = f"{known.label} follows it, and {identity.host} had already received that"
+                self._fail("stale retained message", f"{message.label} came as the retained message of {topic}", newer)
         interval.value = message.label
         self._know(seen, message, stamp)
 
-    def ended(self, life: Life, topic: str, excused: bool) -> None:
-        """A host was told that its subscription, or (topic '') all of them, have ended."""
-        seen = self.of(life)
+    def ended(self, identity: Identity, topic: str, excused: bool) -> None:
+        """Check a notification that the subscription to `topic` has ended, or all of them if `topic` is empty."""
+        seen = self.of(identity)
         seen.before_ends.append((dict(seen.subs), list(seen.changes), seen.ended_upto))
         if not topic:
             if not excused:
-                self._broken("ended without cause", f"{life.host} was told that all its subscriptions have ended")
+                self._fail("ended without cause", f"{identity.host} was notified that all its subscriptions have ended")
             seen.subs.clear()
             seen.changes.clear()
-            seen.ended_upto = life.past.get(life.number, 0)
+            seen.ended_upto = identity.past.get(identity.number, 0)
             return
-        if self.rights is not None and (life.host, topic) not in self.rights.ever_denied:
-            self._broken("ended without cause", f"{life.host} was told that its subscription to {topic} has ended")
+        if self.permissions is not None and (identity.host, topic) not in self.permissions.ever_denied:
+            self._fail(
+                "ended without cause", f"{identity.host} was notified that its subscription to {topic} has ended"
+            )
         seen.subs.pop(topic, None)
         seen.changes = [change for change in seen.changes if change[1] != topic]
 
-    def not_ended(self, life: Life) -> None:
-        """The process died before it had told the last end."""
-        seen = self.of(life)
+    def not_ended(self, identity: Identity) -> None:
+        """Undo the last `ended`, because the process was killed before the agent had saved it."""
+        seen = self.of(identity)
         seen.subs, seen.changes, seen.ended_upto = seen.before_ends.pop()
 
-    def touched(self, host: str, topic: str) -> None:
-        """A right was given or taken: what the host is owed on the topic is not certain any more."""
-        for life in self._judge.lives:
-            interval = self.of(life).subs.get(topic)
-            if life.host == host and interval is not None:
+    def permission_changed(self, host: str, topic: str) -> None:
+        """Mark a host's subscription as uncertain because its permission has changed."""
+        for identity in self._identities:
+            interval = self.of(identity).subs.get(topic)
+            if identity.host == host and interval is not None:
                 interval.sure = False
 
-    def gap(self, life: Life) -> None:
-        """Messages were given up: so may subscriptions have been."""
-        for interval in self.of(life).subs.values():
+    def gap(self, identity: Identity) -> None:
+        """Mark all subscriptions as uncertain, because they may have been discarded along with messages."""
+        for interval in self.of(identity).subs.values():
             interval.sure = False
 
-    def born(self, life: Life) -> None:
-        """The process started anew: changes that were not acknowledged come again."""
-        seen = self.of(life)
+    def restarted(self, identity: Identity) -> None:
+        """Handle a process start: unacknowledged subscription changes are delivered again."""
+        seen = self.of(identity)
         seen.loose = {topic for _, topic, _ in seen.changes}
-        seen.changes = [change for change in seen.changes if life.given.get(change[0])]
+        seen.changes = [change for change in seen.changes if identity.delivered.get(change[0])]
         subs: dict[str, Interval] = {}
         for _, topic, interval in seen.changes:
             subs.pop(topic, None)
@@ -200,19 +217,22 @@ class TopicRules:
                 subs[topic] = interval
         seen.subs = subs
 
-    # ---- the end ----
+    # ---- end of the run ----
 
-    def differing(self, life: Life, values: dict[str, tuple[Stamp, bool]]) -> str | None:
-        """A topic whose newest value this host does not know, in words. values: topic -> (stamp, cleared)."""
-        seen = self.of(life)
+    def differing(self, identity: Identity, values: dict[str, tuple[Stamp, bool]]) -> str | None:
+        """Describe a topic whose retained message the host lacks, or return None.
+
+        `values`: topic -> (stamp, cleared).
+        """
+        seen = self.of(identity)
         for topic, interval in seen.subs.items():
             if not interval.sure or topic not in values:
                 continue
             stamp, cleared = values[topic]
             known = seen.newest.get(topic, ((0, 0), "none"))
-            message = self._judge.by_label.get(known[1])
-            if message is not None and self._judge.is_gone(message):
-                continue  # with a lost station
+            message = self._by_label.get(known[1])
+            if message is not None and self._is_gone(message):
+                continue  # it disappeared with a lost station
             if known[0] != stamp and not (cleared and known[0] < stamp):
-                return f"{life.host} has {known[1]} {known[0]} as newest of {topic}; stations have {stamp}"
+                return f"{identity.host} has {known[1]} {known[0]} as newest of {topic}; stations have {stamp}"
         return None

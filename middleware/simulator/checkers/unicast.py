@@ -1,7 +1,7 @@
-"""What really happened, by the writes that became durable, and whether every promise was kept.
+"""The checker of causal unicast, based on the writes that become durable.
 
-Happened-before is rebuilt from events alone: each mail has the set of all mails in its past, as bits of a number. The
-matrix protocol runs beside the stations: each must deliver the same mails, in the same order, in the same steps.
+Happened-before is rebuilt from events alone; the causal past of a mail is a bit set. The matrix protocol runs alongside
+as a reference: each station must deliver the same mail as the matrix protocol, in the same order and in the same step.
 """
 
 from __future__ import annotations
@@ -19,34 +19,39 @@ from roamcast.middleware.model.mail_records import (
     PutOutgoing,
     PutRetired,
 )
-from roamcast.middleware.simulator.checkers.delivery import Violation
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.reference.unicast_matrix import MatrixStation, Stamped
 
 
-class MailJudge:
-    """Hears of every durable step. A step is one input of one station."""
+class MailChecker:
+    """Receives every durable step and raises Violation at the first incorrect one. A step is one input of a station."""
 
     def __init__(self) -> None:
         self.invariants = True
-        """They are checked after every step; a test of what comes of their breach does without."""
+        """Whether s-records are checked after every step.
+
+        Tests turn this off to see what an application would notice.
+        """
         self.closed: set[int] = set()
-        """Stations of which nobody takes anything any more."""
-        self.deliveries = self.waits = self.compared = 0
-        self.told_lost: set[MailId] = set()
+        """Removed stations, from which no station accepts frames."""
+        self.deliveries = 0
+        self.waits = 0
+        self.compared = 0
+        self.reported_lost: set[MailId] = set()
         self.acked: dict[tuple[int, int], int] = {}
         """(station, peer) -> highest number that the peer has acknowledged."""
         self.read: dict[int, int] = {}
-        """Station -> position up to which its application has said, durably, that it needs nothing any more."""
+        """Station -> inbox position up to which its application has durably released the mail."""
         self._bits: dict[MailId, int] = {}
         self._mails: list[MailId] = []
         self._to: list[int] = []
         self._past: list[int] = []
-        """Of each mail: all mails before it."""
+        """By mail index: bit set of its predecessors."""
         self._sent_to: dict[int, int] = {}
         self._sent_by: dict[int, int] = {}
         self._seen: dict[int, int] = {}
-        """Station -> all mails that were sent in its past."""
-        self._taken: dict[int, int] = {}
+        """Station -> bit set of the mail in its causal past."""
+        self._accepted: dict[int, int] = {}
         self._delivered: dict[int, int] = {}
         self._lost = 0
         self._positions: dict[int, int] = {}
@@ -57,7 +62,7 @@ class MailJudge:
     # ---- steps ----
 
     def committed(self, slot: int, writes: Sequence[MailWrite], image: MailImage) -> None:
-        """A step of `slot` has become durable; `image` is what it left."""
+        """Check a step of `slot` that has become durable. `image` is the resulting state."""
         deliveries: list[MailId] = []
         for write in writes:
             match write:
@@ -71,7 +76,7 @@ class MailJudge:
                     else:
                         deliveries.append((item.src, item.number))
                 case PutHeldMail(mail):
-                    self._take(slot, mail.id)
+                    self._accept(slot, mail.id)
                     self.waits += 1
                 case PutRetired(station):
                     self._retired.setdefault(slot, set()).add(station)
@@ -85,7 +90,7 @@ class MailJudge:
 
     def _send(self, slot: int, to: int, mail_id: MailId) -> None:
         if mail_id in self._bits:
-            raise Violation("number", [f"{mail_id} was given twice"])
+            raise Violation("number", [f"{mail_id} was assigned twice"])
         bit = 1 << len(self._mails)
         self._bits[mail_id] = bit
         self._mails.append(mail_id)
@@ -100,23 +105,25 @@ class MailJudge:
 
     def _place(self, slot: int, position: int) -> None:
         if position != self._positions.get(slot, 0) + 1:
-            raise Violation("position", [f"station {slot} gave {position} after {self._positions.get(slot, 0)}"])
+            raise Violation(
+                "position", [f"station {slot} assigned position {position} after {self._positions.get(slot, 0)}"]
+            )
         self._positions[slot] = position
 
-    def _take(self, slot: int, mail_id: MailId) -> None:
+    def _accept(self, slot: int, mail_id: MailId) -> None:
         bit = self._bits.get(mail_id)
         if bit is None or self._to[bit.bit_length() - 1] != slot:
-            raise Violation("invented", [f"station {slot} took {mail_id}"])
-        if not self._taken.get(slot, 0) & bit:
-            self._taken[slot] = self._taken.get(slot, 0) | bit
+            raise Violation("invented", [f"station {slot} accepted {mail_id}"])
+        if not self._accepted.get(slot, 0) & bit:
+            self._accepted[slot] = self._accepted.get(slot, 0) | bit
             if self._lost & bit:
-                raise Violation("accepted after removal", [f"station {slot} took {mail_id}"])
+                raise Violation("accepted after removal", [f"station {slot} accepted {mail_id}"])
             stamped = self._stamped[bit.bit_length() - 1]
             if stamped is not None:
                 self._station(slot).held[mail_id] = stamped
 
     def _deliver(self, slot: int, mail_id: MailId) -> None:
-        self._take(slot, mail_id)
+        self._accept(slot, mail_id)
         bit = self._bits[mail_id]
         before = self._past[bit.bit_length() - 1]
         if self._delivered.get(slot, 0) & bit:
@@ -129,41 +136,47 @@ class MailJudge:
         self.deliveries += 1
 
     def close(self, slot: int) -> None:
-        """Nobody takes anything of `slot` from now on: what is not taken is lost, and so is all that is sent to it."""
+        """Record the removal of `slot`. Mail addressed to it, and mail from it that nobody has accepted, is lost."""
         self.closed.add(slot)
-        taken = 0
-        for mails in self._taken.values():
-            taken |= mails
-        self._lost |= self._sent_to.get(slot, 0) | (self._sent_by.get(slot, 0) & ~taken)
+        accepted = 0
+        for mails in self._accepted.values():
+            accepted |= mails
+        self._lost |= self._sent_to.get(slot, 0) | (self._sent_by.get(slot, 0) & ~accepted)
 
-    # ---- the matrix ----
+    # ---- comparison with the matrix protocol ----
 
     def _station(self, slot: int) -> MatrixStation:
         return self._matrix.setdefault(slot, MatrixStation(slot))
 
     def _compare(self, slot: int, deliveries: Sequence[MailId]) -> None:
-        """Order and instant. Between the end of a station and the hour at which this one hears of it, mail that waits
-        for lost mail alone may come at any time: its record may be gone, or still be there.
+        """Check the order and timing of deliveries against the matrix protocol.
+
+        Between the removal of a station and the moment at which `slot` learns of it, mail that waits only for lost mail
+        may be delivered at any time, because the s-record may or may not still exist.
         """
-        station, retired = self._station(slot), self._retired.get(slot, set())
+        station = self._station(slot)
+        retired = self._retired.get(slot, set())
         for mail_id in deliveries:
             self._deliver(slot, mail_id)
             ready = station.ready(retired)
             if self.closed <= retired:
                 self.compared += 1
                 if mail_id != next(iter(ready), None):
-                    raise Violation("matrix", [f"station {slot} delivered {mail_id}; by the matrix these are: {ready}"])
+                    raise Violation(
+                        "matrix", [f"station {slot} delivered {mail_id}; the matrix protocol would deliver {ready}"]
+                    )
             elif not station.is_deliverable(mail_id, self.closed):
-                raise Violation("matrix", [f"station {slot} delivered {mail_id}, which waits by the matrix"])
+                raise Violation("matrix", [f"station {slot} delivered {mail_id}, which the matrix protocol holds"])
             station.deliver(mail_id)
         ready = station.ready(retired)
         if ready:
-            raise Violation("matrix", [f"station {slot} keeps back {ready}"])
+            raise Violation("matrix", [f"station {slot} holds {ready}, which the matrix protocol delivers"])
 
-    # ---- invariants (A.c) ----
+    # ---- invariants of the s-records ----
 
     def _check_invariants(self, slot: int, image: MailImage) -> None:
-        seen, records = self._seen.get(slot, 0), image.records
+        seen = self._seen.get(slot, 0)
+        records = image.records
         covered = 0
         for (sender, receiver), number in records.items():
             if receiver == slot:
@@ -191,21 +204,21 @@ class MailJudge:
                 continue
             open_mails = mails & seen & ~self._delivered.get(receiver, 0) & ~self._lost & ~covered
             if open_mails and self.closed:
-                open_mails &= ~self._guarded(receiver, seen)
+                open_mails &= ~self._covered_by_held(receiver, seen)
             if open_mails:
                 raise Violation("record missing", [f"station {slot} has no record of {self._names(open_mails)}"])
-        self._check_i4(slot, image)
+        self._check_counts(slot, image)
 
-    def _guarded(self, receiver: int, seen: int) -> int:
-        """Mail held at `receiver` of a station that has ended, in this past: it stands for itself and its own past."""
-        guarded = 0
+    def _covered_by_held(self, receiver: int, seen: int) -> int:
+        """Return the mail of removed stations in `seen` that `receiver` holds, with its past. It needs no s-record."""
+        covered = 0
         for mail_id in self._station(receiver).held:
             bit = self._bits[mail_id]
             if bit & seen and mail_id[0] in self.closed:
-                guarded |= bit | self._past[bit.bit_length() - 1]
-        return guarded
+                covered |= bit | self._past[bit.bit_length() - 1]
+        return covered
 
-    def _check_i4(self, slot: int, image: MailImage) -> None:
+    def _check_counts(self, slot: int, image: MailImage) -> None:
         undelivered = self._sent_to.get(slot, 0) & ~self._delivered.get(slot, 0) & ~self._lost
         while undelivered:
             bit = undelivered & -undelivered
@@ -216,26 +229,26 @@ class MailJudge:
                     "counted before delivery", [f"station {slot} counts {number} of {sender}, which is not delivered"]
                 )
 
-    # ---- the end ----
+    # ---- end of the run ----
 
     def undelivered(self) -> list[str]:
-        """Mails that are owed."""
-        owed = 0
+        """Describe the mail that must still be delivered."""
+        pending = 0
         for slot, mails in self._sent_to.items():
-            owed |= mails & ~self._delivered.get(slot, 0) & ~self._lost
-        return [] if not owed else [f"not delivered: {self._names(owed)}"]
+            pending |= mails & ~self._delivered.get(slot, 0) & ~self._lost
+        return [] if not pending else [f"not delivered: {self._names(pending)}"]
 
-    def untold(self, slot: int) -> list[str]:
-        """Mails of `slot` to stations that have ended, which did not get them, and of which it was not told."""
+    def unreported(self, slot: int) -> list[str]:
+        """Describe mail from `slot` that a removed station never accepted and whose loss was not reported."""
         found = []
         for station in sorted(self.closed):
-            open_mails = self._sent_to.get(station, 0) & self._sent_by.get(slot, 0) & ~self._taken.get(station, 0)
+            open_mails = self._sent_to.get(station, 0) & self._sent_by.get(slot, 0) & ~self._accepted.get(station, 0)
             names = [self._mails[number] for number in _bits_of(open_mails)]
-            found += [f"nobody was told that {name} is lost" for name in names if name not in self.told_lost]
+            found += [f"the loss of {name} was not reported" for name in names if name not in self.reported_lost]
         return found
 
     def knows(self, slot: int, station: int) -> int:
-        """Highest number of mail of `station` in the past of `slot`, or of what it holds."""
+        """Return the highest number of `station` in the causal past of `slot` or of the mail that `slot` holds."""
         past = self._seen.get(slot, 0)
         for mail_id in self._station(slot).held:
             bit = self._bits[mail_id]
@@ -244,7 +257,7 @@ class MailJudge:
 
     @property
     def sent(self) -> int:
-        """Mails."""
+        """Number of mails sent."""
         return len(self._mails)
 
     def _names(self, bits: int) -> str:

@@ -1,1 +1,1 @@
-"""The engine of the simulator."""
+"""The simulated environment: virtual time, seeded random streams, the trace, disks and networks."""

@@ -1,7 +1,7 @@
-"""A disk that loses unsynced writes in a crash, and, with injected faults, writes that should have been there.
+"""A simulated disk that loses unsynced writes in a crash and, with injected faults, synced ones too.
 
-A *unit* is what one write call hands over: it survives whole or not at all. Units survive in order: a crash keeps
-a prefix of those that were not synced.
+A *unit* is the group of facts (durable writes) passed to one `write` call. A unit survives entirely or not at all, and
+units survive in order: a crash keeps a prefix of the unsynced ones.
 """
 
 from __future__ import annotations
@@ -23,21 +23,22 @@ Apply = Callable[[State, tuple[Any, ...]], None]
 
 @dataclass(frozen=True, slots=True)
 class DiskFault:
-    """An injected fault: what happens to facts of one class in a crash.
-
-    'disk' = every one since the last start is lost, 'late' = the newest ones are lost though they were synced,
-    'split' = the step it is written in is no longer atomic.
-    """
+    """An injected fault that affects the facts of one class in a crash. Tests use it to show that a write is needed."""
 
     how: str
+    """The kind of fault.
+
+    "disk": all such facts since the last start are lost. "late": the newest are lost although they were synced.
+    "split": the unit that contains such a fact is not atomic.
+    """
     fact: str
-    """Class name."""
+    """Class name of the affected facts."""
     field: str = ""
     value: str = ""
-    """Only facts (or their `image`) whose `field` has this value; '' = all."""
+    """If `field` is set, only facts (or their `image`) whose `field` has this value are affected."""
 
     def hits(self, fact: Any) -> bool:
-        """Is `fact` one of those?"""
+        """Return whether this fault affects `fact`."""
         if type(fact).__name__ != self.fact:
             return False
         holder = getattr(fact, "image", fact)
@@ -45,7 +46,11 @@ class DiskFault:
 
 
 def parse_disk_faults(names: Sequence[str], owner: str) -> tuple[DiskFault, ...]:
-    """Parse '<how>:<Fact>' and '<how>:<Fact>:<field>=<value>'; `owner` is 'station' or 'agent' ('agent-<how>:...')."""
+    """Return the faults in `names` that apply to `owner`, which is "station" or "agent".
+
+    A name has the form `<how>:<Fact>` or `<how>:<Fact>:<field>=<value>`, with the prefix `agent-` for an agent's disk.
+    Raises ValueError for any other name.
+    """
     faults = []
     prefix = "agent-" if owner == "agent" else ""
     for text in names:
@@ -60,7 +65,7 @@ def parse_disk_faults(names: Sequence[str], owner: str) -> tuple[DiskFault, ...]
 
 
 class Disk(Generic[State]):
-    """Durable image of one process. `state` is what is safe; `load()` gives a start its own copy."""
+    """The durable storage of one process. `state` holds what is durable; `load` returns a copy for a new boot."""
 
     def __init__(
         self,
@@ -81,7 +86,7 @@ class Disk(Generic[State]):
         self._journal: list[tuple[Any, ...]] = []
 
     def write(self, facts: Sequence[Any], durable: Callable[[], None] | None = None) -> None:
-        """Hand over one unit; `durable` is called once it is safe (perhaps only in a crash that keeps it)."""
+        """Write one unit. `durable` is called when the unit becomes durable, at a sync or in a crash that keeps it."""
         if any(fault.how == "split" and fault.hits(fact) for fault in self._faults for fact in facts):
             for fact in facts[:-1]:
                 self._unsynced.append(((fact,), None))
@@ -89,29 +94,31 @@ class Disk(Generic[State]):
         self._unsynced.append((tuple(facts), durable))
 
     def sync(self) -> None:
-        """Everything handed over is safe from here."""
+        """Make all written units durable."""
         if self._unsynced:
             self._keep(len(self._unsynced))
 
     def crash(self) -> None:
-        """The process is gone: a prefix of the unsynced units is kept."""
+        """Keep a random prefix of the unsynced units, discard the rest, and apply the injected faults."""
         if self._unsynced:
             self._keep(self._rng.randint(0, len(self._unsynced)))
         if self._journal:
             self._lose()
 
     def load(self) -> State:
-        """What a start finds. Unsynced units of a process that still runs are not seen."""
+        """Return a copy of the durable state, without unsynced units."""
         return self._copy(self.state)
 
     def reset(self, state: State) -> None:
-        """The store is wiped and holds `state`."""
+        """Replace the contents of the disk with `state`."""
         self.state = state
-        self._unsynced, self._journal = [], []
+        self._unsynced = []
+        self._journal = []
         self._base = self._copy(state)
 
     def _keep(self, count: int) -> None:
-        units, self._unsynced = self._unsynced[:count], []
+        units = self._unsynced[:count]
+        self._unsynced = []
         for facts, durable in units:
             self._apply(self.state, facts)
             self.writes += 1
@@ -121,7 +128,7 @@ class Disk(Generic[State]):
                 durable()
 
     def _lose(self) -> None:
-        """Build the image again without the facts that the injected faults lose."""
+        """Rebuild the state without the facts that the injected faults lose."""
         state = self._base
         late_from = len(self._journal) - self._rng.randint(1, 4)
         for number, facts in enumerate(self._journal):
@@ -134,25 +141,25 @@ class Disk(Generic[State]):
                     try:
                         self._apply(state, (fact,))
                     except (KeyError, IndexError, AttributeError):
-                        continue  # it spoke of something that was forgotten
+                        continue  # the fact refers to one that was lost
         self.state = state
         self._base = self._copy(state)
         self._journal = []
 
 
 def apply_writes(state: DurableState, writes: tuple[Any, ...]) -> None:
-    """The reference meaning of a station's writes."""
+    """Apply a station's writes to its in-memory store."""
     state.apply(writes)
 
 
 def copy_lan(image: LanImage) -> LanImage:
-    """A copy that shares only immutable parts."""
+    """Return a copy that shares only immutable parts with `image`."""
     history = {key: dict(lines) for key, lines in image.history.items()}
     return LanImage(dict(image.entries), image.alive, list(image.found), history)
 
 
 def copy_state(state: DurableState) -> DurableState:
-    """A copy that shares only immutable parts."""
+    """Return a copy that shares only immutable parts with `state`."""
     return DurableState(
         rows={key: replace(row) for key, row in state.rows.items()},
         streams={slot: replace(stream) for slot, stream in state.streams.items()},
@@ -173,9 +180,9 @@ def copy_state(state: DurableState) -> DurableState:
 
 
 def stored_item(disk: Disk[DurableState], slot: int, n: int) -> bytes:
-    """The item of a message that a core no longer holds in memory."""
+    """Sync the disk and return the encoded payload of a message that the core has evicted from memory."""
     disk.sync()
     row = disk.state.rows.get((slot, n))
     item = row.item if row is not None and not row.lean else disk.state.items[slot, n].item
-    ensure(item is not None, "the store holds no item")
+    ensure(item is not None, "the store has no payload for this message")
     return item or b""

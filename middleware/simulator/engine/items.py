@@ -1,4 +1,4 @@
-"""What the simulator puts in place of the codec: items as bytes, frames as words."""
+"""Substitutes for the wire codec: a fast payload encoding, and short descriptions of frames for the trace."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from roamcast.middleware.model.rows import Item, Kind
 
 
 def encode_item(item: Item) -> bytes:
-    """The simulator's codec of items (version 2 of marshal: equal values give equal bytes)."""
+    """Encode a payload. Version 2 of marshal is used because it gives equal bytes for equal values."""
     plain = (item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), item.body)
     fields = (*plain, item.topic, item.hlc) if item.topic else plain
     return marshal.dumps(fields, 2)
@@ -19,13 +19,13 @@ def encode_item(item: Item) -> bytes:
 
 @lru_cache(maxsize=4096)
 def decode_item(data: bytes) -> Item:
-    """What `encode_item` was given."""
+    """Decode the result of `encode_item`."""
     slot, n, sender, incarnation32, number, kind, body, *more = marshal.loads(data)
     return Item(slot, n, sender, incarnation32, number, Kind(kind), body, *more)
 
 
 def brief(frame: Any) -> str:
-    """A frame in a word or two."""
+    """Return the type and the main counters of a host link frame."""
     match frame:
         case Msg(prev, last, entries):
             return f"MSG({prev},{last}]x{len(entries)}"

@@ -1,7 +1,4 @@
-"""What carries packets between the nodes of a LAN in virtual time: paper 004, definition 7, played by an adversary.
-
-Use: `Medium(world, rng, MediumModel(timeout=Tw), power, deliver)`, then `send`. Packets are not looked at.
-"""
+"""An adversarial LAN that carries opaque packets in virtual time (Saitoh et al., definition 7)."""
 
 from __future__ import annotations
 
@@ -16,30 +13,30 @@ from roamcast.middleware.simulator.engine.world import World
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MediumModel:
-    """How the medium behaves; shares from 0 to 1."""
+    """Parameters of the medium. Probabilities range from 0 to 1."""
 
     timeout: int
-    """Tw, microseconds: no send takes longer."""
+    """The send timeout Tw in microseconds. No send takes longer."""
     slow: bool = False
     """Every send takes Tw."""
     unsure: float = 0.1
-    """Of the packets that arrived: the sender is told that they failed."""
+    """Probability that a packet is reported as failed although it arrived."""
     orphans: float = 0.5
-    """Of the packets whose sender died on the way: they arrive all the same."""
+    """Probability that a packet still arrives after its sender has stopped."""
 
 
 class Medium:
-    """Sends that end within Tw.
+    """A network in which every send completes within Tw.
 
-    A send between two nodes that run until it ends arrives, after 1 .. Tw. To a node that is down it fails after
-    Tw; to one that comes up meanwhile it may do either. It may be said to have failed though it arrived. Packets may
-    overtake each other, and may come when their sender is dead.
+    A packet between two nodes that both keep running arrives after 1 to Tw microseconds. A send to a stopped node fails
+    after Tw; if the node starts meanwhile, it may succeed or fail. A send may be reported as failed although the packet
+    arrived. Packets may overtake each other and may arrive after their sender has stopped.
     """
 
     def __init__(
         self, world: World, rng: Random, model: MediumModel, power: Power, deliver: Callable[[int, int, Any], bool]
     ) -> None:
-        """`deliver(target, source, packet)` hands a packet to a running node; False: it was not taken (so it fails)."""
+        """`deliver(target, source, packet)` passes a packet to a running node; if it returns False, the send fails."""
         self.model = model
         self.sends = 0
         self._world = world
@@ -49,21 +46,21 @@ class Medium:
         self._side: frozenset[int] = frozenset()
 
     def split(self, side: frozenset[int]) -> None:
-        """Cut the nodes of `side` off from all others; an empty `side` heals."""
+        """Partition the nodes in `side` from all others. An empty `side` ends the partition."""
         self._side = side
 
     def send(self, source: int, target: int, packet: Any, done: Callable[[bool], None]) -> None:
-        """Send; `done(arrived)` is called within Tw, unless `source` has stopped by then (or stopped and restarted)."""
+        """Send a packet. `done(arrived)` is called within Tw, unless `source` has stopped or restarted by then."""
         self.sends += 1
-        life = self._power.lives[source]
+        boot = self._power.boots[source]
         end = self._world.now + self.model.timeout
 
         def report(arrived: bool) -> None:
-            if self._power.is_on(source) and self._power.lives[source] == life:
+            if self._power.is_on(source) and self._power.boots[source] == boot:
                 done(arrived)
 
         def arrive() -> None:
-            alive = self._power.is_on(source) and self._power.lives[source] == life
+            alive = self._power.is_on(source) and self._power.boots[source] == boot
             orphan = not alive and self._rng.random() >= self.model.orphans
             cut = (source in self._side) != (target in self._side)
             if not (orphan or cut) and self._power.is_on(target) and self._deliver(target, source, packet):

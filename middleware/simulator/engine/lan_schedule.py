@@ -1,8 +1,8 @@
-"""When the nodes of a LAN run: drawn timelines, and by when an update must be everywhere (paper 004, theorem 1).
+"""Uptime schedules of LAN nodes, and the deadlines for updates that follow from them (Saitoh et al., theorem 1).
 
-Use: `draw_schedule` makes a plan from a seed; `Power` plays it in a World, crashes nodes on top of it and keeps
-what really happened; `earliest_paths` says of that (`Power.runs`) by when each node must have an update.
-Nodes are numbered 0 .. N - 1. All times are virtual, in microseconds. Nothing here knows what the nodes do.
+`draw_schedule` derives a schedule from a seed. `Power` executes it, adds unplanned crashes and records the actual
+uptimes. From those, `earliest_paths` computes when each node must have an update. Nodes are numbered from 0, and times
+are virtual microseconds.
 """
 
 from __future__ import annotations
@@ -12,38 +12,42 @@ from dataclasses import dataclass
 from heapq import heappop, heappush
 from random import Random
 
+from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.world import World
-from roamcast.middleware.simulator.scenarios.stations.options import stream
 
 KINDS = ("chain", "random", "always")
 
 Run = tuple[int, int]
-"""A node runs from the first time on, and no longer at the second."""
+"""An uptime interval of a node: (start, stop), excluding `stop`."""
 Runs = tuple[Run, ...]
-"""One node's runs, in order, apart."""
+"""The uptime intervals of one node, ascending and disjoint."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The plan of one seed: `runs[node]`; after `end` nothing is planned."""
+    """The planned uptime intervals, `runs[node]`, up to the time `end`."""
 
     kind: str
     runs: tuple[Runs, ...]
     end: int
 
     def is_planned(self, node: int, time: int) -> bool:
-        """Whether the plan has `node` running at `time`."""
+        """Return whether `node` is scheduled to run at `time`."""
         return any(start <= time < stop for start, stop in self.runs[node])
 
 
 def draw_schedule(kind: str, seed: int, *, nodes: int, window: int, timeout: int, days: int, crashes: int) -> Schedule:
-    """The timelines of a seed. Raises ValueError for an unknown kind.
+    """Return the schedule of a seed. Raises ValueError for an unknown `kind`.
 
-    `chain`: every day the nodes run one after the other, in an order of the seed; each runs together with its two
-    neighbours only, for exactly `window`. Weak connection without strong connection: nodes of the day, nodes of
-    the night. `random`: runs and pauses of any length, up to some windows. `always`: all nodes, all the time.
-    `crashes` of the runs are cut in two, anywhere. A stopped node stays down for at least `timeout` (Tw).
-    A day is the time for one pass along the chain; of the other kinds, `nodes` windows.
+    The kinds are:
+
+    - "chain": each day the nodes run one after another in a random order, and each overlaps only with its two
+      neighbours, for exactly `window`. The network is weakly but not strongly connected.
+    - "random": uptimes and downtimes of random length, up to a few windows.
+    - "always": all nodes run all the time.
+
+    `crashes` intervals are split at a random point. A stopped node stays down for at least `timeout` (Tw). A day is one
+    pass along the chain or, for the other kinds, `nodes` windows.
     """
     rng = stream(seed, "schedule")
     if kind == "chain":
@@ -55,14 +59,17 @@ def draw_schedule(kind: str, seed: int, *, nodes: int, window: int, timeout: int
         end = days * nodes * window
         runs = [[(0, end)] for _ in range(nodes)]
     else:
-        raise ValueError(f"no schedule {kind!r}; there are {', '.join(KINDS)}")
+        raise ValueError(f"no schedule {kind!r}; choose from {', '.join(KINDS)}")
     for _ in range(crashes):
         _cut(rng, runs[rng.randrange(nodes)], window, timeout)
     return Schedule(kind, tuple(map(tuple, runs)), end)
 
 
 def _chain(rng: Random, nodes: int, window: int, timeout: int, days: int) -> tuple[list[list[Run]], int]:
-    """Node after node: each starts when the last but one has stopped, `window` before the last one stops."""
+    """Return the intervals and the end of a chain.
+
+    Each node starts after the last but one has stopped, and `window` before its predecessor stops.
+    """
     order = rng.sample(range(nodes), nodes)
     runs: list[list[Run]] = [[] for _ in range(nodes)]
     start = 0
@@ -71,7 +78,8 @@ def _chain(rng: Random, nodes: int, window: int, timeout: int, days: int) -> tup
         for node in order:
             following = max(start, stopped) + rng.choice((0, rng.randint(0, 2 * timeout)))
             runs[node].append((start, following + window))
-            start, stopped = following, following + window
+            start = following
+            stopped = following + window
         start = stopped + rng.randint(timeout, 3 * timeout)
     return runs, start
 
@@ -87,7 +95,7 @@ def _at_random(rng: Random, window: int, timeout: int, end: int) -> list[Run]:
 
 
 def _cut(rng: Random, runs: list[Run], window: int, timeout: int) -> None:
-    """A crash somewhere in one of `runs`; the rest of that run follows after a pause, if there is a rest."""
+    """Insert a crash into one of `runs`. The rest of that interval, if any, resumes after a pause."""
     at = rng.randrange(len(runs))
     start, stop = runs[at]
     if stop - start < 2:
@@ -98,10 +106,10 @@ def _cut(rng: Random, runs: list[Run], window: int, timeout: int) -> None:
 
 
 class Power:
-    """Plays a schedule: calls `start(node)` and `stop(node)`, and remembers when each node really ran.
+    """Executes a schedule by calling `start(node)` and `stop(node)`, and records the actual uptimes.
 
-    `stop` means that everything volatile of the node is gone. A node is down for at least `timeout` (Tw), whatever
-    the plan says; after a crash it comes back if, and while, the plan has it running.
+    `stop` discards the node's volatile state. A node stays down for at least `timeout` (Tw), regardless of the
+    schedule. After a crash it restarts only if it is scheduled to run.
     """
 
     def __init__(
@@ -114,8 +122,8 @@ class Power:
         stop: Callable[[int], None],
     ) -> None:
         nodes = range(len(schedule.runs))
-        self.lives = [0 for _ in nodes]
-        """How many times each node has started."""
+        self.boots = [0 for _ in nodes]
+        """Number of starts of each node."""
         self.last_start = 0
         self._world = world
         self._rng = rng
@@ -132,22 +140,22 @@ class Power:
                 world.at(last, self._planned_stop, node)
 
     def is_on(self, node: int) -> bool:
-        """Whether `node` runs now."""
+        """Return whether `node` is running."""
         return self._since[node] is not None
 
     def crash(self, node: int) -> None:
-        """`node` stops now, unplanned, and comes back some time later."""
+        """Stop `node` outside the schedule, and restart it after a random delay."""
         self._switch_off(node)
         self._world.after(self._rng.randint(self._timeout, 4 * self._timeout), self._switch_on, node)
 
     def all_on(self) -> None:
-        """The plan is over: all nodes run, each at the latest `timeout` from now, and none stops except by `crash`."""
+        """End the schedule: all nodes start within `timeout`, and then stop only through `crash`."""
         self._healed = True
         for node in range(len(self._since)):
             self._switch_on(node)
 
     def runs(self) -> tuple[Runs, ...]:
-        """When the nodes have run so far; a run that lasts ends just after now."""
+        """Return the actual uptime intervals. An interval in progress ends one microsecond from now."""
         now = self._world.now
         return tuple(
             (*past, (since, now + 1)) if since is not None else tuple(past)
@@ -162,8 +170,9 @@ class Power:
         if now < rested:
             self._world.at(rested, self._switch_on, node)
             return
-        self._since[node] = self.last_start = now
-        self.lives[node] += 1
+        self._since[node] = now
+        self.last_start = now
+        self.boots[node] += 1
         self._start(node)
 
     def _planned_stop(self, node: int) -> None:
@@ -179,9 +188,10 @@ class Power:
 
 
 def joint_runs(one: Runs, other: Runs) -> list[Run]:
-    """When both run, in order."""
+    """Return the intervals in which both nodes run, ascending."""
     joint: list[Run] = []
-    at, beside = 0, 0
+    at = 0
+    beside = 0
     while at < len(one) and beside < len(other):
         start = max(one[at][0], other[beside][0])
         stop = min(one[at][1], other[beside][1])
@@ -195,10 +205,11 @@ def joint_runs(one: Runs, other: Runs) -> list[Run]:
 
 
 def earliest_paths(runs: Sequence[Runs], sources: Mapping[int, int], window: int) -> list[int | None]:
-    """By when each node must have an update that `sources` (node -> time) had durably; None: no path leads there.
+    """Return the time by which each node must have an update, or None for a node that no path reaches.
 
-    Theorem 1 of paper 004: who has it gives it to whoever then runs together with it for `window` (k Tw) on end, by
-    the end of that window. The earliest of all paths counts, over any number of nodes between.
+    `sources` maps nodes to the time at which they stored the update. By theorem 1, a node passes the update to any node
+    that then runs with it for an uninterrupted `window` (k Tw), by the end of that window. The earliest path counts,
+    over any number of intermediate nodes.
     """
     at: list[int | None] = [None] * len(runs)
     reached = sorted((time, node) for node, time in sources.items())

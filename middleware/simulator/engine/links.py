@@ -1,4 +1,8 @@
-"""Links as an adversary: host connections (FIFO, cut without goodbye) and the wired net (loss, repeats, reordering)."""
+"""Adversarial links.
+
+Host connections are FIFO and can break without notice. The wired network between stations loses, duplicates and
+reorders frames.
+"""
 
 from __future__ import annotations
 
@@ -16,92 +20,120 @@ from roamcast.middleware.simulator.engine.world import Trace, World
 
 @dataclass(slots=True)
 class LinkModel:
-    """Knobs of all links; times in microseconds, shares from 0 to 1."""
+    """Parameters of all links. Times are microseconds; probabilities range from 0 to 1."""
 
     radio_delay: tuple[int, int] = (500, 5_000)
     radio_loss: float = 0.0
-    """A single frame of a living connection vanishes."""
+    """Probability that a single frame of an open connection is lost."""
     radio_late: int = 50_000
-    """Frames of a cut connection that still arrive do so at most this much later."""
+    """Maximum extra delay of frames that still arrive after their connection broke."""
     queue_max: int = 1_000
-    """Frames down that a connection holds; more are refused (high-water mark)."""
+    """Maximum number of queued frames to a host (the high-water mark). Further sends are refused."""
     silent_cut: float = 0.3
-    """A side is never told of a cut."""
+    """Probability that one side is never notified of a broken connection."""
     notice_max: int = 20_000
+    """Maximum delay of that notification."""
     wired_delay: tuple[int, int] = (300, 3_000)
     wired_loss: float = 0.0
     wired_repeat: float = 0.0
     wired_slow: float = 0.0
-    """A frame is ten times as slow as the slowest: overtaken by many."""
+    """Probability that a frame is delayed by ten times the maximum delay, so that many others overtake it."""
 
 
 class HostSide(Protocol):
-    """What a connection needs of a host."""
+    """The host end of a connection."""
 
     name: str
     number: int
     frozen_until: int
 
     def covered(self, slot: int) -> bool:
-        """Does the radio reach that station?"""
+        """Return whether the station in `slot` is within radio range."""
 
     def linked(self, connection: Connection) -> None:
-        """The handshake is done."""
+        """Handle a completed handshake."""
 
     def cut(self, connection: Connection, reason: str) -> None:
-        """The connection is known to be gone."""
+        """Handle the notification that a connection broke."""
 
-    def hear(self, connection: Connection, frame: DownFrame) -> None:
-        """A frame has arrived."""
+    def receive(self, connection: Connection, frame: DownFrame) -> None:
+        """Handle a frame from the station."""
 
 
 class StationSide(Protocol):
-    """What a connection needs of a station."""
+    """The station end of a connection."""
 
     slot: int
-    life: int
+    boot: int
     up: bool
 
     def admits(self, number: int) -> bool:
-        """Is the host's key known here?"""
+        """Return whether the station knows the key of the host `number`."""
 
-    def hear_host(self, connection: Connection, frame: UpFrame) -> None:
-        """A frame of a host has arrived."""
+    def receive_host(self, connection: Connection, frame: UpFrame) -> None:
+        """Handle a frame from a host."""
 
-    def hear_peer(self, slot: int, frame: PeerFrame) -> None:
-        """A frame of a station has arrived."""
+    def receive_peer(self, slot: int, frame: PeerFrame) -> None:
+        """Handle a frame from a peer station."""
 
 
 class Connection:
-    """One TCP connection of a host. Its number is the channel's name; frames are counted to cut a suffix."""
+    """One TCP connection between a host and a station. `number` is also the station's channel id.
+
+    "Up" is towards the station and "down" towards the host. In each direction, `*_sent` and `*_here` count the frames
+    that were sent and that arrived, `*_at` is the arrival time of the last frame, and `*_limit` is the number of the
+    last frame that survives a break.
+    """
 
     __slots__ = (
-        "cut", "down_at", "down_here", "down_limit", "down_sent", "dropped", "host", "life", "number",
-        "refuses_from", "station", "up_at", "up_here", "up_late", "up_limit", "up_sent",
-    )  # fmt: skip
+        "boot",
+        "cut",
+        "down_at",
+        "down_here",
+        "down_limit",
+        "down_sent",
+        "dropped",
+        "host",
+        "number",
+        "refuses_from",
+        "station",
+        "up_at",
+        "up_here",
+        "up_late",
+        "up_limit",
+        "up_sent",
+    )
 
     def __init__(self, number: int, host: HostSide, station: StationSide, now: int) -> None:
         self.number = number
         self.host = host
         self.station = station
-        self.life = station.life
+        self.boot = station.boot
         self.cut = False
-        self.up_sent = self.up_here = self.down_sent = self.down_here = 0
+        self.up_sent = 0
+        self.up_here = 0
+        self.down_sent = 0
+        self.down_here = 0
         self.up_limit: int | None = None
         self.down_limit: int | None = None
-        self.up_at = self.down_at = now
+        self.up_at = now
+        self.down_at = now
         self.up_late = 0
+        """If not 0, the time at which surviving frames arrive at the station after a break."""
         self.refuses_from: int | None = None
-        """From this time a send of the station fails: it has noticed the cut."""
+        """The time from which the station's sends fail because it has detected the break."""
         self.dropped = False
-        """On the station's drop list."""
+        """Whether the station has closed the channel and ignores its frames."""
 
     def __repr__(self) -> str:
         return f"c{self.number}"
 
 
 class RadioNet:
-    """All host connections. FIFO; a cut loses a suffix in each direction; either side may notice first, or never."""
+    """All host connections.
+
+    Connections are FIFO. A break loses a suffix in each direction, and either side may detect it first, or never.
+    """
 
     def __init__(self, world: World, trace: Trace, model: LinkModel, rng: Random) -> None:
         self.cuts = 0
@@ -111,22 +143,23 @@ class RadioNet:
         self._rng = rng
         self._made = 0
         self.tap: Callable[[UpFrame | DownFrame], None] | None = None
-        """Sees every frame as it is sent."""
+        """Optional observer of every frame that is sent."""
 
     def connect(self, host: HostSide, station: StationSide) -> Connection:
-        """A fresh socket; the handshake ends in `linked`, in `cut`, or in silence."""
+        """Open a connection. The handshake ends with a call of the host's `linked` or `cut`, or with neither."""
         self._made += 1
         connection = Connection(self._made, host, station, self._world.now)
         delay = 2 * self._rng.randint(*self.model.radio_delay)
         connection.up_at = self._world.now + delay
-        self._world.after(delay, self._shake, connection)
+        self._world.after(delay, self._finish_handshake, connection)
         return connection
 
-    def _shake(self, connection: Connection) -> None:
-        host, station = connection.host, connection.station
+    def _finish_handshake(self, connection: Connection) -> None:
+        host = connection.host
+        station = connection.station
         if connection.cut:
             return
-        there = station.up and station.life == connection.life and host.covered(station.slot)
+        there = station.up and station.boot == connection.boot and host.covered(station.slot)
         if not (there and station.admits(host.number)):
             self.break_(connection)
             connection.up_limit = 0  # nothing passes before the handshake
@@ -134,7 +167,7 @@ class RadioNet:
         host.linked(connection)
 
     def send_up(self, connection: Connection, frame: UpFrame) -> None:
-        """Send one frame of the host."""
+        """Send a frame from the host."""
         if self.tap is not None:
             self.tap(frame)
         connection.up_sent += 1
@@ -145,22 +178,26 @@ class RadioNet:
         if connection.up_limit is not None and index > connection.up_limit:
             return
         if connection.up_late and connection.cut:
-            self._world.at(connection.up_late + index, self._late_up, connection, frame)
+            self._world.at(connection.up_late + index, self._deliver_up, connection, frame)
             return
-        self._late_up(connection, frame)
+        self._deliver_up(connection, frame)
         connection.up_here = index
 
-    def _late_up(self, connection: Connection, frame: UpFrame) -> None:
+    def _deliver_up(self, connection: Connection, frame: UpFrame) -> None:
         station = connection.station
-        if not station.up or station.life != connection.life or connection.dropped:
+        if not station.up or station.boot != connection.boot or connection.dropped:
             return
         if self._rng.random() < self.model.radio_loss:
             self._trace.note("vanish", connection.host.name, station.slot, type(frame).__name__)
             return
-        station.hear_host(connection, frame)
+        station.receive_host(connection, frame)
 
     def send_down(self, connection: Connection, frame: DownFrame) -> str:
-        """'sent' (which promises nothing), 'full', or 'lost' (the station knows that the connection is gone)."""
+        """Send a frame from the station.
+
+        Returns "sent" (which does not confirm delivery), "full" if the queue is full, or "lost" if the station has
+        detected that the connection broke.
+        """
         now = self._world.now
         if connection.refuses_from is not None and now >= connection.refuses_from:
             return "lost"
@@ -179,24 +216,24 @@ class RadioNet:
         if connection.host.frozen_until > self._world.now:
             self._world.at(connection.host.frozen_until, self._arrive_down, connection, index, frame)
             return
-        if index != connection.down_here + 1:  # an older frame waits for the end of the freeze in this very moment
+        if index != connection.down_here + 1:  # an earlier frame is waiting for a freeze that ends at this instant
             self._world.after(1, self._arrive_down, connection, index, frame)
             return
         connection.down_here = index
         if self._rng.random() < self.model.radio_loss:
             self._trace.note("vanish", connection.host.name, connection.station.slot, type(frame).__name__)
             return
-        connection.host.hear(connection, frame)
+        connection.host.receive(connection, frame)
 
     def close(self, connection: Connection) -> None:
-        """The host closes its socket: nothing more arrives there; some of what it sent may still arrive, late."""
+        """Close the host's socket. The host receives nothing more; frames that it sent may still arrive late."""
         connection.down_limit = 0
         self._cut(connection)
         if self._rng.random() >= self.model.silent_cut:
             connection.refuses_from = self._world.now + self._rng.randint(0, self.model.notice_max)
 
     def break_(self, connection: Connection) -> None:
-        """The link is gone without goodbye."""
+        """Break the connection without an orderly close."""
         if connection.cut:
             return
         self.cuts += 1
@@ -217,41 +254,42 @@ class RadioNet:
 
 
 class WiredNet:
-    """Frames between stations: lost, repeated, delayed and reordered at will; cut between two stations for a time."""
+    """The network between stations. It loses, duplicates, delays and reorders frames, and can be partitioned."""
 
     def __init__(self, world: World, model: LinkModel, rng: Random, stations: Mapping[int, StationSide]) -> None:
         self.model = model
         self.stations = stations
         self.counts: dict[str, int] = {}
         self.tap: Callable[[int, PeerFrame], None] | None = None
-        """Sees every frame as it is sent: (slot of the sender, frame)."""
+        """Optional observer of every frame that is sent, called with the sender's slot and the frame."""
         self._world = world
         self._rng = rng
         self._cut_until: dict[tuple[int, int], int] = {}
 
     def partition(self, one: int, other: int, until: int) -> None:
-        """Nothing passes between the two stations until that time."""
+        """Block all frames between two stations until the time `until`."""
         self._cut_until[min(one, other), max(one, other)] = until
 
     def heal(self) -> None:
-        """Every station reaches every other again."""
+        """End all partitions."""
         self._cut_until.clear()
 
     def answers(self, source: int, target: int) -> bool:
-        """Would `target` answer a LINK of `source` now?"""
-        return self.stations[target].up and not self._parted(source, target)
+        """Return whether `target` would answer a LINK frame from `source` now."""
+        return self.stations[target].up and not self._is_partitioned(source, target)
 
-    def _parted(self, source: int, target: int) -> bool:
+    def _is_partitioned(self, source: int, target: int) -> bool:
         return self._cut_until.get((source, target) if source < target else (target, source), 0) > self._world.now
 
     def send(self, source: int, target: int, frame: PeerFrame) -> None:
-        """Send one frame: it arrives never, once or twice, at any time within the model."""
-        rng, model = self._rng, self.model
+        """Send a frame, which arrives never, once or twice, after a random delay."""
+        rng = self._rng
+        model = self.model
         name = type(frame).__name__
         self.counts[name] = self.counts.get(name, 0) + 1
         if self.tap is not None:
             self.tap(source, frame)
-        if self._cut_until and self._parted(source, target):
+        if self._cut_until and self._is_partitioned(source, target):
             return
         copies = 2 if model.wired_repeat and rng.random() < model.wired_repeat else 1
         for number in range(copies):
@@ -260,17 +298,20 @@ class WiredNet:
             delay = rng.randint(*model.wired_delay)
             if model.wired_slow and rng.random() < model.wired_slow:
                 delay += 10 * model.wired_delay[1]
-            copy = on_the_wire(frame, _nothing_left_out) if number else frame
+            copy = on_the_wire(frame, _no_payload) if number else frame
             self._world.after(delay, self._arrive, source, target, copy)
 
     def _arrive(self, source: int, target: int, frame: PeerFrame) -> None:
         station = self.stations.get(target)
         if station is not None and station.up:
-            station.hear_peer(source, frame)
+            station.receive_peer(source, frame)
 
 
 def has_lapsed(frame: PeerFrame, state: DurableState) -> bool:
-    """Whether what the frame speaks of went later in the same tick: nobody needs it, or it is asked for again."""
+    """Return whether the frame refers to a payload that was deleted later in the same tick.
+
+    Such a frame is not sent: the peer either does not need it or requests it again.
+    """
     match frame:
         case SpoolPart(entries=entries):
             held = list(entries)
@@ -283,7 +324,7 @@ def has_lapsed(frame: PeerFrame, state: DurableState) -> bool:
 
 
 def on_the_wire(frame: PeerFrame, load: Callable[[int, int], bytes]) -> PeerFrame:
-    """The frame as other processes see it: no object shared that may change, no item left out (`load` finds it)."""
+    """Return the frame as its receiver sees it: without shared mutable objects, and with payloads from `load`."""
     match frame:
         case DataBatch(rows=rows):
             return replace(frame, rows=tuple(copy_row(row, load) for row in rows))
@@ -302,15 +343,28 @@ def on_the_wire(frame: PeerFrame, load: Callable[[int, int], bytes]) -> PeerFram
             return frame
 
 
-def _nothing_left_out(slot: int, n: int) -> bytes:
+def _no_payload(slot: int, n: int) -> bytes:
     raise KeyError(slot, n)
 
 
 def copy_row(row: Row, load: Callable[[int, int], bytes]) -> Row:
-    """A row as it arrives: without position, and without the clock if its steps say that."""
+    """Return a log entry as it arrives: without a position, and without the hybrid clock if its deltas encode it."""
     item = row.item if row.item is not None or row.lean else load(row.slot, row.n)
     hlc = 0 if row.steps is not None and row.steps.clock else row.hlc
     return Row(
-        row.slot, row.n, row.stamp, hlc, row.kind, row.host, row.incarnation, row.number,
-        row.taken, row.addressee, item, row.size, None, row.lean, row.steps,
-    )  # fmt: skip
+        row.slot,
+        row.n,
+        row.stamp,
+        hlc,
+        row.kind,
+        row.host,
+        row.incarnation,
+        row.number,
+        row.taken,
+        row.addressee,
+        item,
+        row.size,
+        None,
+        row.lean,
+        row.steps,
+    )

@@ -13,8 +13,8 @@ from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, split
 from roamcast.middleware.model.host_frames import Data, DownFrame, LinkOptions, Msg, UpFrame
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.links import Connection, HostSide, LinkModel, RadioNet, StationSide
+from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.engine.world import Trace, World
-from roamcast.middleware.simulator.scenarios.networks.options import NetworkOptions
 
 HANDSHAKE_BYTES = ((0, 0), (10, 11), (54, 53), (202, 170), (302, 67))
 """Bytes up and down in each round trip: one for TCP, two for the ZMTP greeting, two for CURVE."""
@@ -34,6 +34,21 @@ def payload_bytes(frame: UpFrame | DownFrame) -> int:
             return 0
 
 
+@dataclass(frozen=True, slots=True)
+class LinkShape(RunOptions):
+    """Parameters of a shaped link. Times are microseconds; rates are bits per second."""
+
+    round_trip: int
+    jitter: int
+    """Maximum extra delay of each frame."""
+    up_rate: int
+    down_rate: int
+    stall: int
+    """Length of each period in which the link carries nothing."""
+    stall_every: int
+    """Working time between two stalls."""
+
+
 @dataclass(slots=True)
 class Line:
     """One direction of one connection."""
@@ -41,14 +56,14 @@ class Line:
     rate: int
     """Bits per second."""
     free_at: int = 0
-    """When everything queued so far has been transmitted."""
+    """The time at which everything queued so far has been transmitted."""
     last_arrival: int = 0
 
 
 class ShapedRadio(RadioNet):
     """Shapes the connections of the host `shaped`. Those of other hosts stay fast."""
 
-    def __init__(self, world: World, trace: Trace, rng: Random, shaped: str, options: NetworkOptions) -> None:
+    def __init__(self, world: World, trace: Trace, rng: Random, shaped: str, options: LinkShape) -> None:
         super().__init__(world, trace, LinkModel(queue_max=1_000_000), rng)
         self.mute: set[int] = set()
         """Slots of stations that never answer a handshake."""
@@ -71,7 +86,7 @@ class ShapedRadio(RadioNet):
         for up_bytes, down_bytes in HANDSHAKE_BYTES:
             at = self._transmit(down, self._transmit(up, at, up_bytes), down_bytes)
         if station.slot not in self.mute:
-            self._world.at(at, self._shake, connection)
+            self._world.at(at, self._finish_handshake, connection)
         return connection
 
     def send_up(self, connection: Connection, frame: UpFrame) -> None:
@@ -97,7 +112,8 @@ class ShapedRadio(RadioNet):
     def close(self, connection: Connection) -> None:
         """Drop the connection with all that is in flight. Neither end is notified."""
         connection.cut = True
-        connection.up_limit = connection.down_limit = 0
+        connection.up_limit = 0
+        connection.down_limit = 0
 
     def working_time(self, at: int) -> int:
         """Return the reading, at time `at`, of a clock that stands still during stalls."""
@@ -108,7 +124,8 @@ class ShapedRadio(RadioNet):
         self, connection: Connection, line: Line, frame: UpFrame | DownFrame
     ) -> list[tuple[int, Fragment | None]]:
         """Return the arrival of each fragment, then that of the whole frame, marked by None."""
-        now, size = self._world.now, payload_bytes(frame)
+        now = self._world.now
+        size = payload_bytes(frame)
         if size <= FRAGMENT_BYTES or connection.number not in self._fragmenting:
             return [(self._transmit(line, now, FRAMING_BYTES + size), None)]
         parts = [(self._transmit(line, now, FRAMING_BYTES + len(part.data)), part) for part in split(bytes(size))]

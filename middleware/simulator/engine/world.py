@@ -1,4 +1,4 @@
-"""Virtual time and the trace: the only clock and the only memory that a simulated run has."""
+"""Virtual time, timers and the event trace."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from heapq import heappop, heappush
 from typing import Any
 
 Event = tuple[Any, ...]
-"""(virtual time in microseconds, kind, details...); plain numbers, strings and None only."""
+"""(virtual time in microseconds, kind, details...). Only plain values, because the digest uses their `repr`."""
 
 
 class World:
-    """An event heap. Events run in the order (time, sequence of their making); nothing else moves time."""
+    """An event queue and its virtual clock. Events run in time order, and in scheduling order at equal times."""
 
     def __init__(self) -> None:
         self.now = 0
@@ -21,17 +21,17 @@ class World:
         self._sequence = 0
 
     def at(self, time: int, action: Callable[..., None], *arguments: Any) -> None:
-        """Run `action(*arguments)` at virtual `time` (microseconds), at once if that has passed."""
+        """Schedule `action(*arguments)` at the virtual `time` in microseconds, or now if that time has passed."""
         self._sequence += 1
         heappush(self._heap, (time if time > self.now else self.now, self._sequence, action, arguments))
 
     def after(self, delay: int, action: Callable[..., None], *arguments: Any) -> None:
-        """Run `action(*arguments)` `delay` microseconds from now."""
+        """Schedule `action(*arguments)` `delay` microseconds from now."""
         self._sequence += 1
         heappush(self._heap, (self.now + delay, self._sequence, action, arguments))
 
     def run_until(self, time: int, events_max: int) -> bool:
-        """Run every event up to and including `time`. False: `events_max` in all were run first (a storm)."""
+        """Run all events up to and including `time`. Return False if the total exceeded `events_max` first."""
         heap = self._heap
         while heap and heap[0][0] <= time:
             self.now, _, action, arguments = heappop(heap)
@@ -44,7 +44,7 @@ class World:
 
 
 class Alarm:
-    """The timer of a node; `ring` is a tick of it, which sets the alarm again."""
+    """A node's timer. It calls `ring`, which runs a tick of the node and sets the alarm again."""
 
     def __init__(self, world: World, ring: Callable[[], object]) -> None:
         self._world = world
@@ -52,13 +52,13 @@ class Alarm:
         self._due: int | None = None
 
     def set(self, due: int | None) -> None:
-        """Ring at virtual time `due`; None: nothing is wanted beyond what was set before."""
+        """Set the alarm to the virtual time `due`. None leaves the alarm unchanged."""
         if due is not None and due != self._due:
             self._due = due
             self._world.at(due, self._expire)
 
     def clear(self) -> None:
-        """A life begins: what the one before wanted is void."""
+        """Cancel the alarm."""
         self._due = None
 
     def _expire(self) -> None:
@@ -68,30 +68,32 @@ class Alarm:
 
 
 class Trace:
-    """Everything that happened, in order. `listen` is told each application event as it happens."""
+    """The events of a run, in order."""
 
-    def __init__(self, world: World, listen: Callable[[Event], None]) -> None:
+    def __init__(self, world: World) -> None:
         self.events: list[Event] = []
+        self.listener: Callable[[Event], None] | None = None
+        """The checker that receives each event passed to `report`."""
         self._world = world
-        self._listen = listen
 
     def note(self, *event: Any) -> None:
-        """Record something that only a person reads (frames, faults)."""
+        """Record an event, such as a frame or a fault, that only helps to diagnose a failure."""
         self.events.append((self._world.now, *event))
 
-    def tell(self, *event: Any) -> None:
-        """Record an application event; the judge may raise Violation."""
+    def report(self, *event: Any) -> None:
+        """Record an application event and pass it to the listener, which may raise Violation."""
         full = (self._world.now, *event)
         self.events.append(full)
-        self._listen(full)
+        if self.listener is not None:
+            self.listener(full)
 
     def sha256(self) -> str:
-        """Digest of the whole trace; equal for equal seeds on every machine."""
+        """Return a digest of the trace. Equal seeds give equal digests on every machine."""
         digest = hashlib.sha256()
         for start in range(0, len(self.events), 4096):
             digest.update(repr(self.events[start : start + 4096]).encode())
         return digest.hexdigest()
 
     def tail(self, count: int) -> list[str]:
-        """The last `count` events as lines for a person."""
+        """Return the last `count` events, formatted for display."""
         return [f"{event[0] / 1000:12.3f} ms  {' '.join(map(str, event[1:]))}" for event in self.events[-count:]]

@@ -1,1 +1,1 @@
-"""The nodes of the simulator."""
+"""Simulated drivers. Each node runs one protocol core, performs its effects, and can crash between any two of them."""

@@ -1,4 +1,4 @@
-"""How an application behaves, and what its agent's state file means."""
+"""The behaviour of a simulated application, and the in-memory form of its agent's state file."""
 
 from __future__ import annotations
 
@@ -8,32 +8,33 @@ from roamcast.middleware.mobile_host.state import AgentImage, Fact
 from roamcast.middleware.model.rows import Kind
 
 STATES = {Kind.SUB: "subscribed", Kind.UNSUB: "unsubscribed", Kind.NOSUB: "refused"}
-"""How the judge calls a change of a subscription."""
+"""The names under which subscription changes are reported to the checker."""
 
 
 @dataclass(slots=True)
-class Habits:
-    """How the application takes and acknowledges."""
+class Behaviour:
+    """Parameters for consuming and acknowledging messages. Times are microseconds."""
 
     take_max: int = 1_000
-    """Taken at one go ..."""
+    """Maximum number of events consumed in one batch."""
     take_gap: int = 0
-    """... then it works for this long, microseconds."""
+    """Pause after a full batch."""
     lag: int = 0
-    """So many messages are kept unacknowledged ..."""
+    """Number of messages that are left unacknowledged."""
     ack_delay: int = 0
-    """... for at most this long."""
+    """Maximum time for which they are left unacknowledged."""
     kill_per_effect: float = 0.0
+    """Probability that the process is killed before each effect."""
 
 
 def apply_facts(image: AgentImage, facts: tuple[Fact, ...]) -> None:
-    """The reference meaning of a Save."""
+    """Apply the facts of a `Save` effect to the image."""
     for fact in facts:
         image.apply(fact)
 
 
 def copy_image(image: AgentImage) -> AgentImage:
-    """A copy, made of the facts that a compacted state file would hold."""
+    """Return a copy, built from the facts that a compacted state file would hold."""
     copy = AgentImage()
     apply_facts(copy, image.snapshot())
     return copy

@@ -1,13 +1,13 @@
-"""One element of composite clusters in virtual time: a station or a gateway, its queue of frames, and its lives."""
+"""Drivers for the stations and gateways of the LOP reference protocol, with a bounded input queue."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
-from roamcast.middleware.simulator.checkers.clusters import ClusterJudge, Entry
-from roamcast.middleware.simulator.checkers.delivery import Violation
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Alarm, World
 from roamcast.middleware.simulator.reference.lop.element import Element
 from roamcast.middleware.simulator.reference.lop.frames import Effect, Ended, Frame, Refused, ToAll, ToOne
@@ -15,92 +15,118 @@ from roamcast.middleware.simulator.reference.lop.gateway import Gateway
 from roamcast.middleware.simulator.reference.lop.settings import ClusterSettings
 from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTable
 
+Place = tuple[int, int]
+"""(element, cluster). A gateway has one place in each of its clusters."""
 
-class Surroundings(Protocol):
-    """What an element has around it."""
 
-    judge: ClusterJudge
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A log entry: the `n`-th of the station in `slot`."""
+
+    slot: int
+    n: int
+    text: str
+
+
+class Observer(Protocol):
+    """The checker, as far as an element reports to it."""
+
+    def accepted_entry(self, place: Place, entry: Entry) -> None:
+        """Check that `entry` may be accepted."""
+
+    def reported_level(self, place: Place, level: int, station: int, number: int) -> None:
+        """Check that the entries of `station` up to `number` have reached `level`."""
+
+
+class Environment(Protocol):
+    """The network and the checker of a run."""
+
+    @property
+    def checker(self) -> Observer:
+        """The checker."""
 
     def broadcast(self, cluster: int, sender: int, frame: Frame) -> None:
-        """A frame for all other elements of a cluster."""
+        """Send a frame to all other elements of a cluster."""
 
     def send(self, cluster: int, sender: int, target: int, frame: Frame) -> None:
-        """A frame for one element."""
+        """Send a frame to one element."""
 
 
 class Node:
-    """What stations and gateways have in common."""
+    """Base class of stations and gateways. Timers fire up to `late` microseconds late."""
 
-    def __init__(self, world: World, around: Surroundings, element: int, rng: Random, late: int) -> None:
+    def __init__(self, world: World, environment: Environment, element: int, rng: Random, late: int) -> None:
         self.element = element
         self.is_up = True
         self.has_ended = False
         self.service = 0
-        """Time that it takes to hear a frame."""
+        """Time needed to process one frame; 0 disables the queue."""
         self.queue = 0
+        """Capacity of the input queue."""
         self.overruns = 0
+        """Number of frames dropped because the queue was full."""
         self._world = world
-        self._around = around
+        self._environment = environment
         self._rng = rng
         self._late = late
         self._waiting = 0
         self._busy_until = 0
-        self._life = 0
+        self._boot = 0
         self._alarm = Alarm(world, self._tick)
 
     @property
-    def hears(self) -> bool:
-        """Whether it runs."""
+    def is_running(self) -> bool:
+        """Whether the element is up and has not ended."""
         return self.is_up and not self.has_ended
 
     def arrive(self, cluster: int, sender: int, frame: Frame) -> None:
-        """A frame comes to the element's queue, which may be full."""
+        """Queue an incoming frame, or drop it if the queue is full."""
         if not self.service:
-            self._hear(cluster, sender, frame, self._life)
+            self._process(cluster, sender, frame, self._boot)
             return
         if self._waiting >= self.queue:
             self.overruns += 1
             return
         self._waiting += 1
         self._busy_until = max(self._busy_until, self._world.now) + self.service
-        self._world.at(self._busy_until, self._take, cluster, sender, frame, self._life)
+        self._world.at(self._busy_until, self._dequeue, cluster, sender, frame, self._boot)
 
-    def _take(self, cluster: int, sender: int, frame: Frame, life: int) -> None:
+    def _dequeue(self, cluster: int, sender: int, frame: Frame, boot: int) -> None:
         self._waiting -= 1
-        self._hear(cluster, sender, frame, life)
+        self._process(cluster, sender, frame, boot)
 
-    def _hear(self, cluster: int, sender: int, frame: Frame, life: int) -> None:
-        if self.hears and life == self._life:
+    def _process(self, cluster: int, sender: int, frame: Frame, boot: int) -> None:
+        if self.is_running and boot == self._boot:
             self._after(self._receive(cluster, sender, frame))
 
     def _tick(self) -> None:
-        if self.hears:
+        if self.is_running:
             self._after(self._expire())
 
     def stop(self) -> None:
-        """It stops; what is durable stays."""
+        """Stop the element. Its durable state remains."""
         self.is_up = False
-        self._life += 1
+        self._boot += 1
         self._alarm.clear()
 
     def _after(self, effects: Iterable[Effect]) -> None:
-        """What follows from a step: first what was accepted, then what was learned, then what is sent."""
+        """Finish a step: report accepted entries, then levels that have advanced, then perform the effects."""
         for element in self.parts():
             place = self.element, element.roster.cluster
-            taken, element.taken = element.taken, []
-            for _, _, item in taken:
+            received, element.received = element.received, []
+            for _, _, item in received:
                 if isinstance(item, Entry):
-                    self._around.judge.takes(place, item)
+                    self._environment.checker.accepted_entry(place, item)
         for element in self.parts():
             place = self.element, element.roster.cluster
             for (level, station), number in sorted(element.levels.take_moved().items()):
-                self._around.judge.tells(place, level, station, number)
+                self._environment.checker.reported_level(place, level, station, number)
         for effect in effects:
             match effect:
                 case ToAll(cluster, frame):
-                    self._around.broadcast(cluster, self.element, frame)
+                    self._environment.broadcast(cluster, self.element, frame)
                 case ToOne(cluster, target, frame):
-                    self._around.send(cluster, self.element, target, frame)
+                    self._environment.send(cluster, self.element, target, frame)
                 case Ended():
                     self.has_ended = True
                     return
@@ -109,11 +135,11 @@ class Node:
         self._alarm.set(self._due() + self._rng.randint(0, self._late))
 
     def parts(self) -> list[Element]:
-        """Its elements, one in each of its clusters."""
+        """Return the node's elements, one for each of its clusters."""
         raise NotImplementedError
 
     def close(self, other: int) -> None:
-        """The operator says that another element has ended."""
+        """Pass on the operator's notice that the element `other` has ended."""
         raise NotImplementedError
 
     def _receive(self, cluster: int, sender: int, frame: Frame) -> list[Effect]:
@@ -127,13 +153,18 @@ class Node:
 
 
 class StationNode(Node):
-    """A station over all its lives; roster and table are its disk."""
+    """A station. Its roster and table are durable and survive restarts."""
 
     def __init__(
-        self, world: World, around: Surroundings, rng: Random, roster: Roster, table: StreamTable,
+        self,
+        world: World,
+        environment: Environment,
+        rng: Random,
+        roster: Roster,
+        table: StreamTable,
         settings: ClusterSettings,
-    ) -> None:  # fmt: skip
-        super().__init__(world, around, roster.own, rng, settings.claims_tick // 3)
+    ) -> None:
+        super().__init__(world, environment, roster.own, rng, settings.claims_tick // 3)
         self.roster = roster
         self.table = table
         self._settings = settings
@@ -141,33 +172,35 @@ class StationNode(Node):
         self.start()
 
     def start(self) -> None:
-        """A life begins."""
+        """Start a new core on the durable state."""
         self.restarts += 1
         self.is_up = True
         self.core = Element(self.roster, self._settings, self.table)
         self._alarm.set(self._world.now)
 
     def parts(self) -> list[Element]:
-        """Its one element."""
+        """Return the station's only element."""
         return [self.core]
 
     def enter(self, entry: Entry) -> None:
-        """A row of its own."""
+        """Append an entry to the station's own stream."""
         self.core.accept_own(entry, self._world.now)
         self._after(self.core.pump(self._world.now))
 
-    def sponsor(self, newcomer: int) -> tuple[Roster, StreamTable]:
-        """Let a newcomer in: it begins with what is here."""
-        roster, base, origins = self.roster, self.table.base(), tuple(self.table.origins.items())
-        self.core.add(newcomer, False, base, self._world.now)
+    def sponsor(self, joiner: int) -> tuple[Roster, StreamTable]:
+        """Add a joining station, and return the roster and table with which it starts."""
+        roster = self.roster
+        base = self.table.base()
+        origins = tuple(self.table.origins.items())
+        self.core.add(joiner, False, base, self._world.now)
         copy = Roster(
-            roster.cluster, newcomer, set(roster.stations), set(roster.gateways), set(roster.closed), dict(roster.added)
+            roster.cluster, joiner, set(roster.stations), set(roster.gateways), set(roster.closed), dict(roster.added)
         )
         self._after([])
         return copy, StreamTable(copy.members, base, origins)
 
     def close(self, other: int) -> None:
-        """The operator says that another element has ended."""
+        """Pass on the operator's notice that the element `other` has ended."""
         self.core.close(other, self._world.now)
         self._after([])
 
@@ -183,22 +216,27 @@ class StationNode(Node):
 
 
 class GatewayNode(Node):
-    """A gateway, or a standby. It has one life."""
+    """An active or standby gateway. It has no durable state and never restarts."""
 
     def __init__(
-        self, world: World, around: Surroundings, rng: Random, rosters: list[Roster], active: int | None,
+        self,
+        world: World,
+        environment: Environment,
+        rng: Random,
+        rosters: list[Roster],
+        active: int | None,
         settings: ClusterSettings,
-    ) -> None:  # fmt: skip
-        super().__init__(world, around, rosters[0].own, rng, settings.claims_tick // 3)
+    ) -> None:
+        super().__init__(world, environment, rosters[0].own, rng, settings.claims_tick // 3)
         self.core = Gateway(rosters, settings, active)
         self._alarm.set(self._world.now)
 
     def parts(self) -> list[Element]:
-        """Its sub-gateways."""
+        """Return the sub-gateways."""
         return list(self.core.subs.values())
 
     def close(self, other: int) -> None:
-        """The operator says that another element has ended."""
+        """Pass on the operator's notice that the element `other` has ended."""
         self._after(self.core.close(other, self._world.now))
 
     def _receive(self, cluster: int, sender: int, frame: Frame) -> list[Effect]:

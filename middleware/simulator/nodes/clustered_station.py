@@ -1,4 +1,4 @@
-"""A station that is told of clusters, and watched: what it calls stable everywhere must be there."""
+"""A station driver that applies cluster layouts and checks the core's stability and routing after each tick."""
 
 from __future__ import annotations
 
@@ -8,37 +8,38 @@ from typing import Any
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.model.effects import Broadcast, Effect
 from roamcast.middleware.model.station_frames import DataBatch
-from roamcast.middleware.simulator.checkers.delivery import Violation
-from roamcast.middleware.simulator.scenarios.stations.live_traffic import LiveStationNode
+from roamcast.middleware.simulator.engine.result import Violation
+from roamcast.middleware.simulator.nodes.mixed_live import LiveStationNode
 
 
 class ClusterStationNode(LiveStationNode):
-    """A station of any scenario; watched where there are clusters."""
+    """The station node of all full-system scenarios. Its checks run only if `watched` is set."""
 
     others: Mapping[int, ClusterStationNode]
 
     def begin(self, others: Mapping[int, ClusterStationNode], layout: Layout, watched: bool) -> None:
-        """Before the first start. `others`: all stations, by slot."""
+        """Set up the node before its first start. `others` holds all stations by slot."""
         self.others = others
         self.watched = watched
         self.layout = layout
         self.version = 0
-        self.told_stable: dict[int, int] = {}
-        """By origin: the highest number that it has ever called stable."""
+        self.claimed_stable: dict[int, int] = {}
+        """By origin: the highest number that this station has ever claimed to be stable."""
         self.sends = dict.fromkeys(("forwarded", "by-standby", "directly"), 0)
-        """First sends: of rows of others, of these by a standby; and of own rows to far stations."""
+        """Counts of first transmissions: forwarded entries, those from a standby, and sends that bypass a gateway."""
         self._checked: tuple[dict[int, int], dict[int, int]] = ({}, {})
 
     def relayout(self, version: int, layout: Layout) -> None:
-        """The configuration has other clusters now, if nothing newer has come."""
+        """Apply a cluster layout, unless a newer version has been applied."""
         if version > self.version:
-            self.version, self.layout = version, layout
+            self.version = version
+            self.layout = layout
             if self.up:
                 self.put("set_layout", layout)
 
-    def start_again(self, life: int) -> None:
-        """After the crash that ended this life, unless that has happened."""
-        self._restart(life)
+    def start_again(self, boot: int) -> None:
+        """Restart after the crash that ended the given boot, unless the station has restarted already."""
+        self._restart(boot)
 
     def _build(self) -> None:
         super()._build()
@@ -55,22 +56,24 @@ class ClusterStationNode(LiveStationNode):
             self._watch()
 
     def _watch(self) -> None:
-        """(1) of fifo-broadcast.md (c): what is called stable, or known to be, is so at this instant."""
+        """Check that every entry that the core considers stable, or known to be stable, is so at this instant."""
         assert self.core is not None
         fifo = self.core.ledger.fifo
-        claims = fifo.stable_claims.claims[self.slot]  # higher than `stable`, if a newcomer came in the same tick
+        claims = fifo.stable_claims.claims[self.slot]  # above `stable` if a station joined in the same tick
         if claims != self._claims:
             self._claims = list(claims)
-            self.told_stable |= {j: max(self.told_stable.get(j, 0), claims[j]) for j in fifo.origins}
+            self.claimed_stable |= {j: max(self.claimed_stable.get(j, 0), claims[j]) for j in fifo.origins}
         if fifo.stable != self._stable:
             self._stable = list(fifo.stable)
             self._check("stable", self._checked[0], fifo.stable, lambda node, j: node.stored(j))
         if fifo.known_stable != self._known_stable:
             self._known_stable = list(fifo.known_stable)
-            self._check("known stable", self._checked[1], fifo.known_stable, lambda node, j: node.told_stable.get(j, 0))
+            self._check(
+                "known stable", self._checked[1], fifo.known_stable, lambda node, j: node.claimed_stable.get(j, 0)
+            )
 
     def stored(self, origin: int) -> int:
-        """How far it has the stream durably."""
+        """Return the highest number of the stream `origin` that is durable here."""
         stream = self.disk.state.streams.get(origin)
         return 0 if stream is None else max(stream.stored, stream.floor)
 
@@ -86,12 +89,12 @@ class ClusterStationNode(LiveStationNode):
                     if slot == self.slot or slot not in self.others or self._needs_nothing(slot, j, value):
                         continue
                     if (there := has(self.others[slot], j)) < value:
-                        said = f"station {self.slot} says that ({j}, {value}) is {what}"
-                        raise Violation(f"not {what}", [said, f"station {slot} has only {there}"])
+                        claim = f"station {self.slot} considers ({j}, {value}) {what}"
+                        raise Violation(f"not {what}", [claim, f"station {slot} has only {there}"])
             checked[j] = value
 
     def _needs_nothing(self, slot: int, origin: int, n: int) -> bool:
-        """Whether it is a newcomer that takes its snapshot yet, and the row was dropped somewhere before."""
+        """Return whether `slot` is still receiving its snapshot and some station has already deleted the entry."""
         state = self.others[slot].disk.state
         dropped = (node.disk.state.streams.get(origin) for node in self.others.values())
         return bool(state.view and state.view.sponsor) and n <= max(stream.floor for stream in dropped if stream)
@@ -102,13 +105,15 @@ class ClusterStationNode(LiveStationNode):
         super()._perform(effect)
 
     def _check_first_send(self, batch: DataBatch, to: tuple[int, ...] | None) -> None:
-        """Rows go to far stations only while no gateway to them is heard, or one is said not to reach them."""
+        """Check that entries go directly to another cluster only if no gateway to it is reachable and usable."""
         assert self.core is not None
         fifo = self.core.ledger.fifo
         if batch.origin != self.slot:
             self.sends["forwarded"] += 1
             self.sends["by-standby"] += self.slot in fifo.layout.standbys
-        layout, living, now = fifo.layout, fifo.words.view.living, self.core.ledger.now
+        layout = fifo.layout
+        living = fifo.words.view.living
+        now = self.core.ledger.now
         down_after = fifo.settings.down_after
         if layout.parted(living):
             return
@@ -118,32 +123,16 @@ class ClusterStationNode(LiveStationNode):
             self.sends["directly"] += 1
             shared = layout.group(layout.of(self.slot)[0], layout.of(slot)[0])
             for gateway in (i for i in shared if i in living):
-                if self._is_told_so(gateway, slot):
+                if self._is_reported_down(gateway, slot):
                     break
                 if now - fifo.last_heard.get(gateway, now - down_after) < down_after:
-                    said = f"station {self.slot} sends rows of {batch.origin} to {slot}, which is far"
-                    raise Violation("direct send", [said, f"it hears the gateway {gateway}"])
+                    claim = f"station {self.slot} sends entries of {batch.origin} to {slot} in another cluster"
+                    raise Violation("direct send", [claim, f"the gateway {gateway} is reachable"])
 
-    def _is_told_so(self, gateway: int, far: int) -> bool:
-        """Whether the gateway has said that it does not hear one of the two, or the far one the gateway."""
+    def _is_reported_down(self, gateway: int, far: int) -> bool:
+        """Return whether reports show that the gateway cannot reach one of the two stations, or `far` the gateway."""
         assert self.core is not None
         fifo = self.core.ledger.fifo
         since, deaf = fifo.deaf.get(far, (0, ()))
         fresh = self.core.ledger.now - since < fifo.settings.down_after
         return bool({self.slot, far} & set(fifo.down.get(gateway, ()))) or (fresh and gateway in deaf)
-
-
-def unstable(stations: Mapping[int, ClusterStationNode], slots: tuple[int, ...]) -> list[str]:
-    """At rest everything is known to be stable everywhere."""
-    left = []
-    for slot in slots:
-        core = stations[slot].core
-        if core is None or core.newcomer is not None:
-            left.append(f"station {slot} is not up")
-            continue
-        fifo = core.ledger.fifo
-        for j in fifo.origins:
-            levels = fifo.table.origins[j].stored, fifo.stable[j], fifo.known_stable[j]
-            if len(set(levels)) > 1:
-                left.append(f"station {slot} has of {j} stored, stable, known stable {levels}")
-    return left

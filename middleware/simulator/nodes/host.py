@@ -1,4 +1,4 @@
-"""Drives one AgentCore and plays the application on it: sends, takes, acknowledges; killed, frozen, out of coverage."""
+"""A driver for `AgentCore` with a simulated application. The host can be killed, frozen or out of coverage."""
 
 from __future__ import annotations
 
@@ -32,28 +32,43 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, I
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
 from roamcast.middleware.simulator.engine.world import Trace, World
-from roamcast.middleware.simulator.nodes.application import STATES, Habits
+from roamcast.middleware.simulator.nodes.application import STATES, Behaviour
 
 
 class _Killed(Exception):
-    """The process dies here."""
+    """Unwinds the current step when the process is killed."""
 
 
 class HostNode:
-    """One mobile host: its agent's process, its state, its radio, its application."""
+    """One mobile host: the agent's process, its state file, its radio and its application.
+
+    Messages are identified by labels, which are also the first word of their bodies. The node reports what the
+    application sends, receives and acknowledges to the trace, and so to the checker.
+    """
 
     def __init__(
-        self, world: World, trace: Trace, radio: RadioNet, stations: Mapping[int, StationSide], name: str, number: int,
-        settings: AgentSettings, habits: Habits, disk: Disk[AgentImage], rng: Random,
-    ) -> None:  # fmt: skip
+        self,
+        world: World,
+        trace: Trace,
+        radio: RadioNet,
+        stations: Mapping[int, StationSide],
+        name: str,
+        number: int,
+        settings: AgentSettings,
+        behaviour: Behaviour,
+        disk: Disk[AgentImage],
+        rng: Random,
+    ) -> None:
         self.name = name
         self.number = number
-        self.life = 0
+        self.boot = 0
         self.frozen_until = 0
         self.radio_on = True
-        self.vanished = self.left = False
+        self.vanished = False
+        self.left = False
         self.kill_in: int | None = None
-        self.habits = habits
+        """If set, the process is killed after this many more effects."""
+        self.behaviour = behaviour
         self.disk = disk
         self.core: AgentCore | None = None
         self.connection: Connection | None = None
@@ -68,45 +83,51 @@ class HostNode:
         self._zero = 0
         self._timer_at: int | None = None
         self._labels: dict[int, str] = {}
+        """Sequence number -> label, for the current incarnation."""
         self._former: dict[int, dict[int, str]] = {}
-        """Labels of earlier incarnations."""
+        """The labels of earlier incarnations, by the low 32 bits of the incarnation."""
         self.peers: Mapping[str, HostNode] = {}
         self.presence: dict[str, bool] = {}
-        """What the application was told last of other hosts."""
+        """The last presence state that the application received for each other host."""
         self._held: list[tuple[int, str | None]] = []
-        """(token, label)."""
+        """(token, label) of each event that is consumed but not acknowledged."""
         self._unsaved_ends: list[MessageId] = []
-        """SUBs whose ends this tick has told and not saved yet."""
+        """Subscriptions whose end the application received in this tick and that the agent has not saved yet."""
         self._take_at = 0
         self._ack_timer = False
 
     @property
     def home(self) -> int:
-        """Slot of the station that enrolled it."""
+        """Slot of the station that enrolled the host."""
         return self.number >> 32
 
-    # ---- life ----
+    # ---- process ----
 
     def start(self) -> None:
-        """A start of the process on the state that its disk holds."""
-        self.life += 1
+        """Start the process on the state that its disk holds."""
+        self.boot += 1
         self._zero = self._world.now - self._rng.randint(0, 1_000_000_000)
         self._timer_at = None
-        self._held, self._unsaved_ends = [], []
+        self._held = []
+        self._unsaved_ends = []
         self._take_at = 0
         self._ack_timer = False
         self.kill_in = None
-        self._trace.tell("born", self.name)
+        self._trace.report("boot", self.name)
         self.core = AgentCore(
-            name=self.name, stations=self._enrolled, enrolled_at=self.home, image=self.disk.load(),
-            settings=self._settings, rng=Random(self._rng.random()),
-        )  # fmt: skip
+            name=self.name,
+            stations=self._enrolled,
+            enrolled_at=self.home,
+            image=self.disk.load(),
+            settings=self._settings,
+            rng=Random(self._rng.random()),
+        )
         self.act(AgentCore.start)
         if self.left:
             self.act(AgentCore.leave)
 
     def kill(self) -> None:
-        """SIGKILL of the agent's process."""
+        """Kill the agent's process, as with SIGKILL."""
         if self.core is None:
             return
         self.core = None
@@ -119,44 +140,44 @@ class HostNode:
         self.disk.crash()
 
     def wipe(self) -> None:
-        """The application is installed anew: no state."""
+        """Kill the process and delete its state, as if the application were reinstalled."""
         self.kill()
         self._former[self.disk.state.incarnation & 0xFFFFFFFF] = self._labels
         self.disk.reset(AgentImage())
         self._labels = {}
-        self._trace.tell("identity", self.name, "wiped")
+        self._trace.report("identity", self.name, "wiped")
 
     def known_stations(self) -> set[int]:
-        """Slots of all stations that the agent would call."""
+        """Return the slots of all stations that the agent would try."""
         return {slot for _, slot, _, _ in (*self._enrolled, *self.disk.state.stations)}
 
     def provision(self, stations: tuple[tuple[str, int, str, bytes], ...]) -> None:
-        """The operator gives it a credential with other stations; its state stays."""
+        """Kill the process and give it a credential that lists other stations. Its state is kept."""
         self.kill()
         self._enrolled = stations
 
     def leave(self) -> None:
-        """The application ends the membership, and says so again after each restart."""
+        """End the host's membership. The application repeats the request after each restart."""
         if not self.left:
             self.left = True
-            self._trace.tell("left", self.name)
+            self._trace.report("left", self.name)
         self.act(AgentCore.leave)
 
     # ---- radio ----
 
     def covered(self, slot: int) -> bool:
-        """Does the radio reach a station now?"""
+        """Return whether the radio is on; it then reaches every station."""
         return self.radio_on
 
     def set_radio(self, on: bool) -> None:
-        """Walk out of, or back into, coverage."""
+        """Move into or out of coverage."""
         self.radio_on = on
         self._trace.note("radio", self.name, "on" if on else "off")
         if not on and self.connection is not None:
             self._radio.break_(self.connection)
 
     def linked(self, connection: Connection) -> None:
-        """A handshake is done."""
+        """Handle a completed handshake."""
         self._later(lambda: self._linked(connection))
 
     def _linked(self, connection: Connection) -> None:
@@ -164,7 +185,7 @@ class HostNode:
             self.act(None)
 
     def cut(self, connection: Connection, reason: str) -> None:
-        """A connection is known to be gone."""
+        """Handle the notification that a connection broke."""
         self._later(lambda: self._cut(connection, reason))
 
     def _cut(self, connection: Connection, reason: str) -> None:
@@ -172,32 +193,38 @@ class HostNode:
             self.connection = None
             self.act(lambda core: core.link_lost(reason))
 
-    def hear(self, connection: Connection, frame: DownFrame) -> None:
-        """A frame has arrived on one of its connections; only the present one counts."""
+    def receive(self, connection: Connection, frame: DownFrame) -> None:
+        """Pass a frame to the core, unless it arrived on an earlier connection."""
         if connection is self.connection:
             self.act(lambda core: core.receive(frame))
 
-    def _later(self, action: Callable[[], None], life: int | None = None) -> None:
-        """Now, or at the end of a freeze; what waits dies with the process."""
-        life = self.life if life is None else life
+    def _later(self, action: Callable[[], None], boot: int | None = None) -> None:
+        """Run `action` now, or at the end of a freeze. It is dropped if the process restarts first."""
+        boot = self.boot if boot is None else boot
         if self.frozen_until > self._world.now:
-            self._world.at(self.frozen_until, self._later, action, life)
-        elif life == self.life:
+            self._world.at(self.frozen_until, self._later, action, boot)
+        elif boot == self.boot:
             action()
 
     # ---- application ----
 
     def submit(self, label: str, body: bytes, to: str | None, known: bool | None) -> None:
-        """Broadcast, or send mail; accepted once it is durable here."""
+        """Send a broadcast or a direct message. It counts as sent once it is durable at the host.
+
+        `known` is the expected outcome; see `Sent.known` in `checkers/accounts.py`.
+        """
         self._enter(label, lambda core: core.submit(body, to), to, known)
 
     def publish(self, label: str, what: str, topic: str, body: bytes, known: bool | None) -> None:
-        """On a topic: 'send', 'retain'; 'sub', 'unsub', which are mail to oneself as far as the judge can see."""
+        """Perform the operation `what` on a topic: "send", "retain", "sub" or "unsub".
+
+        The checker treats "sub" and "unsub" as direct messages from the host to itself.
+        """
         to = self.name if what in ("sub", "unsub") else None
         kind = {"send": Kind.TOPIC, "retain": Kind.RETAINED, "sub": Kind.SUB, "unsub": Kind.UNSUB}[what]
         self._enter(label, lambda core: core.submit(body, topic, kind), to, known, topic, what)
 
-    def _enter(self, label: str, submit: Callable[[AgentCore], int], *told: Any) -> None:
+    def _enter(self, label: str, submit: Callable[[AgentCore], int], *details: Any) -> None:
         if self.core is None or self.frozen_until > self._world.now:
             return
         accepted: list[Callable[[], None]] = []
@@ -206,10 +233,10 @@ class HostNode:
             try:
                 number = submit(core)
             except LocalProtocolError as error:
-                self._trace.note("not taken", self.name, label, type(error).__name__)
+                self._trace.note("rejected", self.name, label, type(error).__name__)
                 return
             self._labels[number] = label
-            accepted.append(lambda: self._trace.tell("sent", self.name, label, *told))
+            accepted.append(lambda: self._trace.report("sent", self.name, label, *details))
 
         self.act(call, accepted, pump=False)
         self.act(None)
@@ -220,7 +247,10 @@ class HostNode:
         durable: list[Callable[[], None]] | None = None,
         pump: bool = True,
     ) -> None:
-        """One step of the agent's driver: an input, what is due, the application, then the effects."""
+        """Run one step: apply `call`, fire due timers, let the application consume (if `pump`), perform the effects.
+
+        The callbacks in `durable` run when the writes of the step are durable.
+        """
         core = self.core
         if core is None:
             return
@@ -238,83 +268,84 @@ class HostNode:
             self._perform(core.flush(), [self._unsaved_ends.clear, *done])
         except _Killed:
             self.kill()
-            for _ in set(self._unsaved_ends) - self.disk.state.ended.keys():  # a driver gives what is saved alone
-                self._trace.tell("not ended", self.name)
+            # a real driver delivers an end only after saving it
+            for _ in set(self._unsaved_ends) - self.disk.state.ended.keys():
+                self._trace.report("not ended", self.name)
             return
         deadline = core.next_deadline()
         if deadline is not None:
             self._wake(max(deadline + self._zero, self._world.now + 1))
 
     def _pump(self, core: AgentCore, done: list[Callable[[], None]]) -> None:
-        """The application takes what there is, as its habits allow, and acknowledges."""
+        """Let the application consume and acknowledge events, as far as its behaviour allows."""
         if self._take_at > self._world.now:
             return
-        habits = self.habits
-        for _ in range(habits.take_max):
-            given = core.take()
-            if given is None or isinstance(given, Ended):
+        behaviour = self.behaviour
+        for _ in range(behaviour.take_max):
+            event = core.take()
+            if event is None or isinstance(event, Ended):
                 break
-            self._held.append((given.token, self._take(given)))
+            self._held.append((event.token, self._consume(event)))
         else:
-            if habits.take_gap:
-                self._take_at = self._world.now + habits.take_gap
-                self._world.at(self._take_at, self._again, self.life)
-        surplus = len(self._held) - habits.lag
+            if behaviour.take_gap:
+                self._take_at = self._world.now + behaviour.take_gap
+                self._world.at(self._take_at, self._again, self.boot)
+        surplus = len(self._held) - behaviour.lag
         if surplus > 0:
             self._acknowledge(core, surplus, done)
         if self._held and not self._ack_timer:
             self._ack_timer = True
-            self._world.after(max(habits.ack_delay, 1), self._ack_rest, self.life)
+            self._world.after(max(behaviour.ack_delay, 1), self._ack_rest, self.boot)
 
-    def _take(self, given: Delivered | LiveDelivered | Notice) -> str | None:
-        """Tell the judge what the application was given; returns the label to acknowledge."""
-        match given:
+    def _consume(self, event: Delivered | LiveDelivered | Notice) -> str | None:
+        """Report a consumed event to the checker. Return the label to acknowledge, if any."""
+        match event:
             case Delivered(kind=kind) if kind in PRESENCE_KINDS:
-                self.presence[given.sender] = kind is Kind.ONLINE
-                self._trace.note("presence", self.name, given.sender, kind.name)
+                self.presence[event.sender] = kind is Kind.ONLINE
+                self._trace.note("presence", self.name, event.sender, kind.name)
             case Delivered(kind=kind) if kind in SUBSCRIPTION_KINDS:
-                label = self._labels[given.number]
-                self._trace.tell("changed", self.name, label, STATES[kind])
+                label = self._labels[event.number]
+                self._trace.report("changed", self.name, label, STATES[kind])
                 return label
             case Delivered():
-                label = given.body.partition(b" ")[0].decode() or self.peers[given.sender].label_of(given)
-                stamp = (given.hlc, given.id[0])
-                if given.retained:
-                    self._trace.tell("value", self.name, label, stamp)
+                label = event.body.partition(b" ")[0].decode() or self.peers[event.sender].label_of(event)
+                stamp = (event.hlc, event.id[0])
+                if event.retained:
+                    self._trace.report("value", self.name, label, stamp)
                     return None
-                self._trace.tell("given", self.name, label, stamp)
+                self._trace.report("delivered", self.name, label, stamp)
                 return label
             case SubscriptionEnded(topic=topic):
-                self._unsaved_ends.append(given.sub)
-                self._trace.tell("ended", self.name, topic)
+                self._unsaved_ends.append(event.sub)
+                self._trace.report("ended", self.name, topic)
             case Discontinuity():
-                self._trace.tell("gap", self.name)
+                self._trace.report("gap", self.name)
             case StateLost():
                 self._trace.note("state lost", self.name)
         return None
 
-    def label_of(self, given: Delivered | Item) -> str:
-        """Of a message of this host without a body."""
-        if given.incarnation32 == self.disk.state.incarnation & 0xFFFFFFFF:
-            return self._labels[given.number]
-        return self._former.get(given.incarnation32, {}).get(given.number, "")
+    def label_of(self, event: Delivered | Item) -> str:
+        """Return the label of a message from this host that has no body."""
+        if event.incarnation32 == self.disk.state.incarnation & 0xFFFFFFFF:
+            return self._labels[event.number]
+        return self._former.get(event.incarnation32, {}).get(event.number, "")
 
     def _acknowledge(self, core: AgentCore, count: int, done: list[Callable[[], None]]) -> None:
         token = self._held[count - 1][0]
         labels = [label for _, label in self._held[:count] if label is not None]
         del self._held[:count]
         core.ack(token)
-        done.extend(partial(self._trace.tell, "acked", self.name, label) for label in labels)
+        done.extend(partial(self._trace.report, "acked", self.name, label) for label in labels)
 
-    def _again(self, life: int) -> None:
-        if life == self.life:
+    def _again(self, boot: int) -> None:
+        if boot == self.boot:
             self.act(None)
 
-    def _ack_rest(self, life: int) -> None:
-        if life != self.life or self.core is None:
+    def _ack_rest(self, boot: int) -> None:
+        if boot != self.boot or self.core is None:
             return
         if self.frozen_until > self._world.now:
-            self._world.at(self.frozen_until, self._ack_rest, life)
+            self._world.at(self.frozen_until, self._ack_rest, boot)
             return
         self._ack_timer = False
         if self._held:
@@ -329,12 +360,12 @@ class HostNode:
         if not any(isinstance(effect, Save) for effect in effects):
             self._durable(done)
         for effect in effects:
-            self._gate()
+            self._maybe_kill()
             match effect:
                 case Save(facts):
                     self.disk.write(facts, partial(self._durable, done))
                     done = []
-                    self._gate()
+                    self._maybe_kill()
                     self.disk.sync()
                 case Connect():
                     self._connect(effect)
@@ -344,9 +375,9 @@ class HostNode:
                     self._send(frame)
                 case Receipt(number, state, message_id):
                     if state == "refused":
-                        self._trace.tell("refused", self.name, self._labels[number], message_id)
+                        self._trace.report("refused", self.name, self._labels[number], message_id)
                     elif state in ("stored", "lost") or (state == "unknown" and not renewed):
-                        self._trace.tell("receipt", self.name, self._labels[number], state)
+                        self._trace.report("receipt", self.name, self._labels[number], state)
                 case Report(event):
                     self._trace.note("report", self.name, event)
 
@@ -366,21 +397,22 @@ class HostNode:
             self._radio.send_up(self.connection, frame)
 
     def _identity(self, effects: list[AgentEffect]) -> list[Callable[[], None]]:
-        """If the agent takes a new incarnation here: what tells the judge, once that is durable."""
+        """If the agent starts a new incarnation in this step, return a callback that reports it once it is durable."""
         facts = [fact for effect in effects if isinstance(effect, Save) for fact in effect.facts]
         if not self.disk.state.incarnation or not any(isinstance(fact, NewIncarnation) for fact in facts):
             return []
         receipts = [effect for effect in effects if isinstance(effect, Receipt)]
-        label, before = self._labels, self.disk.state.incarnation & 0xFFFFFFFF
+        label = self._labels
+        before = self.disk.state.incarnation & 0xFFFFFFFF
         unknown = [label[receipt.number] for receipt in receipts if receipt.state == "unknown"]
         carried = {receipt.became: label[receipt.number] for receipt in receipts if receipt.state == "renumbered"}
 
         def change() -> None:
             for label in unknown:
-                self._trace.tell("receipt", self.name, label, "unknown")
+                self._trace.report("receipt", self.name, label, "unknown")
             self._former[before] = self._labels
             self._labels = carried
-            self._trace.tell("identity", self.name, "unknown here", *carried.values())
+            self._trace.report("identity", self.name, "unknown here", *carried.values())
 
         return [change]
 
@@ -388,21 +420,21 @@ class HostNode:
         for action in done:
             action()
 
-    def _gate(self) -> None:
+    def _maybe_kill(self) -> None:
         if self.kill_in is not None:
             self.kill_in -= 1
             if self.kill_in < 0:
                 raise _Killed
-        if self.habits.kill_per_effect and self._rng.random() < self.habits.kill_per_effect:
+        if self.behaviour.kill_per_effect and self._rng.random() < self.behaviour.kill_per_effect:
             raise _Killed
 
     def _wake(self, time: int) -> None:
         if self._timer_at is None or time < self._timer_at or self._timer_at <= self._world.now:
             self._timer_at = time
-            self._world.at(time, self._timer, self.life, time)
+            self._world.at(time, self._timer, self.boot, time)
 
-    def _timer(self, life: int, time: int) -> None:
-        if life != self.life or time != self._timer_at or self.core is None:
+    def _timer(self, boot: int, time: int) -> None:
+        if boot != self.boot or time != self._timer_at or self.core is None:
             return
         self._timer_at = None
         self.act(None)

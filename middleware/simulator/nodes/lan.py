@@ -1,4 +1,4 @@
-"""One node of the many-key LAN update layer in virtual time: its disk, its clock, its lives."""
+"""A driver for `LanNode`, the configuration replication core, with simple membership entries and signatures."""
 
 from __future__ import annotations
 
@@ -18,35 +18,39 @@ from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.world import Alarm, World
 
 WALL = 1_800_000_000 * SECOND
-"""A right clock at virtual time 0."""
-ACTIVE, REMOVED = b"active", b"removed"
+"""The reading of a correct wall clock at virtual time 0."""
+ACTIVE = b"active"
+REMOVED = b"removed"
 
 
 def membership_key(node: str) -> str:
-    """Key of the entry that says whether `node` is a member."""
+    """Return the key of the membership entry of `node`."""
     return f"m/{node}"
 
 
 def membership(node: str, state: bytes = ACTIVE) -> bytes:
-    """Value of that entry: the state, and the node's key, which outlives its membership."""
+    """Return the value of a membership entry: the state and the node's public key, which outlives its membership."""
     return state + b" key of " + node.encode()
 
 
 def role(key: str, value: bytes | None) -> tuple[str, bool] | None:
-    """Which keys are membership entries, and what they say."""
+    """Return (node, whether it is active) for a membership entry, and None for any other entry."""
     if not key.startswith("m/"):
         return None
     return key[2:], value is not None and value.startswith(ACTIVE)
 
 
 def signature(entry: Entry, public: bytes) -> bytes:
-    """What stands for a signature by the owner of a key."""
+    """Return a hash that stands in for a signature by the owner of the key `public`."""
     content = repr((entry.key, tuple(entry.version), entry.value, entry.after and tuple(entry.after), public))
     return hashlib.blake2b(content.encode()).digest()
 
 
 def verify(entry: Entry, entries: Mapping[str, Entry]) -> bool:
-    """Whether the entry is signed by its author, whose key is in its membership entry (which may be this one)."""
+    """Return whether the entry is signed by its author.
+
+    The author's key is in its membership entry, which may be `entry` itself.
+    """
     author = entry.version.node
     known = entries.get(membership_key(author))
     value = known.value if known is not None else entry.value
@@ -54,43 +58,43 @@ def verify(entry: Entry, entries: Mapping[str, Entry]) -> bool:
 
 
 def sign_as(node: str) -> Callable[[Entry], bytes]:
-    """The signing of one node."""
+    """Return the signing function of `node`."""
     public = membership(node).partition(b" ")[2]
     return lambda entry: signature(entry, public)
 
 
 def copy_image(image: LanImage) -> LanImage:
-    """A copy that shares only immutable parts."""
+    """Return a copy that shares only immutable parts with `image`."""
     history = {key: dict(lines) for key, lines in image.history.items()}
     return LanImage(dict(image.entries), image.alive, list(image.found), history)
 
 
 def apply_writes(image: LanImage, writes: tuple[LanWrite, ...]) -> None:
-    """The reference meaning of a node's writes."""
+    """Apply a node's writes to its in-memory store."""
     for write in writes:
         image.apply(write)
 
 
-class Surroundings(Protocol):
-    """What a node has around it."""
+class Environment(Protocol):
+    """The network and the observer of a run."""
 
     def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
-        """A packet leaves."""
+        """Send a packet."""
 
     def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
-        """Writes have become durable."""
+        """Observe writes that have become durable."""
 
     def crash(self, node: KeysNode) -> None:
-        """The node dies now."""
+        """Crash the node now."""
 
 
 class KeysNode:
-    """One node over all its lives. Power says when they begin and end; it may crash between any two effects."""
+    """One LAN node across restarts. `Power` starts and stops it, and it may crash between any two effects."""
 
     def __init__(
         self,
         world: World,
-        around: Surroundings,
+        environment: Environment,
         number: int,
         settings: LanSettings,
         disk: Disk[LanImage],
@@ -101,41 +105,39 @@ class KeysNode:
         self.disk = disk
         self.core: LanNode | None = None
         self.born = False
-        """Its disk holds something to begin with."""
+        """Whether the disk has been initialised. Until then the node cannot start."""
         self.skew = 0
-        """Its clock is so far ahead."""
+        """Offset of the node's clock from the true time, in microseconds."""
         self.crash_per_effect = 0.0
         self.notices: list[str] = []
         self._world = world
-        self._around = around
+        self._environment = environment
         self._settings = settings
         self._rng = rng
         self._acknowledged = 0
         self._alarm = Alarm(world, lambda: self.act(LanNode.expire))
 
     def wall(self) -> int:
-        """Its clock."""
+        """Return the reading of the node's wall clock."""
         return WALL + self._world.now + self.skew
 
     def start(self) -> None:
-        """A life begins on what the disk holds, if it holds anything yet."""
+        """Start a new core on the durable state, if the disk has been initialised."""
         if not self.born:
             return
         boot = self._rng.getrandbits(64)
         image = self.disk.load()
         self._alarm.clear()
-        self.core = LanNode(
-            self.name, image, boot, self._settings, role, sign_as(self.name), verify
-        )  # fmt: skip
+        self.core = LanNode(self.name, image, boot, self._settings, role, sign_as(self.name), verify)
         self.act(LanNode.start)
 
     def stop(self) -> None:
-        """Everything volatile is gone, and perhaps writes that nothing was built on yet."""
+        """Discard the volatile state, and possibly unsynced writes."""
         self.core = None
         self.disk.crash()
 
     def act(self, method: Callable[..., Any], *arguments: Any) -> Any:
-        """One tick with one input, if it runs. Raises what `method` raises."""
+        """Run one tick with one input, if the node is up. Return the result of `method` and propagate its errors."""
         core = self.core
         if core is None:
             return None
@@ -148,7 +150,7 @@ class KeysNode:
             self._alarm.set(self.core.next_deadline() if self.core is not None else None)
 
     def take(self, source: str, packet: LanPacket) -> bool:
-        """A packet arrives. Returns whether it was acknowledged."""
+        """Process an incoming packet. Return whether the node acknowledged it."""
         self._acknowledged = -1
         self.act(LanNode.receive, source, packet)
         return self._acknowledged == packet.number
@@ -156,14 +158,14 @@ class KeysNode:
     def _perform(self, effects: list[LanEffect]) -> None:
         for effect in effects:
             if self.crash_per_effect and self._rng.random() < self.crash_per_effect:
-                self._around.crash(self)
+                self._environment.crash(self)
                 return
             match effect:
                 case LanPersist(writes):
-                    self.disk.write(writes, partial(self._around.committed, self, writes))
+                    self.disk.write(writes, partial(self._environment.committed, self, writes))
                 case SendLan(peer, packet):
                     self.disk.sync()
-                    self._around.send(self, peer, packet)
+                    self._environment.send(self, peer, packet)
                 case Acknowledge(_, number):
                     self.disk.sync()
                     self._acknowledged = number

@@ -1,4 +1,4 @@
-"""Drives one StationCore: ticks, the disk, the links; crashes at any point between two effects."""
+"""A driver for `StationCore` with a simulated disk and links. The process can crash between any two effects."""
 
 from __future__ import annotations
 
@@ -32,10 +32,9 @@ from roamcast.middleware.model.station_frames import PeerFrame
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, PutStart
-from roamcast.middleware.simulator.checkers.topic_revocation import check_rights
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
 from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item
-from roamcast.middleware.simulator.engine.links import Connection, RadioNet, WiredNet, has_lapsed, on_the_wire
+from roamcast.middleware.simulator.engine.links import Connection, HostSide, RadioNet, WiredNet, has_lapsed, on_the_wire
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.station_faults import Crash, DiskFull, Halted, StationFaults
 from roamcast.middleware.state.locations import Placement
@@ -46,8 +45,8 @@ WALL_ZERO = 1_800_000_000_000_000
 """UTC microseconds at virtual time 0."""
 
 
-def _nobody(node: StationNode, effect: GroupEffect | Notice) -> None:
-    """Nobody operates this station."""
+def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
+    """Ignore an effect that is meant for the operator."""
 
 
 def header_only(row: Row, view: View) -> frozenset[int]:
@@ -56,32 +55,49 @@ def header_only(row: Row, view: View) -> frozenset[int]:
 
 
 class StationNode:
-    """One station process on its disk."""
+    """One station process and its disk.
+
+    Inputs are queued as (method of the core, arguments) and applied in the next tick. `skew` is the offset of the
+    station's wall clock in microseconds.
+    """
 
     def __init__(
-        self, world: World, trace: Trace, radio: RadioNet, wired: WiredNet, slot: int, founders: tuple[int, ...],
-        settings: Settings, disk: Disk[DurableState], faults: StationFaults, rng: Random, skew: int,
-    ) -> None:  # fmt: skip
+        self,
+        world: World,
+        trace: Trace,
+        radio: RadioNet,
+        wired: WiredNet,
+        slot: int,
+        founders: tuple[int, ...],
+        settings: Settings,
+        disk: Disk[DurableState],
+        faults: StationFaults,
+        rng: Random,
+        skew: int,
+    ) -> None:
         self.slot = slot
         self.founders = founders
-        self.life = 0
+        self.boot = 0
         self.up = False
         self.ended = False
-        """It never starts again."""
-        self.told: Callable[[StationNode, GroupEffect | Notice], None] = _nobody
+        """Whether the station has stopped for good."""
+        self.on_group_effect: Callable[[StationNode, GroupEffect | Notice], None] = _ignore
+        """Receiver of the effects that concern the operator or the configuration."""
+        self.check_delivery: Callable[[StationCore, list[HostSide], Msg], None] | None = None
+        """Optional checker of each MSG frame and its recipients."""
         self.crashes = 0
         self.disk = disk
         self.faults = faults
         self.settings = settings
         self.frozen_until = 0
         self.crash_in: int | None = None
-        """Armed: die before the effect that many from here."""
+        """If set, the process crashes after this many more effects."""
         self.rejects: dict[str, int] = {}
         self.log: list[tuple[int, Logged]] = []
-        """(wall clock, event): what its delivery log holds durably."""
+        """The durable part of the delivery log: (wall clock, event)."""
         self._unlogged: list[tuple[int, Logged]] = []
         self.known: dict[int, str] = {}
-        """The directory's hosts: number -> name."""
+        """The hosts in the station's registry: number -> name."""
         self.placement: Placement | None = None
         """The placement policy of the core, from its next start on; None for the default."""
         self.core: StationCore | None = None
@@ -97,20 +113,20 @@ class StationNode:
         self._tick_at: int | None = None
         self._channels: dict[Channel, Connection] = {}
         self._full: dict[Channel, None] = {}
-        """Channels that took no more in this tick: no later MSG goes to them."""
+        """Channels whose queue filled up in this tick. They get no further MSG frame in it."""
         self._renewing = False
         self._enrolling: dict[int, tuple[str, Callable[[], None]]] = {}
-        self._orders: list[tuple[str, tuple[Any, ...]]] = []
-        """What the configuration says: told again after each start."""
+        self._configuration: list[tuple[str, tuple[Any, ...]]] = []
+        """Inputs that come from the configuration. They are repeated after each start."""
         self._topics = (0, Topics())
 
-    # ---- life ----
+    # ---- process ----
 
     def start(self) -> None:
-        """A start of the process on what its disk holds."""
+        """Start the process on the state that its disk holds."""
         if self.ended:
             return
-        self.life += 1
+        self.boot += 1
         self.up = True
         self._renewing = False
         self._zero = self._world.now - self._rng.randint(0, 1_000_000_000)
@@ -120,21 +136,25 @@ class StationNode:
         self._tick_at = None
         self.disk.write((PutStart(self.disk.state.starts + 1),))
         self.disk.sync()
-        self._trace.note("start", self.slot, self.life)
+        self._trace.note("start", self.slot, self.boot)
         self._build()
-        self._seek_links(self.life)
+        self._seek_links(self.boot)
 
     def _build(self) -> None:
         self.core = StationCore(
-            slot=self.slot, founders=self.founders, settings=self.settings, image=self.disk.load(),
-            encode_item=encode_item, placement=self.placement,
-        )  # fmt: skip
+            slot=self.slot,
+            founders=self.founders,
+            settings=self.settings,
+            image=self.disk.load(),
+            encode_item=encode_item,
+            placement=self.placement,
+        )
         self.put("set_topics", self._topics[1])
         for number, name in self.known.items():
             self.put("learn_host", number, name)
         for number, (name, _) in self._enrolling.items():
             self.put("enrol", number, name)
-        for method, arguments in self._orders:
+        for method, arguments in self._configuration:
             self.put(method, *arguments)
         self._unlogged = []
         if not self.log and self.core.newcomer is None:
@@ -143,26 +163,26 @@ class StationNode:
         if self._linked:
             self.put("set_linked")
 
-    def order(self, method: str, *arguments: Any) -> None:
-        """The configuration says so from now on."""
-        self._orders.append((method, arguments))
+    def configure(self, method: str, *arguments: Any) -> None:
+        """Apply an input from the configuration, now and after every later start."""
+        self._configuration.append((method, arguments))
         if self.up:
             self.put(method, *arguments)
 
     def serves(self) -> bool:
-        """Whether it takes hosts, as far as its disk says."""
+        """Return whether the station accepts hosts, according to its disk."""
         view = self.disk.state.view
         return not self.ended and (view is None or (view.serving and not view.retiring))
 
-    def burn(self) -> None:
-        """The machine and its disk are gone; only the judge still looks at what was on it."""
+    def destroy(self) -> None:
+        """Destroy the machine. Only the checkers still read its disk."""
         self.disk.sync()
         self.crash()
         self.ended = True
 
-    def _seek_links(self, life: int) -> None:
-        """LINK until one peer has answered."""
-        if life != self.life or not self.up or self._linked:
+    def _seek_links(self, boot: int) -> None:
+        """Keep trying to link until one peer answers."""
+        if boot != self.boot or not self.up or self._linked:
             return
         if self.core is not None and not self.core.ledger.fifo.peers:
             self._linked = True
@@ -173,62 +193,62 @@ class StationNode:
                 self._linked = True
                 self.put("set_linked")
                 return
-        self._world.after(20_000, self._seek_links, life)
+        self._world.after(20_000, self._seek_links, boot)
 
     def crash(self) -> None:
-        """SIGKILL. Whatever was not synced may be lost; so are all connections."""
+        """Kill the process, as with SIGKILL. All connections break, and unsynced writes may be lost."""
         if not self.up:
             return
         self.up = False
         self.crashes += 1
         self.crash_in = None
         self.core = None
-        self._trace.note("crash", self.slot, self.life)
+        self._trace.note("crash", self.slot, self.boot)
         for connection in self._channels.values():
             self._radio.break_(connection)
         self.disk.crash()
 
-    def fall(self) -> None:
-        """Crash, and start again after a while."""
+    def crash_and_restart(self) -> None:
+        """Crash, and restart after a random downtime."""
         self.crash()
-        self._world.after(self._rng.randint(*self.faults.down_time), self._restart, self.life)
+        self._world.after(self._rng.randint(*self.faults.down_time), self._restart, self.boot)
 
     def thaw(self) -> None:
-        """The process runs again (SIGCONT)."""
+        """Resume a frozen process, as with SIGCONT."""
         self.frozen_until = 0
         self._wake(self._world.now)
 
     # ---- input ----
 
     def admits(self, number: int) -> bool:
-        """Is that host's key known here?"""
+        """Return whether the station knows the key of the host `number`."""
         return number in self.known
 
-    def hear_host(self, connection: Connection, frame: UpFrame) -> None:
-        """A frame of a host; the number is that of its key."""
+    def receive_host(self, connection: Connection, frame: UpFrame) -> None:
+        """Queue a frame from a host, with the number that the host's key authenticates."""
         self._channels[connection.number] = connection
         self._trace.note("up", connection.host.name, self.slot, connection.number, brief(frame))
         self.put("receive_host", connection.number, connection.host.number, frame)
 
-    def hear_peer(self, slot: int, frame: PeerFrame) -> None:
-        """A frame of a peer station."""
+    def receive_peer(self, slot: int, frame: PeerFrame) -> None:
+        """Queue a frame from a peer station."""
         self.put("receive_peer", slot, frame)
 
     def learn(self, number: int, name: str) -> None:
-        """The directory has a new host."""
+        """Add a host that another station has enrolled to the registry."""
         self.known[number] = name
         if self.up:
             self.put("learn_host", number, name)
 
     def enrol(self, number: int, name: str, done: Callable[[], None]) -> None:
-        """Enrol here; `done` once it is durable (a crash before that: the operator repeats it)."""
+        """Enrol a host and call `done` once that is durable. The request is repeated after a crash."""
         self._enrolling[number] = (name, done)
         self.known[number] = name
         if self.up:
             self.put("enrol", number, name)
 
     def put(self, method: str, *arguments: Any) -> None:
-        """Queue one input of the core; a tick follows."""
+        """Queue a call of the core's `method` and schedule a tick."""
         self._inbox.append((method, arguments))
         self._wake(self._world.now if self.faults.one_by_one else self._world.now + self.faults.tick_spacing)
 
@@ -238,10 +258,10 @@ class StationNode:
         time = max(time, self.frozen_until)
         if self._tick_at is None or time < self._tick_at:
             self._tick_at = time
-            self._world.at(time, self._tick, self.life, time)
+            self._world.at(time, self._tick, self.boot, time)
 
-    def _tick(self, life: int, time: int) -> None:
-        if life != self.life or time != self._tick_at or not self.up:
+    def _tick(self, boot: int, time: int) -> None:
+        if boot != self.boot or time != self._tick_at or not self.up:
             return
         self._tick_at = None
         if self.frozen_until > self._world.now:
@@ -251,12 +271,12 @@ class StationNode:
         try:
             if self.faults.one_by_one and len(inbox) > 1:
                 for entry in inbox:
-                    if not self._renewing:  # what else has come is for the former core: it comes again
+                    if not self._renewing:  # the remaining input is meant for the old core; its senders repeat it
                         self._run([entry])
             else:
                 self._run(inbox)
         except Crash:
-            self.fall()
+            self.crash_and_restart()
             return
         except Halted:
             self.disk.sync()
@@ -265,7 +285,7 @@ class StationNode:
             return
         except DiskFull:
             self._trace.note("disk full", self.slot)
-            self.disk.sync()  # what was committed before
+            self.disk.sync()  # keep the earlier commits
             self._build()
         if self._renewing:
             self._renewing = False
@@ -274,14 +294,14 @@ class StationNode:
             self._build()
         self._after_tick()
 
-    def obey(self, version: int, topics: Topics) -> None:
-        """The configuration's topics are these, if nothing newer has come."""
+    def set_topics(self, version: int, topics: Topics) -> None:
+        """Apply the topic configuration, unless a newer version has been applied."""
         if version > self._topics[0]:
             self._topics = version, topics
             self.put("set_topics", topics)
 
-    def _restart(self, life: int) -> None:
-        if life == self.life and not self.up:
+    def _restart(self, boot: int) -> None:
+        if boot == self.boot and not self.up:
             self.start()
 
     def _run(self, inbox: list[tuple[str, tuple[Any, ...]]]) -> None:
@@ -296,7 +316,7 @@ class StationNode:
         if self.faults.one_by_one:
             for effect in effects:
                 if type(effect) is not Logged:
-                    self._gate()
+                    self._maybe_crash()
                 self._perform(effect)
             return
         for event in (effect for effect in effects if type(effect) is Logged):
@@ -304,12 +324,12 @@ class StationNode:
         effects = [effect for effect in effects if type(effect) is not Logged]
         if effects:
             writes = [write for effect in effects if type(effect) is Persist for write in effect.writes]
-            self._gate()
+            self._maybe_crash()
             if writes:
                 self._store(writes)
             for effect in effects:
                 if type(effect) is not Persist:
-                    self._gate()
+                    self._maybe_crash()
                     self._perform(effect)
 
     def _after_tick(self) -> None:
@@ -326,8 +346,8 @@ class StationNode:
         if deadline is not None:
             self._wake(max(deadline + self._zero, self._world.now + 1))
 
-    def _gate(self) -> None:
-        """Die here?"""
+    def _maybe_crash(self) -> None:
+        """Raise `Crash` if a crash is scheduled or drawn for this point."""
         if self.crash_in is not None:
             self.crash_in -= 1
             if self.crash_in < 0:
@@ -353,7 +373,8 @@ class StationNode:
                 self.disk.sync()
                 held = [(position, one.item or self._load(one.slot, one.n)) for position, one in entries]
                 frame = Msg(prev, last, tuple((position, decode_item(item)) for position, item in held))
-                check_rights(self.core, [self._channels[channel].host for channel in channels], frame)
+                if self.check_delivery is not None and self.core is not None:
+                    self.check_delivery(self.core, [self._channels[channel].host for channel in channels], frame)
                 for channel in channels:
                     if channel not in self._full:
                         self._send_host(channel, frame)
@@ -362,7 +383,7 @@ class StationNode:
                 self._send_host(channel, frame)
             case SendPeer(slot, frame):
                 self.disk.sync()
-                ensure(slot != self.slot, "a frame to myself")
+                ensure(slot != self.slot, "the station sends a frame to itself")
                 self._send_peer(slot, frame)
             case Broadcast(frame, to):
                 self.disk.sync()
@@ -375,12 +396,12 @@ class StationNode:
                 self.rejects[code] = self.rejects.get(code, 0) + 1
                 self._trace.note("reject", self.slot, code, text)
             case SlotGiven() | HandedOver() | Notice(_, "body-lost"):
-                self.told(self, effect)
+                self.on_group_effect(self, effect)
             case Notice(level, event):
                 self._trace.note("notice", self.slot, level, event)
             case Halt(text):
                 self._trace.note("halt", self.slot, text)
-                self.told(self, effect)
+                self.on_group_effect(self, effect)
                 raise Halted
             case Renew():
                 self._trace.note("snapshot complete", self.slot)

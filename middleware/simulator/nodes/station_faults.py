@@ -1,4 +1,4 @@
-"""How a simulated station's driver misbehaves, and how its process ends."""
+"""Fault parameters of a simulated station, and the exceptions that interrupt its tick."""
 
 from __future__ import annotations
 
@@ -6,25 +6,28 @@ from dataclasses import dataclass
 
 
 class Crash(Exception):
-    """The process dies here."""
+    """The process crashes."""
 
 
 class Halted(Exception):
-    """The process ends for good."""
+    """The process stops for good."""
 
 
 class DiskFull(Exception):
-    """The transaction failed."""
+    """The transaction failed because the disk is full."""
 
 
 @dataclass(slots=True)
 class StationFaults:
-    """How a station's driver misbehaves."""
+    """Timing and fault parameters of a station's driver. Times are microseconds."""
 
     one_by_one: bool = False
-    """Each Persist is a step of its own, each input a tick of its own; else group commit."""
+    """Run each input in its own tick and commit each `Persist` separately, instead of using group commit."""
     crash_per_effect: float = 0.0
+    """Probability of a crash before each effect."""
     full_per_write: float = 0.0
-    """The transaction fails for want of room."""
+    """Probability that a transaction fails because the disk is full."""
     tick_spacing: int = 1_000
+    """Delay between an input and its tick under group commit."""
     down_time: tuple[int, int] = (1_000, 200_000)
+    """Minimum and maximum time between a crash and the restart."""

@@ -1,4 +1,4 @@
-"""One station of the causal unicast in virtual time: its disk, its lives, and the application that reads its mail."""
+"""A driver for `MailStation`, the causal unicast core, with an application that reads the mail."""
 
 from __future__ import annotations
 
@@ -15,54 +15,54 @@ from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.causal_unicast.station import MailStation
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.middleware.model.mail_records import InboxItem, MailFrame, MailImage, MailWrite
-from roamcast.middleware.simulator.checkers.delivery import Violation
 from roamcast.middleware.simulator.engine.disk import Disk, DiskFault
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Alarm, World
 
 DEPTH_MAX = 5
-"""Answers to answers to answers ..."""
+"""Maximum length of a chain of replies."""
 READ = 1_000
 LAZY = 400_000
-"""Microseconds that an application takes at most for one mail; a lazy one."""
+"""Maximum time in microseconds that a normal (`READ`) and a slow (`LAZY`) application needs for one mail."""
 
 
 def apply_writes(image: MailImage, writes: tuple[MailWrite, ...]) -> None:
-    """The reference meaning of a station's writes."""
+    """Apply a station's writes to its in-memory store."""
     for write in writes:
         image.apply(write)
 
 
 def disk_of(rng: Random, faults: tuple[DiskFault, ...]) -> Disk[MailImage]:
-    """An empty disk."""
+    """Return an empty disk."""
     return Disk(MailImage(), apply_writes, MailImage.copy, rng, faults)
 
 
-class Surroundings(Protocol):
-    """What a station has around it."""
+class Environment(Protocol):
+    """The network, the application and the observer of a run."""
 
     def transmit(self, source: int, target: int, frame: MailFrame) -> None:
-        """A frame leaves."""
+        """Send a frame."""
 
     def committed(self, node: MailNode, writes: tuple[MailWrite, ...]) -> None:
-        """Writes have become durable."""
+        """Observe writes that have become durable."""
 
     def read(self, node: MailNode, item: InboxItem) -> None:
-        """The application has read a mail, and may send others."""
+        """Pass a mail to the application, which may send others in response."""
 
-    def told(self, node: MailNode, lost: MailLost) -> None:
-        """The application hears of mail that is lost."""
+    def report_lost(self, node: MailNode, lost: MailLost) -> None:
+        """Report lost mail to the application."""
 
     def crash(self, node: MailNode) -> None:
-        """The station dies now."""
+        """Crash the station now."""
 
 
 class MailNode:
-    """One station over all its lives."""
+    """One station across restarts."""
 
     def __init__(
         self,
         world: World,
-        around: Surroundings,
+        environment: Environment,
         slot: int,
         settings: MailSettings,
         disk: Disk[MailImage],
@@ -73,17 +73,17 @@ class MailNode:
         self.disk = disk
         self.core: MailStation | None = None
         self.gone = False
-        """It never comes back."""
+        """Whether the station has stopped for good."""
         self.peers: set[int] = set()
         self.ended: list[int] = []
-        """What the group's configuration says; a start reads both."""
+        """Retired stations. Like `peers`, this belongs to the group's configuration and survives restarts."""
         self.crash_per_effect = 0.0
         self.reading = READ
         self.crashes = 0
         self.codes: dict[str, int] = {}
-        """Refusals, by code."""
+        """Counts of refusals and notices, by code."""
         self._world = world
-        self._around = around
+        self._environment = environment
         self._settings = settings
         self._rng = rng
         self._rules = rules
@@ -93,10 +93,10 @@ class MailNode:
         self._busy = False
         self._alarm = Alarm(world, lambda: self.act(lambda core: None))
 
-    # ---- lives ----
+    # ---- process ----
 
     def start(self) -> None:
-        """A life begins on what the disk holds."""
+        """Start a new core on the durable state."""
         image = self.disk.load()
         self._alarm.clear()
         self._busy = False
@@ -109,7 +109,7 @@ class MailNode:
         self._read_next()
 
     def stop(self) -> None:
-        """Everything volatile is gone, and perhaps writes that nothing was built on yet."""
+        """Discard the volatile state, and possibly unsynced writes."""
         self.core = None
         self.crashes += 1
         self.disk.crash()
@@ -117,19 +117,22 @@ class MailNode:
     # ---- the group ----
 
     def add(self, slot: int) -> None:
-        """It hears that a station has joined."""
+        """Notify the station that `slot` has joined."""
         self.peers.add(slot)
         self.act(MailStation.add, slot)
 
     def retire(self, slot: int) -> None:
-        """It hears that a station has ended."""
+        """Notify the station that `slot` has ended."""
         self.ended.append(slot)
         self.act(MailStation.retire, slot)
 
     # ---- ticks ----
 
     def act(self, method: Callable[..., Any], *arguments: Any) -> Any:
-        """One tick with one input, if it runs."""
+        """Run one tick with one input, if the station is up.
+
+        Return the result of `method`, or None if it is refused.
+        """
         core = self.core
         if core is None:
             return None
@@ -146,20 +149,20 @@ class MailNode:
     def _perform(self, effects: list[MailEffect]) -> None:
         for effect in effects:
             if self.crash_per_effect and self._rng.random() < self.crash_per_effect:
-                self._around.crash(self)
+                self._environment.crash(self)
                 return
             match effect:
                 case MailPersist(writes):
-                    self.disk.write(writes, partial(self._around.committed, self, writes))
+                    self.disk.write(writes, partial(self._environment.committed, self, writes))
                 case SendMail(peer, frame):
                     self.disk.sync()
-                    self._around.transmit(self.slot, peer, frame)
+                    self._environment.transmit(self.slot, peer, frame)
                 case Arrived(item):
                     self.disk.sync()
                     self._queue.append(item)
                     self._read_next()
                 case MailLost():
-                    self._around.told(self, effect)
+                    self._environment.report_lost(self, effect)
                 case Reject(_, code, _) | Notice(_, code, _):
                     self.codes[code] = self.codes.get(code, 0) + 1
         self.disk.sync()
@@ -177,9 +180,9 @@ class MailNode:
         self._busy = False
         item = self._queue.popleft()
         if item.position != self._read + 1:
-            raise Violation("inbox", [f"station {self.slot} gave {item.position} after {self._read}"])
+            raise Violation("inbox", [f"station {self.slot} delivered position {item.position} after {self._read}"])
         self._read = item.position
-        self._around.read(self, item)
+        self._environment.read(self, item)
         if not self._queue or self._rng.random() < 0.5:
             self.act(MailStation.taken, self._read)
         if self.core is core:

@@ -1,1 +1,1 @@
-"""The reference of the simulator."""
+"""Reference protocols from the literature. Stations never run them; scenarios and studies do, for comparison."""

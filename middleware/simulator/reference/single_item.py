@@ -1,38 +1,40 @@
-"""The information update algorithm of paper 004 for its single item, as a readable reference.
+"""The information update algorithm of Saitoh et al. (section 4), which replicates a single item.
 
-Promise (theorem 1): an update that a node has stored reaches every node along any path of nodes that run together
-for k Tw each, over any nodes between, whoever stops and recovers when. Ground: Saitoh, Tsushi, Tsujino, Tokura,
-section 4. The node's three processes are three inputs of one core:
+Guarantee (theorem 1): a stored update reaches every node along any path of nodes whose uptimes overlap for k Tw each,
+regardless of when nodes stop and recover. Tw is the timeout of a send, Tc the time to process a queue entry, and Tf the
+time to store the item. The paper's processes map to one core as follows; the paper's variable names are kept.
 
-| paper | here |
+| Paper | Here |
 |--|--|
-| `kaifuku`, figure 4.3: at recovery | the constructor; `resume` gives the first step |
-| `receipt`, figure 4.4: fills the queue | `receive` |
-| `local_request`, figure 4.5: fills the queue | `request` |
-| `management`, figure 4.6: all the rest | `resume`: what it asked for last is done, the next step please |
+| `kaifuku` (figure 4.3): recovery | the constructor; `resume` returns the first step |
+| `receipt` (figure 4.4): fills the queue | `receive` |
+| `local_request` (figure 4.5): fills the queue | `request` |
+| `management` (figure 4.6): everything else | `resume`, called when the previous step is complete |
 
-Where this differs from the paper, and why:
+Differences from the paper:
 
-| place | paper | here |
+| Place | Paper | Here |
 |--|--|--|
-| 4.6, send | sends `myinf`, which nothing assigns | `myinfo` |
-| 4.6, msgprocess | NOTUPDATED and IGNORED, of two types | one `Result` |
-| 4.5 | `src_node` is left unset | it is the own name |
-| 4.3 | does not load `myinfo` (4.2.2 says that it does) | it is handed to the constructor |
-| 4.6, foreach | any order; in a fixed one the last may wait longer than theorem 1 says | told longest ago first |
-| 4.6, generated | stored without comparison: with a slow clock the store goes back | above what is stored |
-| 4.6, NEWER | also leaves out `src_node`, which is never told again when its store went back | only the sender |
-| 4.6, OLDER | not answered once the queue held an update | always answered |
-| 3.1 (4) | equal stamps of two nodes are not ordered | by stamp, then node |
+| 4.6, send | sends `myinf`, which is never assigned | sends `myinfo` |
+| 4.6, msgprocess | NOTUPDATED and IGNORED have different types | one type, `Result` |
+| 4.5 | `src_node` is left unset | it is the node's own name |
+| 4.3 | does not load `myinfo`, although 4.2.2 says so | the constructor receives it |
+| 4.6, foreach | any order; a fixed one can violate theorem 1 | least recently contacted first |
+| 4.6, generated | stored without comparison, so a slow clock regresses the store | stamped above the stored item |
+| 4.6, NEWER | also omits `src_node`, which never recovers an update that it lost | omits only the sender |
+| 4.6, OLDER | not answered once the queue has held an update | always answered |
+| 3.1 (4) | equal timestamps of two nodes are unordered | ordered by timestamp, then node |
 | 3.1 (5) | a stopped node stays down for Tu | for Tw, which lemma 3 needs |
 | theorem 2 | steady after (N-1)Tw; in the proof, plus (N+3)(N-1)/Tc | 2(N-1)Tw + (N+3)(N-1)Tc |
 
-A fixed order of telling: lemma 5 takes a pass without updates for the longest. But a node that recovers may be given
-ever newer information, none of it the newest, by nodes that come up for a moment each, and starts over every time: the
-last in its order is reached after (N-2)(N-2) sends, which is more than 3(N-1) from N = 6 on. Theorem 2: the pass under
-way may be followed by a pass of answers to older information. The result of send stays unused: within the model,
-whoever was down distributes at its recovery. Between two halves of a network that is cut while both run, nobody
-recovers and nothing is repaired.
+Order of sending: lemma 5 assumes that a pass without updates is the longest. But nodes that each come up briefly can
+give a recovering node ever newer items, none of them the newest, and it starts its pass again each time. In a fixed
+order it reaches the last node after (N-2)(N-2) sends, which exceeds 3(N-1) for N >= 6.
+
+Theorem 2: the pass in progress may be followed by a pass of answers to older items.
+
+The result of a send is unused because, within the model, a node that was down distributes its item when it recovers.
+A partition between running nodes is outside the model: no node recovers, so the stores stay different.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ from enum import IntEnum
 
 @dataclass(slots=True, frozen=True)
 class Message:
-    """The information with its origin: the one kind of message, and what every node stores (figure 4.1)."""
+    """The item with its timestamp and author: the only message type, and what every node stores (figure 4.1)."""
 
     stamp: int
     src_node: int
@@ -53,12 +55,12 @@ class Message:
 
 
 INITIAL = Message(0, -1)
-"""What a node has stored before it knows of any update."""
+"""The stored item of a node that knows of no update."""
 
 
 @dataclass(slots=True, frozen=True)
 class QueueEntry:
-    """What happened, in the order in which it did (figure 4.1)."""
+    """A local update (`generated`) or a received message, waiting to be processed (figure 4.1)."""
 
     generated: bool
     sender: int
@@ -66,32 +68,32 @@ class QueueEntry:
 
 
 @dataclass(slots=True, frozen=True)
-class Taken:
-    """A step: an entry has left the queue; its processing takes up to Tc."""
+class Dequeued:
+    """Step: an entry has left the queue. Processing it takes up to Tc."""
 
 
 @dataclass(slots=True, frozen=True)
 class Store:
-    """A step: store it; it is durable (Tf) before `resume`."""
+    """Step: store the item, and call `resume` when it is durable (within Tf)."""
 
     mes: Message
 
 
 @dataclass(slots=True, frozen=True)
 class Send:
-    """A step: send it; `resume` when the send has ended, well or not, within Tw."""
+    """Step: send the item, and call `resume` when the send has succeeded or failed (within Tw)."""
 
     mes: Message
     dst: int
 
 
-Step = Taken | Store | Send
+Step = Dequeued | Store | Send
 Process = Generator[Step | None, None, None]
-"""A part of `management`; None: it waits in `dequeue`."""
+"""A part of `management`. It yields None while it waits in `dequeue`."""
 
 
 class Result(IntEnum):
-    """What came of the entries in the queue."""
+    """The outcome of processing the queue."""
 
     IGNORED = 0
     OLDINFO = 1
@@ -99,31 +101,31 @@ class Result(IntEnum):
 
 
 class SingleItemNode:
-    """One life of one node, from its recovery until it stops. An input returns the next step; None: no new one."""
+    """One node, from its recovery until it stops. Each input returns the next step, or None if there is no new one."""
 
     def __init__(self, myname: int, net: Sequence[int], myinfo: Message) -> None:
-        """`net` names all nodes, in the order in which they are told first; `myinfo` is what this one has stored."""
+        """`net` lists all nodes in the order of the first pass. `myinfo` is the stored item."""
         self.myname = myname
         self.myinfo = myinfo
         self.queue: deque[QueueEntry] = deque()
         self.busy = True
-        """`management` has asked for a step and waits for its end; False: it rests, and the queue is empty."""
+        """Whether `management` is waiting for a step to complete. If not, it is idle and the queue is empty."""
         self._others = [node for node in net if node != myname]
-        """Whoever was told longest ago comes first."""
+        """The other nodes, least recently contacted first."""
         self._range = list(self._others)
-        """Whom to tell."""
+        """The destinations of the next pass."""
         self._management = self._run()
 
     def request(self, data: str, clock: int) -> Step | None:
-        """The local user updates the information, at `clock` of this node."""
+        """Queue a local update, made when this node's clock reads `clock`."""
         return self._enqueue(QueueEntry(True, self.myname, Message(clock, self.myname, data)))
 
     def receive(self, sender: int, mes: Message) -> Step | None:
-        """A message of another node has come."""
+        """Queue a message from another node."""
         return self._enqueue(QueueEntry(False, sender, mes))
 
     def resume(self) -> Step | None:
-        """The node has recovered, or the last step is done."""
+        """Continue after recovery, or after the previous step is complete."""
         step = next(self._management)
         self.busy = step is not None
         return step
@@ -135,7 +137,7 @@ class SingleItemNode:
     # ---- management ----
 
     def _run(self) -> Process:
-        """The main program of figure 4.6."""
+        """Run the main program of figure 4.6."""
         while True:
             while self._range:
                 yield from self._distribute()
@@ -143,10 +145,10 @@ class SingleItemNode:
                 pass
 
     def _distribute(self) -> Process:
-        """Tell all in range; an update on the way sets a new range, in which all are that were not told yet."""
-        telling = self._range
+        """Send to every node in the range. An update ends the pass and sets a new range, which covers the rest."""
+        destinations = self._range
         self._range = []
-        for dst in telling:
+        for dst in destinations:
             if self.queue and (yield from self._process_queue()) is Result.UPDATED:
                 return
             yield Send(self.myinfo, dst)
@@ -154,13 +156,13 @@ class SingleItemNode:
             self._others.append(dst)
 
     def _process_queue(self) -> Generator[Step | None, None, Result]:
-        """`msgprocess`: wait for an entry if there is none, then take entries until the queue is empty."""
+        """Wait for an entry, then process entries until the queue is empty (`msgprocess`)."""
         result = Result.IGNORED
         while True:
             while not self.queue:
                 yield None
             entry = self.queue.popleft()
-            yield Taken()
+            yield Dequeued()
             if entry.generated:
                 yield from self._store(self._stamped(entry.mes))
                 self._range = list(self._others)
@@ -176,19 +178,19 @@ class SingleItemNode:
                 return result
 
     def _store(self, mes: Message) -> Process:
-        """`store_info`: the store first, then `myinfo`."""
+        """Store the item first, then set `myinfo` (`store_info`)."""
         yield Store(mes)
         self.myinfo = mes
 
     def _stamped(self, mes: Message) -> Message:
-        """`store_newinfo`: a new update is newer than all that its author has."""
+        """Return a local update with a timestamp above that of the stored item (`store_newinfo`)."""
         stamp = max(mes.stamp, self.myinfo.stamp + 1)
         return Message(stamp, mes.src_node, mes.data)
 
     def _age(self, mes: Message) -> tuple[int, int]:
-        """What `compare` compares: of two updates every node names the same newer one."""
+        """Return the key by which all nodes order updates (`compare`)."""
         return (mes.stamp, mes.src_node)
 
     def _after_update(self, entry: QueueEntry) -> list[int]:
-        """All others but the one that has told it."""
+        """Return all other nodes except the sender of the update."""
         return [node for node in self._others if node != entry.sender]

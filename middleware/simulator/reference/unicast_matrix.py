@@ -1,6 +1,6 @@
-"""The matrix protocol of Raynal, Schiper and Toueg: N^2 counts with every mail, and no doubt about what it waits for.
+"""The matrix protocol of Raynal, Schiper and Toueg, which attaches N^2 counters to every mail.
 
-It runs beside the stations on what they take, at the instants at which they take it.
+It is simple enough to be evidently correct. The checker runs it alongside the stations, on the same arrivals.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ class Stamped:
     src: int
     dst: int
     matrix: dict[Pair, int]
-    """(k, l) -> mails from k to l in this one's past; absent = 0."""
+    """(k, l) -> number of mails from k to l in this mail's causal past. A missing pair means 0."""
 
     @property
     def index(self) -> int:
-        """Its place among all from `src` to `dst`."""
+        """The position of this mail among all from `src` to `dst`, from 1."""
         return self.matrix.get((self.src, self.dst), 0) + 1
 
 
 class MatrixStation:
-    """One station of it."""
+    """One station of the matrix protocol."""
 
     def __init__(self, own: int) -> None:
         self.held: dict[MailId, Stamped] = {}
@@ -38,15 +38,15 @@ class MatrixStation:
         self._delivered: dict[int, int] = {}
 
     def send(self, to: int) -> Stamped:
-        """A mail to another station."""
+        """Stamp and return a mail to another station."""
         mail = Stamped(self._own, to, dict(self._sent))
         self._sent[self._own, to] = mail.index
         return mail
 
     def is_deliverable(self, mail_id: MailId, ended: Set[int]) -> bool:
-        """Whether all that is in its past, and comes here at all, is delivered.
+        """Return whether all predecessors that are addressed to this station have been delivered.
 
-        ended: of these stations only that comes which is held here.
+        From the stations in `ended`, only mail that is already held here counts, because no more will arrive.
         """
         mail = self.held[mail_id]
         for (sender, receiver), count in mail.matrix.items():
@@ -60,11 +60,11 @@ class MatrixStation:
         return True
 
     def ready(self, ended: Set[int]) -> list[MailId]:
-        """What is deliverable now, in order."""
+        """Return the held mail that is deliverable, sorted by id."""
         return sorted(mail_id for mail_id in self.held if self.is_deliverable(mail_id, ended))
 
     def deliver(self, mail_id: MailId) -> None:
-        """It is delivered."""
+        """Deliver a held mail and merge its matrix."""
         mail = self.held.pop(mail_id)
         self._delivered[mail.src] = self._delivered.get(mail.src, 0) + 1
         for pair, count in mail.matrix.items():

@@ -1,1 +1,5 @@
-"""The scenarios of the simulator."""
+"""Scenario families, one per subpackage.
+
+In each family, `options` derives the parameters from a seed and `run` connects nodes, faults and checkers. `base` holds
+the option drawing and the run loop that all families share.
+"""

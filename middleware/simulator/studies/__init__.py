@@ -1,1 +1,1 @@
-"""The studies of the simulator."""
+"""Studies: measurements over many seeds, each of which produces a table and an SVG chart."""

@@ -1,6 +1,6 @@
-"""Steady traffic in composite clusters without faults: what elements receive and compute, and when rows are known.
+"""A load model for the LOP reference protocol: frames, matrix work and latency under steady traffic.
 
-The elements are the cores themselves, with exact timers; nothing is judged here. One hop takes 1 ms.
+The model runs the real elements with exact timers, without faults or checkers. One hop takes 1 ms.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from functools import partial
 from random import Random
 
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.simulator.checkers.clusters import Entry
 from roamcast.middleware.simulator.engine.world import Alarm, World
+from roamcast.middleware.simulator.nodes.cluster_element import Entry
 from roamcast.middleware.simulator.reference.lop.element import Element
 from roamcast.middleware.simulator.reference.lop.frames import Data, Effect, Frame, ToAll, ToOne
 from roamcast.middleware.simulator.reference.lop.gateway import Gateway
@@ -22,7 +22,7 @@ from roamcast.middleware.simulator.scenarios.clusters.layouts import Layout
 HOP = MS
 TICK = 4 * HOP
 GAP = 20 * HOP
-"""Between two rows of a station, on average."""
+"""Mean time between two entries of a station."""
 SETTINGS = ClusterSettings(
     claims_tick=TICK, nack_timeout=3 * TICK, poll_timeout=12 * TICK, heartbeat=3_600 * SECOND, down_after=7_200 * SECOND
 )
@@ -30,31 +30,33 @@ SETTINGS = ClusterSettings(
 
 @dataclass(slots=True)
 class Measured:
-    """Sums of some runs."""
+    """Totals over several runs. Lists hold the value for all stations, then that for all gateways."""
 
     rows: int = 0
     data: int = 0
-    """Frames sent to all, with rows; without."""
+    """Number of broadcast DATA frames."""
     claims: int = 0
+    """Number of broadcast CLAIMS frames."""
     received: list[int] = field(default_factory=lambda: [0, 0])
-    """By all stations; by all gateways."""
+    """Number of frames received."""
     cells: list[int] = field(default_factory=lambda: [0, 0])
+    """Number of matrix cells touched."""
     elements: list[int] = field(default_factory=lambda: [0, 0])
-    """Stations, and gateways, times rows."""
+    """Number of elements multiplied by the number of entries."""
     delays: dict[int, int] = field(default_factory=lambda: {1: 0, 2: 0, 3: 0})
-    """By level: hops until all stations were there, in microseconds, of all rows."""
+    """By level: the time until the last station reached it, in microseconds, summed over all entries."""
 
     def mean(self, what: list[int], kind: int) -> float | None:
-        """For one element and one row; None: there is none of the kind."""
+        """Return the mean per element and entry for stations (`kind` 0) or gateways (1), or None if there are none."""
         return what[kind] / self.elements[kind] if self.elements[kind] else None
 
     def hops(self, level: int) -> float:
-        """Until the last station was there."""
+        """Return the mean number of hops until the last station reaches `level`."""
         return self.delays[level] / self.rows / HOP
 
 
 class LoadModel:
-    """One run."""
+    """One run, which adds its results to `measured`."""
 
     def __init__(self, layout: Layout, rng: Random, measured: Measured) -> None:
         self._world = World()
@@ -62,12 +64,12 @@ class LoadModel:
         self._layout = layout
         self._rng = rng
         self._missing = 0
-        """Pairs of a row and a station that does not know it to be stable."""
+        """Number of (entry, station) pairs that have not reached level 3."""
         self._made: dict[tuple[int, int], int] = {}
         self._last: dict[tuple[int, int, int], int] = {}
-        """(level, station, number) -> when the last station was there."""
+        """(level, origin, number) -> time at which the last station reached the level."""
         self._reached: dict[tuple[int, int, int], int] = {}
-        """(element, level, station) -> how far."""
+        """(element, level, origin) -> highest entry number at that level."""
         self._members = {c: layout.stations_of(c) + layout.gateways_of(c) for c in range(layout.clusters)}
         self._stations = {
             i: Element(self._roster(c, i), SETTINGS, StreamTable(self._members[c])) for i, c in layout.stations.items()
@@ -81,12 +83,15 @@ class LoadModel:
         return Roster(cluster, own, set(self._layout.stations_of(cluster)), set(self._layout.gateways_of(cluster)))
 
     def run(self, rows: int) -> None:
-        """So many rows of each station, until all is known everywhere. Claims before the first row are not counted."""
-        world, rng, quiet = self._world, self._rng, 50 * TICK
+        """Send `rows` entries from each station and run until all reach level 3. Start-up traffic is not counted."""
+        world = self._world
+        rng = self._rng
+        quiet = 50 * TICK
         for alarm in self._alarms.values():
             alarm.set(rng.randrange(TICK))
         world.run_until(quiet, 1 << 40)
-        measured, before = self._measured, self._cells()
+        measured = self._measured
+        before = self._cells()
         for station in self._stations:
             time = quiet
             for _ in range(rows):
@@ -113,13 +118,14 @@ class LoadModel:
         return stations, gateways
 
     def _enter(self, station: int) -> None:
-        core, now = self._stations[station], self._world.now
+        core = self._stations[station]
+        now = self._world.now
         n = core.table.streams[station].stored + 1
         self._made[station, n] = now
         core.accept_own(Entry(station, n, ""), now)
         self._perform(station, core.pump(now))
 
-    def _hear(self, cluster: int, sender: int, target: int, frame: Frame) -> None:
+    def _receive(self, cluster: int, sender: int, target: int, frame: Frame) -> None:
         now = self._world.now
         self._measured.received[target in self._gateways] += bool(self._made)
         if target in self._gateways:
@@ -145,11 +151,11 @@ class LoadModel:
                     self._measured.claims += not isinstance(effect.frame, Data)
                 for target in self._members[effect.cluster]:
                     if target != element:
-                        world.after(HOP, self._hear, effect.cluster, element, target, effect.frame)
+                        world.after(HOP, self._receive, effect.cluster, element, target, effect.frame)
             elif isinstance(effect, ToOne):
-                world.after(HOP, self._hear, effect.cluster, element, effect.element, effect.frame)
+                world.after(HOP, self._receive, effect.cluster, element, effect.element, effect.frame)
         if element in self._gateways:
-            self._gateways[element].take_taken()
+            self._gateways[element].take_received()
             due = self._gateways[element].next_deadline()
         else:
             self._note(self._stations[element])
@@ -157,9 +163,9 @@ class LoadModel:
         self._alarms[element].set(due)
 
     def _note(self, core: Element) -> None:
-        """Who was there last is what counts."""
-        taken, core.taken = core.taken, []
-        for _, _, item in taken:
+        """Record the levels that a station has reached. The last station to reach one determines the delay."""
+        received, core.received = core.received, []
+        for _, _, item in received:
             self._arrive(1, item.slot, item.n)
         for (level, station), n in core.levels.take_moved().items():
             before = self._reached.get((core.own, level, station), 0)

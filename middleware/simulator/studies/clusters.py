@@ -1,22 +1,22 @@
-"""What clusters with gateways cost and save: table 1 and figure 9 of paper 001, and the cores as measured."""
+"""The study `clusters`: table 1 and figure 9 of Takamura et al., and measurements of the reference protocol."""
 
 from __future__ import annotations
 
 from math import isqrt
 
 from roamcast.middleware.fifo_broadcast.cluster_costs import gain
+from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.scenarios.clusters.layouts import Lines, layout, near_pencil, one_line, pairs, plane
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.cluster_costs import TABLE_1, Shares, shares
 from roamcast.middleware.simulator.studies.cluster_load import LoadModel, Measured
-from roamcast.middleware.simulator.studies.lan import Finding, Say
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
 STATIONS = 100
-"""n of table 1 and figure 9."""
+"""The number of stations, n, in table 1 and figure 9."""
 SHAPES_1: dict[int, Lines] = {1: one_line(4), 4: near_pencil(4), 6: pairs(4)}
 CLUSTERS = range(2, 26)
-"""h of figure 9."""
+"""The numbers of clusters, h, in figure 9."""
 MEASURED: tuple[tuple[int, str, int, Lines], ...] = (
     (20, "flat", 1, ()),
     (20, "h=4 g=1", 4, one_line(4)),
@@ -28,35 +28,35 @@ MEASURED: tuple[tuple[int, str, int, Lines], ...] = (
     (50, "h=7 pairs", 7, pairs(7)),
     (50, "Fano plane", 7, plane(2)),
 )
+"""The measured layouts: (stations, name, clusters, gateways)."""
 ROWS = 2
-"""Of each station, in each run."""
+"""Number of entries that each station sends in a run."""
 NUMBERS = (20, 50, 100, 200)
 COSTS = ((0.5, 0), (0.5, 100), (0.5, 500), (2.3, 100), (2.3, 500), (9.4, 500))
-"""(R, F) of rule B."""
+"""(R, F) for the model of the busiest process: control PDUs per round, and the fixed cost of a PDU."""
 
 
-def study_clusters(seeds: range, say: Say) -> Finding:
-    """The paper's numbers, which the seeds do not change; then the cores, over the seeds; then which to choose."""
+def study_clusters(seeds: range, progress: Progress) -> Finding:
+    """Recompute the paper's figures, measure the protocol over `seeds`, and estimate when clusters pay off."""
+    progress.total = len(MEASURED) * len(seeds)
     figure = {clusters: shares(STATIONS, clusters, pairs(clusters)) for clusters in CLUSTERS}
     table, is_wrong = _table_1()
     lines = [*table, "", *_figure_9(figure), ""]
-    lines += _measured_head(f"seeds {seeds[0]} .. {seeds[-1]}")
+    lines += _measured_head(seed_span(seeds))
     for number, name, clusters, gateways in MEASURED:
         sizes = [number // clusters + (cluster < number % clusters) for cluster in range(clusters)]
         measured = Measured()
-        for seed in seeds:
+        for seed in progress.track(seeds, f"{number} stations, {name}"):
             LoadModel(layout(clusters, gateways, sizes), stream(seed, f"clusters {number} {name}"), measured).run(ROWS)
         lines.append(_measured(number, name, measured))
-        say(f"{number} stations, {name}: done")
-    return Finding("\n".join([*lines, "", *_rule_b()]), _chart(figure), is_wrong)
+    return Finding("\n".join([*lines, "", *_gain_table()]), _chart(figure), is_wrong)
 
 
 def _table_1() -> tuple[list[str], bool]:
     lines = [
-        "Table 1: loads as shares of those of a flat cluster (n=100, h=4), as computed / as printed",
-        " g   entity",
+        "Table 1 of Takamura et al.: load relative to a flat cluster (n=100, h=4), computed / published",
+        f" g{'CEP/n^3':>22}{'GEP/gn^2':>20}",
     ]
-    lines[1] = f" g{'CEP/n^3':>22}{'GEP/gn^2':>20}"
     is_wrong = False
     for gateways, (entity, gateway) in TABLE_1.items():
         got = shares(STATIONS, 4, SHAPES_1[gateways])
@@ -66,7 +66,7 @@ def _table_1() -> tuple[list[str], bool]:
 
 
 def _figure_9(figure: dict[int, Shares]) -> list[str]:
-    lines = ["Figure 9: the same for h clusters and a gateway for every two (n=100); * least"]
+    lines = ["Figure 9: the same for h clusters with one gateway per pair (n=100); * marks the minimum"]
     lines.append(f" h{'(1) entity':>14}{'(2) gateway':>14}{'(3) gateways':>14}{'(4) total':>14}")
     names = ("entity", "gateway", "gateways", "total")
     least = {name: min(figure, key=lambda h, name=name: getattr(figure[h], name)) for name in names}  # type: ignore[misc]
@@ -78,8 +78,8 @@ def _figure_9(figure: dict[int, Shares]) -> list[str]:
 
 def _measured_head(span: str) -> list[str]:
     return [
-        f"The cores, without loss ({span}): frames and cells of one element for one row of the group, hops until all",
-        "  n  clusters      sent to all       received           cells touched       level",
+        f"Measured without loss ({span}): frames and cells per element and entry; hops until all reach a level",
+        "  n  clusters      broadcast         received           cells touched       level",
         "                 DATA  CLAIMS    station gateway     station gateway       1     2     3",
     ]
 
@@ -91,14 +91,15 @@ def _measured(number: int, name: str, measured: Measured) -> str:
     received = "".join(cell(measured.mean(measured.received, kind), 8, 1) for kind in (0, 1))
     cells = "".join(cell(measured.mean(measured.cells, kind), 8, 0) for kind in (0, 1))
     hops = "".join(f"{measured.hops(level):6.1f}" for level in (1, 2, 3))
-    data, claims = measured.data / measured.rows, measured.claims / measured.rows
+    data = measured.data / measured.rows
+    claims = measured.claims / measured.rows
     return f"{number:3}  {name:11}{data:5.1f}{claims:8.1f}   {received}    {cells}  {hops}"
 
 
-def _rule_b() -> list[str]:
+def _gain_table() -> list[str]:
     lines = [
-        "Rule B: load of the busiest process, flat by pairs of sqrt(n) clusters",
-        "R: control PDUs of an element for a row of each station; F: what a PDU costs beside its vector, in cells",
+        "Gain: load of the busiest process in a flat group / in sqrt(n) clusters with one gateway per pair",
+        "R: control PDUs per element while each station sends one entry; F: fixed cost of a PDU, in matrix cells",
         f"{'R':>5}{'F':>6}" + "".join(f"{f'n={number}':>9}" for number in NUMBERS),
     ]
     for controls, fixed in COSTS:
@@ -108,7 +109,7 @@ def _rule_b() -> list[str]:
     return [
         *lines,
         f"Clusters: {heads}.",
-        "Above 1 pairs have less to do. R and F as measured of stations, and what follows: mss-station plan.",
+        "Clusters pay off above 1. `mss-station plan` uses R and F as measured on real stations.",
     ]
 
 
@@ -124,6 +125,9 @@ def _chart(figure: dict[int, Shares]) -> str:
         "(4) TEP/n^3, all": [(h, share.total) for h, share in figure.items()],
     }
     return line_chart(
-        f"Loads as shares of those of a flat cluster of {STATIONS}, a gateway for every two clusters", "clusters",
-        "share", ((2, 5, 10, 15, 20, 25), (0, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6)), curves,
-    )  # fmt: skip
+        f"Load relative to a flat cluster of {STATIONS} stations, one gateway per pair of clusters",
+        "clusters",
+        "relative load",
+        ((2, 5, 10, 15, 20, 25), (0, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6)),
+        curves,
+    )

@@ -1,4 +1,4 @@
-"""Studies of the algorithm of paper 004 over many seeds: how loose its bounds are, and whether they hold."""
+"""The studies `lan` and `lan-theorems`: whether the bounds of Saitoh et al. hold, and how tight they are."""
 
 from __future__ import annotations
 
@@ -9,49 +9,52 @@ from functools import partial
 from roamcast.middleware.simulator.scenarios.lan.run import run_keys
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions
 from roamcast.middleware.simulator.scenarios.lan.single_item_run import run_single_item
+from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.svg import line_chart
 
 SHARES = (1.0, 0.7, 0.5, 0.4, 0.34, 0.3, 0.2, 0.1)
-"""Windows, as shares of the bound."""
+"""The tested windows, as fractions of the bound of theorem 1."""
 NODES = range(2, 8)
-
-Say = Callable[[str], None]
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """What came of a study."""
-
-    table: str
-    chart: str
-    """SVG."""
-    broken: bool
-    """A promise was."""
 
 
 @dataclass(frozen=True, slots=True)
 class Curve:
-    """One kind of run."""
+    """One protocol with one kind of latency."""
 
     name: str
     is_late: Callable[[int, float], bool]
-    """Whether, with this seed and windows of this share of the bound, an update is not where it has to be in time."""
+    """Function of a seed and a window fraction that returns whether an update arrives late."""
 
 
 def _single_item(slow: bool, seed: int, share: float) -> bool:
-    """A chain without crashes: every node starts with information of its own, and one update is made."""
+    """Run a chain without crashes, in which all nodes start with different items and one update is made."""
     overrides = {
-        "kind": "chain", "share": share, "slow": slow, "updates": 1, "old": True, "crashes": 0, "crash_per_step": 0.0,
-    }  # fmt: skip
+        "kind": "chain",
+        "share": share,
+        "slow": slow,
+        "updates": 1,
+        "old": True,
+        "crashes": 0,
+        "crash_per_step": 0.0,
+    }
     return run_single_item(seed, overrides).rule == "late"
 
 
 def _many_keys(slow: bool, seed: int, share: float) -> bool:
-    """A chain without crashes: few keys, all of which fit into one packet, and some updates."""
+    """Run a chain without crashes, with a few updates of keys that all fit into one packet."""
     overrides = {
-        "story": "plain", "kind": "chain", "share": share, "slow": slow, "days": 3, "updates": 4, "entries_max": 100,
-        "kept_max": 10_000, "purges": False, "crashes": 0, "crash_per_effect": 0.0,
-    }  # fmt: skip
+        "story": "plain",
+        "kind": "chain",
+        "share": share,
+        "slow": slow,
+        "days": 3,
+        "updates": 4,
+        "entries_max": 100,
+        "kept_max": 10_000,
+        "purges": False,
+        "crashes": 0,
+        "crash_per_effect": 0.0,
+    }
     return run_keys(seed, overrides=overrides).rule == "update late"
 
 
@@ -61,18 +64,19 @@ CURVES = (
     Curve("many keys, mixed latencies", partial(_many_keys, False)),
     Curve("many keys, every send takes Tw", partial(_many_keys, True)),
 )
-"""Each in shares of its own bound: the single item's grows with the nodes, that of many keys does not."""
+"""Each curve is relative to its own bound. Only the single-item bound grows with the number of nodes."""
 
 
-def study_windows(seeds: range, say: Say) -> Finding:
-    """How far below the bound of theorem 1 the windows of a chain may be before updates come late."""
+def study_windows(seeds: range, progress: Progress) -> Finding:
+    """Measure how far the overlap of neighbours may fall below the bound of theorem 1 before updates are late."""
+    progress.total = len(CURVES) * len(SHARES) * len(seeds)
     late: dict[str, list[int]] = {}
     for curve in CURVES:
         late[curve.name] = []
         for share in SHARES:
-            late[curve.name].append(sum(curve.is_late(seed, share) for seed in seeds))
-            say(f"{curve.name}, windows of {share:g} x bound: {late[curve.name][-1]} of {len(seeds)} late")
-    span = f"seeds {seeds[0]} .. {seeds[-1]}"
+            tracked = progress.track(seeds, f"{curve.name}, window {share:g} x bound")
+            late[curve.name].append(sum(curve.is_late(seed, share) for seed in tracked))
+    span = seed_span(seeds)
     width = max(map(len, late))
     table = [
         f"Runs with a late update, of {len(seeds)} ({span}); chain of {NODES[0]} to {NODES[-1]} nodes",
@@ -80,61 +84,64 @@ def study_windows(seeds: range, say: Say) -> Finding:
         *(f"{name:{width}}" + "".join(f"{count:6}" for count in counts) for name, counts in late.items()),
     ]
     chart = line_chart(
-        f"Late updates when nodes run together too briefly ({span})",
-        "windows, as share of the bound of theorem 1", "runs with a late update, %",
+        f"Late updates when uptimes overlap too briefly ({span})",
+        "window, as a fraction of the bound of theorem 1",
+        "runs with a late update, %",
         ([tenth / 10 for tenth in range(11)], range(0, 101, 20)),
         {
             name: [(share, 100 * count / len(seeds)) for share, count in zip(SHARES, counts, strict=True)]
             for name, counts in late.items()
         },
-    )  # fmt: skip
+    )
     return Finding("\n".join(table), chart, any(counts[0] for counts in late.values()))
 
 
 @dataclass(slots=True)
 class _Sum:
-    """All runs with one number of nodes."""
+    """Totals over all runs with the same number of nodes."""
 
     runs: int = 0
     checks: int = 0
     longest: int = 0
     settled: float = 0.0
-    """In Tw, the longest."""
+    """The longest time until quiescence, in units of Tw."""
     broken: list[str] = field(default_factory=list)
 
 
-def study_theorems(seeds: range, say: Say) -> Finding:
-    """Whether the theorems of paper 004, as corrected, hold in all kinds of schedules; how near runs come to them."""
+def study_theorems(seeds: range, progress: Progress) -> Finding:
+    """Check the corrected theorems under all kinds of schedule, and measure how close the runs come to the bounds."""
+    progress.total = len(seeds)
     sums = {nodes: _Sum() for nodes in NODES}
-    for done, seed in enumerate(seeds, start=1):
+    for seed in progress.track(seeds, "single item"):
         result = run_single_item(seed)
-        one = sums[result.options.nodes]
-        one.runs += 1
-        one.checks += result.checks
-        one.longest = max(one.longest, result.longest)
-        one.settled = max(one.settled, result.settled / result.options.timeout)
+        total = sums[result.options.nodes]
+        total.runs += 1
+        total.checks += result.checks
+        total.longest = max(total.longest, result.longest)
+        total.settled = max(total.settled, result.settled / result.options.timeout)
         if result.rule:
-            one.broken.append(f"seed {seed}: {result.rule}: {' '.join(result.witness)}")
-        if done % 500 == 0 or done == len(seeds):
-            say(f"[{done}/{len(seeds)}] {sum(len(each.broken) for each in sums.values())} broken")
-    span = f"seeds {seeds[0]} .. {seeds[-1]}"
+            total.broken.append(f"seed {seed}: {result.rule}: {' '.join(result.witness)}")
+    span = seed_span(seeds)
     table = [
-        f"Single item ({span}): updates demanded, longest queue and its bound, Tw until rest and its bounds (Tc = 0)",
-        "nodes  runs  demanded  broken  queue  bound    rest  printed  repaired",
+        f"Single item ({span}): checks of theorem 1; longest queue; time to quiescence in Tw, with bounds for Tc = 0",
+        "nodes  runs    checks  failed  queue  bound    time    paper corrected",
     ]
-    for nodes, one in sums.items():
+    for nodes, total in sums.items():
         queue = SingleItemOptions.queue_bound(nodes)
         table.append(
-            f"{nodes:5}{one.runs:6}{one.checks:10}{len(one.broken):8}{one.longest:7}{queue:7}"
-            f"{one.settled:8.2f}{nodes - 1:9}{2 * (nodes - 1):10}"
+            f"{nodes:5}{total.runs:6}{total.checks:10}{len(total.broken):8}{total.longest:7}{queue:7}"
+            f"{total.settled:8.2f}{nodes - 1:9}{2 * (nodes - 1):10}"
         )
-    broken = [line for one in sums.values() for line in one.broken]
+    broken = [line for total in sums.values() for line in total.broken]
     chart = line_chart(
-        f"Time from equal stores to rest ({span})", "nodes", "Tw", (NODES, range(0, 15, 2)),
+        f"Time from equal stores to quiescence ({span})",
+        "nodes",
+        "Tw",
+        (NODES, range(0, 15, 2)),
         {
-            "longest seen": [(nodes, one.settled) for nodes, one in sums.items()],
-            "theorem 2 as printed, Tc = 0": [(nodes, nodes - 1) for nodes in NODES],
-            "theorem 2 as repaired, Tc = 0": [(nodes, 2 * (nodes - 1)) for nodes in NODES],
+            "longest seen": [(nodes, total.settled) for nodes, total in sums.items()],
+            "theorem 2 as published, Tc = 0": [(nodes, nodes - 1) for nodes in NODES],
+            "theorem 2 corrected, Tc = 0": [(nodes, 2 * (nodes - 1)) for nodes in NODES],
         },
-    )  # fmt: skip
+    )
     return Finding("\n".join([*table, *broken]), chart, bool(broken))

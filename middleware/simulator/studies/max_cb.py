@@ -1,45 +1,48 @@
-"""What MAX_CB costs and saves: waits and tags, by the paper's rule and with a horizon (future work of paper 003)."""
+"""The study `max-cb`: waiting times and tag sizes by MAX_CB, under the rule of Yoshimoto et al. and with a horizon."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.model.settings import MS
-from roamcast.middleware.simulator.scenarios.stations.options import stream
-from roamcast.middleware.simulator.studies.lan import Finding, Say
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.max_cb_load import DELTA, Load, LoadModel, Measured
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
 NUMBERS = (8, 16)
-"""Of stations."""
+"""The tested numbers of stations."""
 GAPS = (1, 5, 20)
-"""Between two messages of a station: delta divided by this."""
+"""The tested rates, in messages per station and delta."""
 BOUNDS = (1, 2, 4, 8, 16)
-"""MAX_CB."""
+"""The tested values of MAX_CB."""
 MESSAGES = 4_000
-"""Measured in each run; of broadcasts a tenth."""
+"""Number of measured messages per run; a tenth of this for broadcasts."""
 
 Column = tuple[Rule, int | None]
 UNBOUNDED: Column = (Rule.HORIZON, None)
 COLUMNS: tuple[Column, ...] = (UNBOUNDED, *((rule, bound) for bound in BOUNDS for rule in (Rule.PAPER, Rule.HORIZON)))
 
 
-def study_max_cb(seeds: range, say: Say) -> Finding:
-    """The table over all loads; the chart shows waits among the larger number of stations."""
+def study_max_cb(seeds: range, progress: Progress) -> Finding:
+    """Tabulate all loads, and chart the waiting times for the largest number of stations."""
+    progress.total = 2 * len(NUMBERS) * len(GAPS) * len(COLUMNS) * len(seeds)
     sums: dict[tuple[Load, Column], Measured] = {}
     for is_broadcast in (False, True):
         for number in NUMBERS:
             for gap in GAPS:
                 load = Load(number, DELTA // gap, is_broadcast)
+                activity = f"{number} stations, {'broadcast' if is_broadcast else 'unicast'}, gap delta/{gap}"
                 for column in COLUMNS:
-                    sums[load, column] = _measured(load, column, seeds)
-            say(f"{number} stations, {'broadcasts' if is_broadcast else 'to one'}: done")
-    span = f"seeds {seeds[0]} .. {seeds[-1]}"
+                    sums[load, column] = _measured(load, column, progress.track(seeds, activity))
+    span = seed_span(seeds)
     lines = [*_head(span), *(_line(load, bound, sums) for load in _loads(sums) for bound in BOUNDS)]
     broken = any(_is_broken(load, column, measured) for (load, column), measured in sums.items())
     return Finding("\n".join(lines), _chart(sums, span), broken)
 
 
-def _measured(load: Load, column: Column, seeds: range) -> Measured:
+def _measured(load: Load, column: Column, seeds: Iterable[int]) -> Measured:
     rule, bound = column
     total = Measured()
     for seed in seeds:
@@ -54,7 +57,7 @@ def _loads(sums: dict[tuple[Load, Column], Measured]) -> list[Load]:
 
 
 def _is_broken(load: Load, column: Column, measured: Measured) -> bool:
-    """A tag has at most MAX_CB entries a list, and nothing waits beyond its deadline."""
+    """Return whether a list has more than MAX_CB entries, or messages wait beyond their deadlines."""
     bound = column[1]
     lists = 1 if load.is_broadcast else load.stations - 1
     is_long = bound is not None and measured.entries > bound * lists * measured.messages
@@ -63,8 +66,8 @@ def _is_broken(load: Load, column: Column, measured: Measured) -> bool:
 
 def _head(span: str) -> list[str]:
     return [
-        f"Mean wait after arrival in ms / mean entries of a tag ({span}, {MESSAGES} messages each, broadcasts a tenth)",
-        "O(1): every message waits until its deadline; paper: paper 003; horizon: one entry a sender and a horizon",
+        f"Mean wait in ms / mean tag entries ({span}, {MESSAGES} messages or {MESSAGES // 10} broadcasts)",
+        "O(1): always wait for the deadline; paper: Yoshimoto et al.; horizon: one entry per sender and a horizon",
         " N  to      gap        |   O(1)    unbounded     | MAX_CB        paper         horizon",
     ]
 
@@ -92,6 +95,10 @@ def _chart(sums: dict[tuple[Load, Column], Measured], span: str) -> str:
         least = sums[load, UNBOUNDED].wait_ms
         curves[f"unbounded, delta/{gap}"] = [(BOUNDS[0], least), (BOUNDS[-1], least)]
     return line_chart(
-        f"Wait after arrival, {NUMBERS[-1]} stations, delta {DELTA // MS} ms ({span})", "MAX_CB", "mean wait, ms",
-        (BOUNDS, (1, 2, 5, 10, 20, 50, 100)), curves, is_logarithmic=True,
-    )  # fmt: skip
+        f"Wait after arrival, {NUMBERS[-1]} stations, delta {DELTA // MS} ms ({span})",
+        "MAX_CB",
+        "mean wait, ms",
+        (BOUNDS, (1, 2, 5, 10, 20, 50, 100)),
+        curves,
+        is_logarithmic=True,
+    )

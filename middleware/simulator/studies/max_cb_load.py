@@ -1,12 +1,13 @@
-"""Steady traffic of live messages to single stations: how long they wait after their arrival, and what their tags hold.
+"""A load model for live messages: waiting time after arrival, and tag size, under steady traffic.
 
-The stations are the cores themselves, with true clocks and exact timers; nothing is judged here. The setting is that
-of delta-causal.md B.e: delta 100 ms, 1 % loss, most delays short, every tenth drawn from a heavy tail.
+The model runs the real cores with correct clocks and exact timers, without checkers. Delta is 100 ms and 1 % of the
+messages are lost. Most delays are short; a tenth come from a heavy tail.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
 
 from roamcast.middleware.delta_causal.messages import Deliver, LiveEffect, LiveMessage
@@ -17,14 +18,17 @@ from roamcast.middleware.model.settings import MS
 from roamcast.middleware.simulator.engine.world import Alarm, World
 
 DELTA = 100 * MS
-LOSS, TAIL = 0.01, 0.1
-MEAN, TAIL_MEAN = 14 * MS, 80 * MS
-"""Of the delay, an exponential time; in the tail. B.e does not give the law: with this one its numbers come out."""
+LOSS = 0.01
+TAIL = 0.1
+"""Probability that a delay comes from the tail."""
+MEAN = 14 * MS
+TAIL_MEAN = 80 * MS
+"""Means of the exponentially distributed ordinary delays (`MEAN`) and tail delays."""
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Each of so many stations sends one message every `gap` microseconds on average, to any other or to all."""
+    """A load in which each station sends every `gap` microseconds on average, to one random station or to all."""
 
     stations: int
     gap: int
@@ -33,18 +37,18 @@ class Load:
 
 @dataclass(slots=True)
 class Measured:
-    """Sums over the messages of some runs; times in microseconds."""
+    """Totals over the messages of several runs. Times are microseconds."""
 
     messages: int = 0
     entries: int = 0
-    """Of their tags."""
+    """Number of entries in their tags."""
     deliveries: int = 0
     waited: int = 0
     until_deadline: int = 0
-    """What they would have waited under tags of one stamp: until stamp + delta."""
+    """The time they would have waited with timestamp-only tags, that is, until timestamp + delta."""
 
     def add(self, other: Measured) -> None:
-        """Another run."""
+        """Add the totals of another run."""
         self.messages += other.messages
         self.entries += other.entries
         self.deliveries += other.deliveries
@@ -53,22 +57,22 @@ class Measured:
 
     @property
     def wait_ms(self) -> float:
-        """Mean wait of a message after its arrival."""
+        """Mean waiting time after arrival."""
         return self.waited / self.deliveries / MS
 
     @property
     def deadline_ms(self) -> float:
-        """The same under tags of one stamp."""
+        """Mean waiting time with timestamp-only tags."""
         return self.until_deadline / self.deliveries / MS
 
     @property
     def mean_entries(self) -> float:
-        """Entries in a tag."""
+        """Mean number of entries in a tag."""
         return self.entries / self.messages
 
 
 class LoadModel:
-    """One run. Traffic and delays are the same for all settings with an equal `rng`."""
+    """One run. Equally seeded `rng`s give the same traffic and delays under all settings."""
 
     def __init__(self, load: Load, settings: LiveSettings, rng: Random) -> None:
         self._load = load
@@ -80,11 +84,13 @@ class LoadModel:
         slots = range(load.stations)
         self._start = settings.quiet + 1
         self._stations = [LiveStation(slot, set(slots) - {slot}, settings, 0) for slot in slots]
-        self._alarms = [Alarm(self._world, lambda slot=slot: self._expire(slot)) for slot in slots]  # type: ignore[misc]
+        self._alarms = [Alarm(self._world, partial(self._expire, slot)) for slot in slots]
 
     def run(self, messages: int) -> Measured:
-        """Send so many; those of the first two delta are not measured."""
-        load, rng, world = self._load, self._rng, self._world
+        """Send about `messages` measured messages, after a warm-up of two delta."""
+        load = self._load
+        rng = self._rng
+        world = self._world
         warm = self._start + 2 * DELTA
         end = warm + messages * load.gap // load.stations
         for slot in range(load.stations):
@@ -99,7 +105,7 @@ class LoadModel:
         return self._measured
 
     def _delay(self) -> int | None:
-        """Of one message on its way; None: it is lost."""
+        """Return the delay of one message, or None if it is lost."""
         rng = self._rng
         if rng.random() < LOSS:
             return None

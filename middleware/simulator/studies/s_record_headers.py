@@ -1,8 +1,8 @@
-"""A timed model of traffic that counts what headers carry: records of paper 002 in three forms, entries of SES.
+"""A traffic model that measures header sizes: the s-records of Manabe et al. in three variants, and SES entries.
 
-All protocols deliver the same mail at the same instants, so one run serves them all. Delays are exponential with mean
-1, links are not FIFO, nothing is lost. The rules are those of the core. SES (Schiper, Eggli, Sandoz) keeps one vector
-for every station that anything was sent to in the past, and prunes none.
+All protocols deliver the same mail at the same times, so one run serves them all. Delays are exponential with mean 1,
+links are not FIFO, and nothing is lost. The delivery rules are those of the core. SES (Schiper, Eggli and Sandoz) keeps
+one vector for every destination in the causal past, and prunes none.
 """
 
 from __future__ import annotations
@@ -17,34 +17,36 @@ from roamcast.middleware.causal_unicast.rules import Rules, superseded
 from roamcast.middleware.model.mail_records import Key, Mail
 from roamcast.middleware.simulator.scenarios.unicast.patterns import targets
 
-PLAIN, AT_SEND, AT_ACK = "CMD", "superseded at once", "superseded when acknowledged"
+PLAIN = "CMD"
+AT_SEND = "superseded at once"
+AT_ACK = "superseded when acknowledged"
 FORMS = (PLAIN, AT_SEND, AT_ACK)
 
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """What is sent."""
+    """The parameters of one load."""
 
     stations: int
     pattern: str
     rate: float
-    """Sends of a station in the mean delay, answers not counted."""
+    """Sends per station and mean delay, not counting replies."""
     reply: float
-    """Chance that a delivery causes an answer."""
+    """Probability that a delivery causes a reply."""
 
 
 @dataclass(slots=True)
 class Sizes:
-    """Over all mail after the warm-up."""
+    """Totals and maxima over all mail after the warm-up."""
 
     mails: int = 0
     records: dict[str, int] = field(default_factory=lambda: dict.fromkeys(FORMS, 0))
     most: dict[str, int] = field(default_factory=lambda: dict.fromkeys(FORMS, 0))
     entries: int = 0
-    """Of SES."""
+    """Number of SES entries."""
 
     def add(self, other: Sizes) -> None:
-        """Another run of the same traffic."""
+        """Add the results of another run with the same traffic."""
         self.mails += other.mails
         self.entries += other.entries
         for form in FORMS:
@@ -54,7 +56,7 @@ class Sizes:
 
 @dataclass(slots=True)
 class _Carried:
-    """One mail in all forms: they differ in their records only."""
+    """One mail in all variants, which differ only in their s-records."""
 
     forms: dict[str, Mail]
     entries: frozenset[int]
@@ -87,7 +89,7 @@ class HeaderModel:
         self._measures = False
 
     def run(self, mails: int) -> Sizes:
-        """A warm-up in which everybody hears of everybody, then `mails` sends."""
+        """Warm up until all stations have news of each other, then measure `mails` sends."""
         traffic = self._traffic
         warm = 15 + 15 / traffic.rate
         for slot in range(traffic.stations):
@@ -102,7 +104,7 @@ class HeaderModel:
         heappush(self._events, (self._now + self._rng.expovariate(1 / mean), next(self._sequence), action, arguments))
 
     def _next_occasion(self, slot: int) -> None:
-        """Several sends at one occasion make occasions rarer."""
+        """Schedule the next send event. An event with several destinations is proportionally rarer."""
         slots = range(self._traffic.stations)
         to = targets(self._traffic.pattern, slot, slots, self._rng)
         if to:

@@ -1,4 +1,4 @@
-"""A line chart as SVG text: axes, up to six curves, a legend. The standard library is enough to write it."""
+"""Line charts with up to six curves as SVG text. Studies use this so that they need only the standard library."""
 
 from __future__ import annotations
 
@@ -6,14 +6,22 @@ from collections.abc import Sequence
 from html import escape
 from math import log
 
-WIDTH, HEIGHT = 760, 490
-LEFT, RIGHT, TOP, BOTTOM = 80, 730, 90, 420
-"""The plot's edges in the picture."""
+WIDTH = 760
+HEIGHT = 490
+LEFT = 80
+RIGHT = 730
+TOP = 90
+BOTTOM = 420
+"""The edges of the plot area."""
 STYLES = (
-    ("#1f5fa8", "none"), ("#c4501b", "7 4"), ("#2c7a4b", "2 4"), ("#7a3f98", "9 3 2 3"), ("#8a6d00", "1 3"),
+    ("#1f5fa8", "none"),
+    ("#c4501b", "7 4"),
+    ("#2c7a4b", "2 4"),
+    ("#7a3f98", "9 3 2 3"),
+    ("#8a6d00", "1 3"),
     ("#555555", "12 4"),
-)  # fmt: skip
-"""Colour and dashes of the first, second, ... curve: told apart without colours too."""
+)
+"""Colour and dash pattern of each curve. The patterns keep curves distinct without colour."""
 
 Points = Sequence[tuple[float, float]]
 
@@ -26,7 +34,7 @@ def line_chart(
     curves: dict[str, Points],
     is_logarithmic: bool = False,
 ) -> str:
-    """The chart. `ticks`: values marked on the x and y axis; the first and last of them are the axis' ends."""
+    """Return the chart. `ticks` holds the marked values of the x and y axes; the first and last are their limits."""
     xs, ys = ticks
     columns, step = (2, 330) if len(curves) <= 4 else (3, 220)
 
@@ -58,15 +66,17 @@ def line_chart(
             f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}"/>'
         )
         parts += [f'<circle cx="{across(x):.1f}" cy="{up(y):.1f}" r="3.5" fill="{colour}"/>' for x, y in points]
-        left, row = LEFT + step * (number % columns), 54 + 20 * (number // columns)
+        left = LEFT + step * (number % columns)
+        row = 54 + 20 * (number // columns)
         parts.append(_line(left, row - 4, left + 40, row - 4, colour, f'stroke-width="2" stroke-dasharray="{dashes}"'))
         parts.append(_text(left + 50, row, name, "start"))
     return "\n".join([*parts, "</svg>\n"])
 
 
 def _share(value: float, ticks: Sequence[float], is_logarithmic: bool) -> float:
-    """How far from the first tick to the last one."""
-    first, last = ticks[0], ticks[-1]
+    """Return the position of `value` on an axis, from 0 at the first tick to 1 at the last."""
+    first = ticks[0]
+    last = ticks[-1]
     if is_logarithmic:
         return log(value / first) / log(last / first)
     return (value - first) / (last - first)

@@ -10,8 +10,8 @@ MUTANTS = (
         "An element reports the end of a closed stream as what it acknowledges, not what it has stored.",
         Edit(
             "middleware/simulator/reference/lop/element.py",
-            "Element._says",
-            "self.closings.say()",
+            "Element._build_claims",
+            "self.closings.report()",
             "tuple((element, self.ack(element)) for element in sorted(self.roster.closed))",
         ),
     ),
@@ -30,9 +30,9 @@ MUTANTS = (
         "Only full CLAIMS frames carry the tags of joining elements.",
         Edit(
             "middleware/simulator/reference/lop/element.py",
-            "Element._says",
-            "self.closings.newcomers()",
-            "self.closings.newcomers() if is_full else ()",
+            "Element._build_claims",
+            "self.closings.unconfirmed()",
+            "self.closings.unconfirmed() if is_full else ()",
         ),
     ),
     Mutant(
@@ -40,7 +40,7 @@ MUTANTS = (
         "A gateway relays the relays of other gateways.",
         Edit(
             "middleware/simulator/reference/lop/gateway.py",
-            "SubGateway._took",
+            "SubGateway._on_stored",
             "item.slot in self.roster.stations",
             "item.slot in self.roster.stations or stream != self.own",
         ),
@@ -147,7 +147,7 @@ MUTANTS = (
         Edit(
             "middleware/simulator/reference/single_item.py",
             "SingleItemNode._distribute",
-            "for dst in telling:\n"
+            "for dst in destinations:\n"
             "    if self.queue and (yield from self._process_queue()) is Result.UPDATED:\n"
             "        return\n"
             "    yield Send(self.myinfo, dst)\n"

@@ -1,4 +1,4 @@
-"""Elements of composite clusters that hand each other frames, all at once or as a test lets them."""
+"""A harness in which LOP elements exchange frames under the control of a test."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from roamcast.middleware.model.settings import MS
-from roamcast.middleware.simulator.checkers.clusters import Entry
+from roamcast.middleware.simulator.nodes.cluster_element import Entry
 from roamcast.middleware.simulator.reference.lop.element import Element
 from roamcast.middleware.simulator.reference.lop.frames import Effect, Ended, Frame, Refused, ToAll, ToOne
 from roamcast.middleware.simulator.reference.lop.gateway import Gateway
@@ -17,11 +17,11 @@ from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTabl
 from tests.mutation.harness import use_mutants
 
 Passes = Callable[[int, int, int, Frame], bool]
-"""(cluster, sender, target, frame): whether the frame comes through."""
+"""Function of (cluster, sender, target, frame) that returns whether the frame arrives."""
 
 
 class Group:
-    """Stations 1, 2, ... and gateways 11, 12, ...; `clusters` says who is in each."""
+    """Stations 1, 2, ... and gateways 11, 12, ... `clusters` lists the members of each cluster."""
 
     def __init__(
         self, clusters: list[list[int]], standby_of: dict[int, int] | None = None, mutant: str = "", **settings: Any
@@ -50,15 +50,15 @@ class Group:
         return Roster(cluster, own, {i for i in members if i < 10}, {i for i in members if i > 10})
 
     def part(self, element: int, cluster: int) -> Element:
-        """The element in that cluster."""
+        """Return the element's core in that cluster."""
         return self.gateways[element].subs[cluster] if element in self.gateways else self.stations[element]
 
     def has(self, element: int, cluster: int = 0) -> dict[int, int]:
-        """What an element has of each station."""
+        """Return the highest entry number of each station that the element has."""
         return self.part(element, cluster).table.origins
 
     def enter(self, station: int, count: int = 1) -> None:
-        """Rows of a station, sent as far as it may."""
+        """Create entries at a station, and send as many as its window allows."""
         core = self.stations[station]
         for _ in range(count):
             n = core.table.streams[station].stored + 1
@@ -66,14 +66,14 @@ class Group:
         self.do(station, core.pump(self.now))
 
     def close(self, at: int, element: int) -> None:
-        """The operator tells `at` that `element` has ended."""
+        """Notify the element `at` that `element` has been removed."""
         if at in self.gateways:
             self.do(at, self.gateways[at].close(element, self.now))
         else:
             self.stations[at].close(element, self.now)
 
     def do(self, element: int, effects: list[Effect]) -> None:
-        """Frames wait for `deliver`."""
+        """Perform effects. Frames wait for `deliver`."""
         for effect in effects:
             match effect:
                 case ToAll(cluster, frame):
@@ -86,7 +86,7 @@ class Group:
                     self.refused.append(why)
 
     def deliver(self) -> None:
-        """All that is under way, and what follows at once."""
+        """Deliver all frames in flight, and those that they cause."""
         while self._frames:
             cluster, sender, target, frame = self._frames.pop(0)
             if not self.passes(cluster, sender, target, frame):
@@ -98,7 +98,7 @@ class Group:
                 self.do(target, core.receive(sender, frame, self.now) + core.pump(self.now))
 
     def tick(self, count: int = 1, without: tuple[int, ...] = ()) -> None:
-        """Ticks of all that run, each with all its frames delivered."""
+        """Run `count` ticks of all elements except `without`, and deliver all frames after each."""
         for _ in range(count):
             self.now += 20 * MS
             for element, gateway in self.gateways.items():

@@ -1,10 +1,10 @@
-"""An element whose cluster changes: ends that all agree on, newcomers, frames of those that are out, and nonsense."""
+"""An LOP element under membership changes: agreed ends of streams, joining elements, and invalid frames."""
 
 from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.simulator.checkers.clusters import Entry
+from roamcast.middleware.simulator.nodes.cluster_element import Entry
 from roamcast.middleware.simulator.reference.lop.element import Element
 from roamcast.middleware.simulator.reference.lop.frames import Claims, Data, Nack
 from roamcast.middleware.simulator.reference.lop.matrix import Matrix
@@ -13,7 +13,7 @@ from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTabl
 FLAT = [[1, 2, 3, 4]]
 
 
-def test_minima_are_column_minima_whoever_comes_and_goes():
+def test_minima_stay_correct_when_elements_are_added_and_removed():
     matrix = Matrix([1, 2, 3], {1: 0, 2: 0, 3: 0})
     for element, value in ((1, 5), (2, 3), (3, 4), (2, 3), (2, 1)):
         matrix.merge(element, 1, value)
@@ -24,7 +24,7 @@ def test_minima_are_column_minima_whoever_comes_and_goes():
     assert not matrix.merge(1, 1, 9) and not matrix.merge(3, 1, 9) and matrix.merge(4, 1, 8)
 
 
-def test_the_last_row_of_one_that_ended_is_fetched_from_whoever_has_it(group):
+def test_the_last_entry_of_a_removed_station_is_fetched_from_any_holder(group):
     world = group(FLAT)
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: sender != 4 or target == 3
@@ -37,8 +37,8 @@ def test_the_last_row_of_one_that_ended_is_fetched_from_whoever_has_it(group):
     assert all(world.stations[i].levels.known_stable == {4: 1} for i in (1, 2, 3))
 
 
-def test_a_row_that_only_one_had_which_ends_too_is_not_waited_for(group):
-    """Scenario (d) 22: what is known of the stream's end has to fall again."""
+def test_an_entry_whose_only_holder_is_also_removed_is_not_awaited(group):
+    """The known end of the stream must fall again."""
     assert end_of_two(group(FLAT)) == [True, True]
 
 
@@ -47,7 +47,7 @@ def test_with_the_end_frozen_it_is_waited_for(group):
 
 
 def end_of_two(world) -> list[bool]:
-    """Whether the others are done with both."""
+    """Remove stations 4 and 3, and return whether each of the other two has drained."""
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: sender != 4 or target == 3
     world.enter(4)
@@ -62,7 +62,7 @@ def end_of_two(world) -> list[bool]:
     return [world.stations[i].is_drained() and world.stations[i].known[4] == 0 for i in (1, 2)]
 
 
-def test_nothing_more_is_taken_from_one_that_ended_and_it_is_told(group):
+def test_a_removed_station_is_ignored_and_notified(group):
     world = group(FLAT)
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: sender != 1
@@ -75,7 +75,7 @@ def test_nothing_more_is_taken_from_one_that_ended_and_it_is_told(group):
     assert world.has(1) == {4: 1} and (4, 0) in world.ended
 
 
-def test_a_newcomer_begins_with_what_its_sponsor_has_and_counts(group):
+def test_a_joining_station_starts_from_its_sponsor_and_counts_for_stability(group):
     world = group([[1, 2]])
     world.enter(2, 3)
     world.tick(4)
@@ -93,7 +93,7 @@ def test_a_newcomer_begins_with_what_its_sponsor_has_and_counts(group):
     world.passes = lambda *frame: True
     world.tick(20)
     assert [world.stations[i].levels.known_stable for i in (1, 2, 3)] == 3 * [{2: 5}]
-    assert not world.stations[1].closings.newcomers()
+    assert not world.stations[1].closings.unconfirmed()
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_a_newcomer_begins_with_what_its_sponsor_has_and_counts(group):
         Claims(False, (), ((1, 5),), (), 0, (), (), (), ()),
     ],
 )
-def test_frames_that_make_no_sense_are_refused_and_change_nothing(group, frame):
+def test_invalid_frames_are_refused_and_change_nothing(group, frame):
     world = group([[1, 2, 3]])
     world.do(1, world.stations[1].receive(2, frame, 0))
     assert len(world.refused) == 1

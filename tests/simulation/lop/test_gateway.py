@@ -1,4 +1,4 @@
-"""What a gateway withholds, relays and counts: the corrections B9 to B18, and flow with a station that stands still."""
+"""An LOP gateway: relays, withheld claims, takeover, and flow control with a stopped station."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from roamcast.middleware.simulator.reference.lop.frames import Claims, Data
 TWO = [[1, 2, 11], [3, 4, 11]]
 
 
-def test_a_row_reaches_the_other_cluster_at_once_and_under_its_own_name(group):
+def test_an_entry_reaches_the_other_cluster_at_once_and_keeps_its_origin(group):
     world = group(TWO)
     world.enter(1, 3)
     world.deliver()
@@ -15,7 +15,7 @@ def test_a_row_reaches_the_other_cluster_at_once_and_under_its_own_name(group):
     assert [item.n for item in world.stations[3].table.streams[11].items.values()] == [1, 2, 3]
 
 
-def test_its_claim_of_a_home_row_waits_for_all_stations_beyond(group):
+def test_the_claim_of_a_local_entry_waits_for_all_remote_stations(group):
     world = group(TWO)
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: not (target == 4 and isinstance(frame, Data))
@@ -29,7 +29,7 @@ def test_its_claim_of_a_home_row_waits_for_all_stations_beyond(group):
     assert home.ack(1) == 1 and world.stations[2].levels.known_stable == {1: 1}
 
 
-def test_its_claim_of_its_own_relay_waits_for_all_at_home(group):
+def test_the_claim_of_a_relay_waits_for_the_home_cluster(group):
     world = group(TWO)
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: not (target == 2 and isinstance(frame, Data))
@@ -40,8 +40,8 @@ def test_its_claim_of_its_own_relay_waits_for_all_at_home(group):
     assert world.stations[3].levels.stable.get(1, 0) == 0
 
 
-def test_what_is_withheld_does_not_stop_what_is_accepted(group):
-    """B12: the next row of the same station is taken and relayed, though the one before is not claimed."""
+def test_withheld_claims_do_not_block_further_entries(group):
+    """A station's next entry is accepted and relayed although the previous one is not claimed yet."""
     world = group(TWO)
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: not (target == 4 and isinstance(frame, Claims))
@@ -60,11 +60,13 @@ def test_levels_two_and_three_are_known_everywhere_in_the_end_and_nothing_is_kep
         assert core.levels.stable == core.levels.known_stable == {1: 1, 2: 2, 3: 3, 4: 4}
     parts = [world.part(*place) for place in ((11, 0), (11, 1), (12, 0), (12, 2), (13, 1), (13, 2))]
     assert all(part.is_drained() for part in parts)
-    assert all(tally.is_empty() for part in parts for tally in part.tallies) and not any(part.queue for part in parts)
+    assert all(counter.is_empty() for part in parts for counter in part.counters) and not any(
+        part.queue for part in parts
+    )
 
 
-def test_a_station_that_stands_still_stops_nobody_in_any_cluster(group):
-    """Q3: the gateway's claims are withheld because of it, but what it says of flow is not."""
+def test_a_stopped_station_blocks_no_cluster(group):
+    """The gateway withholds its claims because of that station, but not its flow control reports."""
     world = group(TWO, send_window=4, relay_window=4, down_after=200_000)
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: 4 not in (sender, target)
@@ -90,7 +92,7 @@ def test_a_standby_withholds_what_the_active_gateway_withholds(group):
 
 
 def test_a_standby_sends_what_the_active_gateway_has_not_relayed(group):
-    """And nothing of what it has: the rows of station 1 stand in two streams, once and in order."""
+    """The entries of station 1 are spread over two streams, each once and in order."""
     world = group([[1, 2, 11, 12], [3, 4, 11, 12]], {12: 11})
     world.tick(4)
     world.enter(1, 2)
@@ -116,8 +118,8 @@ def test_a_gateway_that_ends_in_one_cluster_ends_in_all_that_its_standby_knows(g
     assert {element for element, _ in world.ended} == {11}
 
 
-def test_what_only_the_other_cluster_has_of_one_that_ended_comes_home(group):
-    """Station 1 ends together with the gateway that had relayed its last rows; station 2 and the standby lack them."""
+def test_stranded_entries_of_a_removed_station_return_to_its_cluster(group):
+    """Station 1 and the gateway that relayed its last entries are removed; station 2 and the standby lack them."""
     world = group([[1, 2, 11, 12], [3, 4, 11, 12]], {12: 11})
     world.tick(4)
     world.passes = lambda cluster, sender, target, frame: sender != 1 or target == 11

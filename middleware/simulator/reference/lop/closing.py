@@ -1,8 +1,8 @@
-"""How the end of an element is agreed on, without a coordinator, and how a newcomer becomes known.
+"""Agreement, without a coordinator, on the end of a removed element's stream, and announcement of added elements.
 
-An element that has ended is closed at whoever hears of it: nothing is taken from it any more. Everybody says how far it
-has the streams of the closed itself, and asks holders for what others have. Once all living have said so, and the
-farthest of it is here, the end is complete here. Source: fifo-broadcast.md (f) 'Removal', 'Addition'.
+An element *closes* a removed element as soon as it learns of the removal, and accepts nothing more from it. Each
+element reports how much of every closed stream it has, and fetches the rest from the others. The stream has ended at an
+element once all living elements have reported and the longest reported prefix is stored there.
 """
 
 from __future__ import annotations
@@ -12,65 +12,66 @@ from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTabl
 
 
 class Closings:
-    """What the elements of a cluster have said of those that have ended or joined."""
+    """The reports of a cluster's elements about closed and added elements."""
 
     def __init__(self, roster: Roster, table: StreamTable) -> None:
         self._roster = roster
         self._table = table
         self._ends: dict[int, dict[int, int]] = {}
-        """Closed element -> living element -> how far it has the stream itself."""
+        """Closed element -> living element -> how much of the closed stream that element has."""
         self._counted: dict[int, set[int]] = {}
-        """By element: the added that it has shown to count."""
+        """By element: the added elements that it has confirmed."""
 
-    def hear(self, sender: int, claims: Claims) -> None:
-        """What the sender says of the closed and the added."""
+    def merge(self, sender: int, claims: Claims) -> None:
+        """Record the sender's report on closed and added elements."""
         for element, stored in claims.closed:
             ends = self._ends.setdefault(element, {})
             ends[sender] = max(ends.get(sender, 0), stored)
         self._counted[sender] = set(claims.elements)
 
-    def say(self) -> Counts:
-        """The own word: what is here, not what is withheld (scenario (d) 15)."""
+    def report(self) -> Counts:
+        """Return this element's report. It gives what is stored here, even where a gateway withholds that claim."""
         streams = self._table.streams
         return tuple((element, streams[element].stored) for element in sorted(self._roster.closed))
 
     def end_of(self, element: int) -> int:
-        """How far the stream of a closed element goes, as far as the living have said."""
-        told = self._ends.get(element, {})
-        return max([self._table.streams[element].stored, *(told.get(i, 0) for i in self._roster.peers)])
+        """Return the end of a closed stream: the longest prefix that a living element has reported."""
+        reported = self._ends.get(element, {})
+        return max([self._table.streams[element].stored, *(reported.get(i, 0) for i in self._roster.peers)])
 
     def holders(self, element: int, number: int) -> list[int]:
-        """Who has that number of a closed element's stream."""
-        told = self._ends.get(element, {})
-        return [i for i in self._roster.peers if told.get(i, 0) >= number]
+        """Return the peers that have the entry `number` of a closed stream."""
+        reported = self._ends.get(element, {})
+        return [i for i in self._roster.peers if reported.get(i, 0) >= number]
 
     def is_complete(self) -> bool:
-        """Whether everything is settled about all that have ended."""
+        """Return whether all closed streams have ended here."""
         return all(self.has_ended(element) for element in self._roster.closed)
 
     def has_ended(self, element: int) -> bool:
-        """Whether all living have closed it, and closed all else that has ended, and the farthest of it is here."""
+        """Return whether all living peers have reported on all closed elements, and this stream is complete here."""
         peers = self._roster.peers
         known = all(i in self._ends.get(other, {}) for other in self._roster.closed for i in peers)
         return known and self._table.streams[element].stored >= self.end_of(element)
 
     def is_everywhere(self, element: int) -> bool:
-        """Whether it has ended, and all living, gateways too, have its stream up to the end: it is over."""
-        told, end = self._ends.get(element, {}), self.end_of(element)
+        """Return whether the stream has ended and all living elements, including gateways, have all of it."""
+        reported = self._ends.get(element, {})
+        end = self.end_of(element)
         return (
             element in self._roster.closed
             and self.has_ended(element)
-            and all(told.get(i, 0) >= end for i in self._roster.peers)
+            and all(reported.get(i, 0) >= end for i in self._roster.peers)
         )
 
     def misses(self, peer: int) -> bool:
-        """Whether something that matters was not heard of the peer."""
+        """Return whether a report or a confirmation from `peer` is missing."""
         return any(peer not in self._ends.get(element, {}) for element in self._roster.closed) or (
             self._roster.added.keys() - self._counted.get(peer, set()) != set()
         )
 
-    def newcomers(self) -> tuple[Added, ...]:
-        """The added that not all living have shown to count: their tag goes with every claim."""
+    def unconfirmed(self) -> tuple[Added, ...]:
+        """Return the added elements that some peer has not confirmed. Every CLAIMS frame announces them."""
         roster = self._roster
         return tuple(
             Added(element, element in roster.gateways, base)

@@ -1,8 +1,8 @@
-"""Frames between the elements of one cluster, and what an element asks of its driver.
+"""The frames between the elements of a cluster, and the effects that an element returns to its driver.
 
-An element is a station or a gateway; it has one stream in each of its clusters. A stream is numbered 1, 2, ...: the
-rows of a station under their own numbers, the relays of a gateway under its. A row says itself whose it is (LSRC) and
-which (LSEQ): `slot` and `n`. All counters say "up to and including".
+An element has one stream in each of its clusters, numbered from 1. A station's stream holds its own entries, and a
+gateway's holds its relays. Every entry carries its origin (`slot`, the paper's LSRC) and its number there (`n`, LSEQ).
+All counters are inclusive.
 """
 
 from __future__ import annotations
@@ -11,24 +11,24 @@ from dataclasses import dataclass
 from typing import Protocol
 
 Counts = tuple[tuple[int, int], ...]
-"""(element, number), ascending; what is left out is not spoken of."""
+"""(element, number) pairs in ascending order. An omitted element carries no information."""
 
 
 class Item(Protocol):
-    """What streams are made of: a row, as far as anybody looks into it here."""
+    """The part of a log entry that the protocol reads."""
 
     @property
     def slot(self) -> int:
-        """The station whose row it is."""
+        """The station at which the entry originated."""
 
     @property
     def n(self) -> int:
-        """Its number there."""
+        """The entry's number at that station."""
 
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """Consecutive entries of one stream: to all for the first time, or to one that has asked. No claims ride in it."""
+    """Consecutive entries of one stream, broadcast or retransmitted on request. It carries no claims."""
 
     stream: int
     first: int
@@ -37,7 +37,7 @@ class Data:
 
 @dataclass(frozen=True, slots=True)
 class Nack:
-    """The sender lacks these numbers of a stream."""
+    """A request to retransmit the entries `first` to `last` of a stream."""
 
     stream: int
     first: int
@@ -46,7 +46,7 @@ class Nack:
 
 @dataclass(frozen=True, slots=True)
 class Added:
-    """An element that has joined. Its rows in all minima begin with `base`."""
+    """The announcement of an added element, whose claims start at `base`."""
 
     element: int
     is_gateway: bool
@@ -55,25 +55,25 @@ class Added:
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """What the sender knows. Claims are true for ever and merged by maximum; any of them may be left out."""
+    """The sender's acknowledgement vectors. Claims stay true and merge by maximum, so any may be omitted."""
 
     full: bool
     stored: Counts
-    """ACK: of each stream, what the sender has. A gateway: what all beyond it have as well."""
+    """ACK: the prefix of each stream that the sender has; for a gateway, that all stations behind it have too."""
     stable: Counts
-    """PACK: of each stream, what everybody has, as far as the sender knows; a gateway: and all beyond it know."""
+    """PACK: the prefix that the sender knows to be stable; for a gateway, that all stations behind it know so too."""
     room: Counts
-    """Of a gateway: what it has passed on to all that live. Holds back senders, and says nothing else."""
+    """The prefixes that a gateway has passed on to all reachable stations. They serve only for flow control."""
     sent: int
-    """Highest own number sent."""
+    """The highest number that the sender has sent on its own stream."""
     want: tuple[int, ...]
-    """These are asked for everything they claim."""
+    """The elements whose full claims the sender requests."""
     closed: Counts
-    """Elements that have ended, and how far the sender itself has their streams."""
+    """The closed elements, and how much of their streams the sender itself has."""
     elements: tuple[int, ...]
-    """Those that have been added since the beginning and are counted by the sender."""
+    """All added elements that the sender knows."""
     added: tuple[Added, ...]
-    """Those of them that not all have shown to count."""
+    """Those of them that some element has not confirmed."""
 
 
 Frame = Data | Nack | Claims
@@ -81,7 +81,7 @@ Frame = Data | Nack | Claims
 
 @dataclass(frozen=True, slots=True)
 class ToAll:
-    """One frame for every other element of the cluster, also those that are not heard of."""
+    """Effect: send a frame to every other element of the cluster, reachable or not."""
 
     cluster: int
     frame: Frame
@@ -89,7 +89,7 @@ class ToAll:
 
 @dataclass(frozen=True, slots=True)
 class ToOne:
-    """One frame for one element."""
+    """Effect: send a frame to one element."""
 
     cluster: int
     element: int
@@ -98,14 +98,14 @@ class ToOne:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """The others have removed this element: it stops in all its clusters."""
+    """Effect: this element has been removed and must stop in all its clusters."""
 
     cluster: int
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A frame makes no sense and was not used."""
+    """Effect: an invalid frame was ignored."""
 
     cluster: int
     element: int

@@ -1,7 +1,7 @@
-"""How far each station's rows have come at one element: levels 2 and 3, in order whatever stream a row came in.
+"""The levels 2 and 3 that each station's entries have reached at one element.
 
-After a take-over the rows of one station stand in two streams, whose levels rise independently of each other: a level
-is told per (LSRC, LSEQ), in order (B17, scenario (d) 18 of fifo-broadcast.md).
+After a takeover, the entries of one station are spread over two streams whose levels advance independently. Levels are
+therefore tracked by origin and number, and advance only over a gapless prefix.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from roamcast.middleware.simulator.reference.lop.table import StreamTable
 
 
 class Prefix:
-    """A count that grows over what has been marked without a gap."""
+    """The length of the gapless prefix of a set of numbers."""
 
     __slots__ = ("_beyond", "count")
 
@@ -23,7 +23,7 @@ class Prefix:
         self._beyond: set[int] = set()
 
     def mark(self, number: int) -> None:
-        """This number is there."""
+        """Add `number` to the set."""
         if number != self.count + 1:
             self._beyond.add(number)
             return
@@ -34,7 +34,7 @@ class Prefix:
 
 
 class Levels:
-    """Rows on their way from stored to stable to known stable. `stable` and `known_stable` are by station."""
+    """Tracks entries from stored through stable to known stable."""
 
     def __init__(self, table: StreamTable) -> None:
         self._stored: dict[int, deque[tuple[int, int]]] = {j: deque() for j in table.streams}
@@ -55,22 +55,22 @@ class Levels:
                         reached[origin].mark(n)
 
     def add(self, stream: int) -> None:
-        """One more stream."""
+        """Add a stream."""
         self._stored.setdefault(stream, deque())
         self._stable.setdefault(stream, deque())
 
     def store(self, stream: int, item: Item) -> None:
-        """The next entry of a stream has been stored."""
+        """Record the next stored entry of a stream."""
         self._stored[stream].append((item.slot, item.n))
 
     def stabilise(self, stream: int, count: int) -> None:
-        """So many more entries of the stream are stable."""
+        """Mark the next `count` entries of a stream as stable."""
         moved = [self._stored[stream].popleft() for _ in range(count)]
         self._stable[stream].extend(moved)
         self._mark(0, moved)
 
     def settle(self, stream: int, count: int) -> None:
-        """So many more are known to be stable."""
+        """Mark the next `count` entries of a stream as known stable."""
         self._mark(1, [self._stable[stream].popleft() for _ in range(count)])
 
     def _mark(self, level: int, names: Iterable[tuple[int, int]]) -> None:
@@ -82,16 +82,16 @@ class Levels:
                 self._moved[level + 2, origin] = prefix.count
 
     def take_moved(self) -> dict[tuple[int, int], int]:
-        """(level, station) -> how far, of all that has moved since this was last asked."""
+        """Return and clear the levels that have advanced: (level, station) -> entry number."""
         moved, self._moved = self._moved, {}
         return moved
 
     @property
     def stable(self) -> dict[int, int]:
-        """Level 2: everybody in all clusters has the rows of each station up to here."""
+        """Level 2, by station: the prefix that all stations in all clusters have."""
         return {origin: prefix.count for origin, prefix in self._reached[0].items()}
 
     @property
     def known_stable(self) -> dict[int, int]:
-        """Level 3: everybody knows so."""
+        """Level 3, by station: the prefix that all of them know to be stable."""
         return {origin: prefix.count for origin, prefix in self._reached[1].items()}

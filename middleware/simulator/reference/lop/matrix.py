@@ -1,7 +1,6 @@
-"""The claim matrix of a cluster, with its column minima kept incrementally.
+"""The claim matrix of a cluster (the paper's AL and PAL), with incrementally maintained column minima.
 
-As `fifo_broadcast.claims`, but by the numbers of the elements, which are not dense here, and with elements that come
-and go. Source: paper 001 (AL and PAL); fifo-broadcast.md (b).
+Unlike `fifo_broadcast.claims`, it is keyed by sparse element numbers, and elements can be added and removed.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 
 class Matrix:
-    """rows[i][j]: element i claims stream j up to that number."""
+    """`rows[i][j]` is the prefix of stream j that element i claims."""
 
     __slots__ = ("_at_minimum", "cells", "minima", "rows")
 
@@ -19,10 +18,10 @@ class Matrix:
         self.minima = dict(start)
         self._at_minimum = dict.fromkeys(start, len(self.rows))
         self.cells = 0
-        """Cells touched so far: what the matrix costs."""
+        """Number of cells touched so far, as a measure of cost."""
 
     def merge(self, element: int, stream: int, value: int) -> bool:
-        """Whether the minimum of the column has risen."""
+        """Raise one cell to `value`, and return whether the minimum of its column has risen."""
         self.cells += 1
         row = self.rows[element]
         old = row[stream]
@@ -37,17 +36,18 @@ class Matrix:
     def _count(self, stream: int) -> bool:
         column = [row[stream] for row in self.rows.values()]
         self.cells += len(column)
-        before, least = self.minima[stream], min(column, default=self.minima[stream])
+        before = self.minima[stream]
+        least = min(column, default=self.minima[stream])
         self.minima[stream], self._at_minimum[stream] = least, column.count(least)
         return least > before
 
     def drop(self, element: int) -> list[int]:
-        """The element does not count any more. Returns the columns whose minimum has risen."""
+        """Remove the row of an element, and return the columns whose minimum has risen."""
         self.rows.pop(element, None)
         return [stream for stream in self.minima if self._count(stream)]
 
     def add(self, element: int, base: Mapping[int, int]) -> None:
-        """One more row, which begins with `base`, and one more column, of which nobody has anything."""
+        """Add a row that starts at `base`, and a column of zeros for the element's own stream."""
         for row in self.rows.values():
             row.setdefault(element, 0)
         self.minima.setdefault(element, 0)

@@ -1,7 +1,4 @@
-"""What an element lacks of each stream, whom it has asked for it, and when it asks next.
-
-Source: fifo-broadcast.md Q4: point to point, again with doubled patience, in answers of a bounded size.
-"""
+"""Retransmission requests: point to point, with exponential backoff, and for a bounded number of entries."""
 
 from __future__ import annotations
 
@@ -21,7 +18,7 @@ class _Request:
 
 
 class Repair:
-    """The requests of one element."""
+    """The open retransmission requests of one element, at most one per stream."""
 
     def __init__(self, own: int, table: StreamTable, settings: ClusterSettings) -> None:
         self._own = own
@@ -31,7 +28,7 @@ class Repair:
         self._third: dict[int, int] = {}
 
     def update(self, stream: int, known: int, now: int, is_progress: bool) -> None:
-        """The stream exists up to `known`; perhaps something of it came."""
+        """Update the request for a stream that exists up to `known`. `is_progress` means that entries arrived."""
         stored = self._table.streams[stream].stored
         if stream == self._own or stored >= known:
             self._requests.pop(stream, None)
@@ -45,19 +42,19 @@ class Repair:
             self._requests[stream] = _Request(now if is_answered else now + self._settings.nack_timeout)
 
     def forget(self, element: int) -> None:
-        """Nothing is taken from this element any more."""
+        """Stop expecting answers from a closed element."""
         self._third = {stream: asked for stream, asked in self._third.items() if asked != element}
 
     def asked(self, stream: int) -> int | None:
-        """Who else than its own element was asked last for the stream."""
+        """Return the element other than the origin that was last asked for `stream`, if any."""
         return self._third.get(stream)
 
     def tries(self, stream: int) -> int:
-        """Requests so far that brought nothing."""
+        """Return the number of unanswered requests for `stream`."""
         return self._requests[stream].tries
 
     def ask(self, stream: int, last: int, targets: Sequence[int], now: int) -> tuple[int, Nack] | None:
-        """The next of those that may have it, and what it is asked for."""
+        """Schedule the next retry, and return the next of `targets` with its NACK, or None if there is no target."""
         request = self._requests[stream]
         first = self._table.streams[stream].stored + 1
         last = min(last, first + self._settings.rows_max - 1)
@@ -71,9 +68,9 @@ class Repair:
         return target, Nack(stream, first, last)
 
     def due(self, now: int) -> list[int]:
-        """Streams to ask for now."""
+        """Return the streams for which a request is due."""
         return [stream for stream, request in sorted(self._requests.items()) if request.due <= now]
 
     def deadlines(self) -> Iterable[int]:
-        """When something is to be asked for."""
+        """Return the times at which requests are due."""
         return (request.due for request in self._requests.values())

@@ -1,1 +1,1 @@
-"""The clusters of the simulator."""
+"""The scenario `clusters`: the LOP reference protocol with message loss, gateway takeover and member changes."""

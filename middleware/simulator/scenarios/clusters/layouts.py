@@ -1,7 +1,7 @@
-"""How stations are split into clusters, and which clusters each gateway joins: exactly one gateway for any two.
+"""Cluster layouts in which any two clusters share exactly one gateway.
 
-So clusters are the points and gateways the lines of a linear space. For four clusters there are three of them, the
-cases of figure 5 of the paper (fifo-broadcast.md e2).
+Clusters are therefore the points, and gateways the lines, of a linear space. For four clusters there are three such
+spaces, the cases of figure 5 of Takamura et al.
 """
 
 from __future__ import annotations
@@ -11,26 +11,26 @@ from dataclasses import dataclass, field
 from itertools import combinations
 
 Lines = tuple[tuple[int, ...], ...]
-"""Of each gateway, its clusters."""
+"""The clusters of each gateway."""
 
 
 def one_line(points: int) -> Lines:
-    """One gateway of all clusters."""
+    """Return one gateway that joins all clusters."""
     return (tuple(range(points)),)
 
 
 def pairs(points: int) -> Lines:
-    """A gateway for every two clusters."""
+    """Return one gateway for each pair of clusters."""
     return tuple(combinations(range(points), 2))
 
 
 def near_pencil(points: int) -> Lines:
-    """One gateway of all clusters but the last, and one for the last and each other."""
+    """Return one gateway for all clusters but the last, and one between the last and each other cluster."""
     return (tuple(range(points - 1)), *((point, points - 1) for point in range(points - 1)))
 
 
 def plane(order: int) -> Lines:
-    """The projective plane of a prime order: as many gateways as clusters, order + 1 of one at the other."""
+    """Return the projective plane of a prime `order`: as many gateways as clusters, each joining `order` + 1."""
     vectors = [(1, a, b) for a in range(order) for b in range(order)] + [(0, 1, a) for a in range(order)] + [(0, 0, 1)]
     return tuple(
         tuple(
@@ -51,7 +51,7 @@ SHAPES: dict[str, tuple[int, Lines]] = {
     "fano": (7, plane(2)),
     "ten-45": (10, pairs(10)),
 }
-"""Name -> (clusters, gateways)."""
+"""Name -> (number of clusters, gateways)."""
 
 FIRST_GATEWAY = 1_001
 FIRST_STANDBY = 2_001
@@ -59,7 +59,7 @@ FIRST_STANDBY = 2_001
 
 @dataclass(slots=True)
 class Layout:
-    """One composite cluster."""
+    """The stations and gateways of one composite cluster."""
 
     clusters: int
     stations: dict[int, int] = field(default_factory=dict)
@@ -67,18 +67,19 @@ class Layout:
     gateways: dict[int, tuple[int, ...]] = field(default_factory=dict)
     """Gateway -> its clusters, standbys included."""
     standby_of: dict[int, int] = field(default_factory=dict)
+    """Standby gateway -> the active gateway that it replaces."""
 
     def stations_of(self, cluster: int) -> list[int]:
-        """Stations of one cluster."""
+        """Return the stations of a cluster."""
         return [station for station, at in self.stations.items() if at == cluster]
 
     def gateways_of(self, cluster: int) -> list[int]:
-        """Gateways of one cluster."""
+        """Return the gateways of a cluster."""
         return [gateway for gateway, joined in self.gateways.items() if cluster in joined]
 
 
 def layout(clusters: int, lines: Lines, sizes: Sequence[int], has_standbys: bool = False) -> Layout:
-    """Stations 1, 2, ... in clusters of these sizes."""
+    """Return a layout with the stations 1, 2, ... in clusters of the given `sizes`."""
     made = Layout(clusters)
     for cluster, size in enumerate(sizes):
         for _ in range(size):

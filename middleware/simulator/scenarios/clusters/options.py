@@ -1,67 +1,75 @@
-"""What one seed draws for composite clusters. Every option has a random stream of its own."""
+"""Options of the scenario `clusters`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.model.settings import MS
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.reference.lop.settings import ClusterSettings
+from roamcast.middleware.simulator.scenarios.base import Draw
 from roamcast.middleware.simulator.scenarios.clusters.layouts import SHAPES, Layout, layout
-from roamcast.middleware.simulator.scenarios.stations.options import stream
 
 STORIES = ("plain", "loss", "overrun", "restarts", "removal", "takeover", "addition", "stopped", "mixed")
-"""What a run is about; `mixed` may be about all of it at once."""
+"""The kinds of fault on which a run can concentrate. "mixed" can include all of them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterOptions:
-    """What one seed draws. Times in microseconds, shares from 0 to 1."""
+class ClusterOptions(RunOptions):
+    """The options of one seed. Times are microseconds; probabilities range from 0 to 1."""
 
     story: str
     shape: str
     size: int
-    """Stations of a cluster, on average."""
+    """Mean number of stations in a cluster."""
     unequal: bool
     rows: int
-    """That somebody wants to enter, in all."""
+    """Total number of log entries that stations try to send."""
     duration: int
     delay: int
-    """A frame takes up to this from 500 us on."""
+    """Maximum delay of a frame. The minimum is 500."""
     slow: float
-    """Share of frames that take up to ten times as long, and are overtaken."""
+    """Probability that the maximum delay is ten times as long, so that other frames overtake the frame."""
     loss: float
     repeat: float
     service: int
-    """Time that an element needs for a frame; 0: none."""
+    """Time that an element needs to process a frame."""
     queue: int
-    """Frames that wait for it; more are lost."""
+    """Capacity of an element's input queue. Further frames are lost."""
     window: int
     relay_window: int
     tick: int
     restarts: int
-    """Stations that stop and come back."""
+    """Number of station restarts."""
     removals: int
-    """Stations that crash for good, or are taken for crashed."""
+    """Number of stations that are removed."""
     takeovers: int
-    """Gateways that crash, or are taken for crashed; all have standbys then."""
+    """Number of active gateways that are removed. If not 0, all gateways have standbys."""
     additions: int
     suspicion: bool
-    """Who is removed lives on."""
+    """Whether removed elements keep running, because they were wrongly suspected."""
     stopped: bool
-    """One station stands still for most of the run."""
+    """Whether one station is down for most of the run."""
 
     def settings(self) -> ClusterSettings:
-        """Of every element."""
+        """Return the settings of every element."""
         return ClusterSettings(
-            claims_tick=self.tick, nack_timeout=3 * self.tick, poll_timeout=12 * self.tick,
-            send_window=self.window, relay_window=self.relay_window, out_of_order_max=32, rows_max=8,
-            heartbeat=1_000 * MS, down_after=3_000 * MS,
-        )  # fmt: skip
+            claims_tick=self.tick,
+            nack_timeout=3 * self.tick,
+            poll_timeout=12 * self.tick,
+            send_window=self.window,
+            relay_window=self.relay_window,
+            out_of_order_max=32,
+            rows_max=8,
+            heartbeat=1_000 * MS,
+            down_after=3_000 * MS,
+        )
 
     def layout(self, seed: int) -> Layout:
-        """Who is where."""
+        """Return the layout, with cluster sizes drawn from `seed`."""
         clusters, lines = SHAPES[self.shape]
         rng = stream(seed, "sizes")
         size = self.size
@@ -70,38 +78,26 @@ class ClusterOptions:
             sizes = [max(2, sizes[0])]
         return layout(clusters, lines, sizes, bool(self.takeovers))
 
-    def banner(self) -> str:
-        """All options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
-
 
 def draw_clusters(seed: int, overrides: Mapping[str, Any] | None = None) -> ClusterOptions:
-    """The options of a seed. Raises ValueError for an unknown option, story or shape."""
-    wanted = dict(overrides or {})
-    if unknown := wanted.keys() - {field.name for field in fields(ClusterOptions)}:
-        raise ValueError(f"no option {min(unknown)!r}")
+    """Return the options of a seed. Raises ValueError for an unknown option, story or shape."""
+    draw = Draw(ClusterOptions, seed, overrides)
+    pick = draw.pick
+    story = draw.word("story", *STORIES)
+    shape = draw.word("shape", *SHAPES, "two", "three-3", "four-4")
 
-    def pick(name: str, *choices: Any) -> Any:
-        return wanted.get(name, stream(seed, name).choice(choices))
-
-    story, shape = pick("story", *STORIES), pick("shape", *SHAPES, "two", "three-3", "four-4")
-    for word, words in ((story, STORIES), (shape, tuple(SHAPES))):
-        if word not in words:
-            raise ValueError(f"no {word!r}; there are {', '.join(words)}")
-
-    def about(names: str, option: str, *choices: Any, idle: Any) -> Any:
-        """Drawn if the run is about one of `names`, and in one mixed run of three."""
-        mixed = story == "mixed" and stream(seed, f"mixed {names}").random() < 0.35
-        return pick(option, *choices) if story in names or mixed else wanted.get(option, idle)
+    def about(stories: str, option: str, *choices: Any, idle: Any) -> Any:
+        """Pick `option` if the run involves `stories`; otherwise its default is `idle`."""
+        return pick(option, *choices) if draw.involves(story, stories, 0.35) else draw.overrides.get(option, idle)
 
     clusters = SHAPES[shape][0]
     removals = about("removal", "removals", 1, 1, 2, idle=0)
-    both = story == "takeover" and stream(seed, "both").random() < 0.5
-    removals = max(removals, wanted.get("removals", int(both)))
+    removes_station_too = story == "takeover" and draw.chance("both", 0.5)
+    removals = max(removals, draw.overrides.get("removals", int(removes_station_too)))
     drawn = {
         "size": pick("size", *((3, 5, 7) if clusters == 1 else (1, 2, 3, 4) if clusters < 7 else (1, 2))),
         "unequal": pick("unequal", False, True),
-        "rows": wanted.get("rows", stream(seed, "rows").randint(5, 60 if clusters < 7 else 25)),
+        "rows": draw.between("rows", 5, 60 if clusters < 7 else 25),
         "duration": pick("duration", 50 * MS, 300 * MS, 1_000 * MS),
         "delay": pick("delay", 1 * MS, 3 * MS, 20 * MS),
         "slow": pick("slow", 0.0, 0.05, 0.3),
@@ -119,4 +115,4 @@ def draw_clusters(seed: int, overrides: Mapping[str, Any] | None = None) -> Clus
         "suspicion": pick("suspicion", False, True),
         "stopped": bool(about("stopped", "stopped", True, idle=False)),
     }
-    return ClusterOptions(**{**drawn, "story": story, "shape": shape, **wanted})
+    return draw.build({**drawn, "story": story, "shape": shape})

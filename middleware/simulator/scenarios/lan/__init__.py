@@ -1,1 +1,1 @@
-"""The lan of the simulator."""
+"""The scenario `lan` (configuration replication), and runs of the single-item reference algorithm."""

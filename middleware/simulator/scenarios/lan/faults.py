@@ -1,4 +1,4 @@
-"""What people and accidents do to the nodes of a many-key run: updates, clocks, partitions, backups, members."""
+"""Load and faults of the scenario `lan`: updates, clock errors, partitions, restored backups and member changes."""
 
 from __future__ import annotations
 
@@ -8,39 +8,39 @@ from typing import Protocol
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.config_records import LanImage
-from roamcast.middleware.simulator.checkers.lan import KeysJudge
+from roamcast.middleware.simulator.checkers.lan import LanChecker
 from roamcast.middleware.simulator.engine.lan_medium import Medium
 from roamcast.middleware.simulator.engine.lan_schedule import Power, Run, Schedule
+from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.lan import REMOVED, KeysNode, membership, membership_key
 from roamcast.middleware.simulator.scenarios.lan.options import KeysOptions
-from roamcast.middleware.simulator.scenarios.stations.options import stream
 
 
 class Scene(Protocol):
-    """The run, as far as the adversary needs it."""
+    """The parts of a run that the adversary uses."""
 
     options: KeysOptions
     world: World
     trace: Trace
-    judge: KeysJudge
+    checker: LanChecker
     power: Power
     medium: Medium
     schedule: Schedule
     evening: int
-    """When the night of all begins."""
+    """The start of the night, the period in which all nodes are off."""
     nodes: list[KeysNode]
 
 
 class Adversary:
-    """Draws a run's events from its seed and puts them on the heap."""
+    """Draws the updates and faults of a run from its seed and schedules them."""
 
     def __init__(self, scene: Scene, seed: int) -> None:
         self.scene = scene
         self.refused = 0
-        """Local updates that a node did not take."""
+        """Number of local updates that a node refused."""
         self.restored: dict[int, int] = {}
-        """Nodes whose disk went back, and to when."""
+        """Restored node -> time at which its backup was made."""
         self.removed: int | None = None
         self._seed = seed
         self._healed = False
@@ -48,9 +48,11 @@ class Adversary:
         self._backups: dict[int, tuple[int, LanImage]] = {}
 
     def begin(self) -> None:
-        """Everything that happens within the schedule."""
-        scene, options = self.scene, self.scene.options
-        world, end = scene.world, scene.schedule.end
+        """Schedule the updates and faults of the first phase, which lasts until the end of the uptime schedule."""
+        scene = self.scene
+        options = self.scene.options
+        world = scene.world
+        end = scene.schedule.end
         rng = self._rng("updates")
         for _ in range(options.updates):
             world.at(rng.randint(0, end), self._update, rng)
@@ -63,7 +65,7 @@ class Adversary:
             world.at(rng.randint(0, end), self._step, rng)
         rng = self._rng("partitions")
         for _ in range(options.partitions):
-            world.at(rng.randint(0, end), self._cut, rng)
+            world.at(rng.randint(0, end), self._partition, rng)
         rng = self._rng("joins")
         for number in range(options.nodes, options.population):
             world.at(rng.randint(0, end // 2), self._join, number, rng)
@@ -78,8 +80,9 @@ class Adversary:
                 world.at(rng.randint(made, end), self._restore_young)
 
     def begin_late(self, duration: int) -> None:
-        """Tombstones grow old for `duration`: some updates more, and old backups come back about then or later."""
-        scene, rng = self.scene, self._rng("late")
+        """Schedule the phase in which tombstones age for `duration`: more updates, and restores of old backups."""
+        scene = self.scene
+        rng = self._rng("late")
         for _ in range(rng.randint(0, 4)):
             scene.world.after(rng.randint(0, duration), self._update, rng)
         for _ in range(scene.options.old_backups):
@@ -87,7 +90,7 @@ class Adversary:
             scene.world.after(rng.choice((soon, rng.randint(duration, 2 * duration))), self._restore_old)
 
     def heal(self) -> None:
-        """No more faults of any kind; the clocks are right."""
+        """End all faults and correct the clocks."""
         self._healed = True
         self.scene.medium.split(frozenset())
         for node in self.scene.nodes:
@@ -100,7 +103,7 @@ class Adversary:
     # ---- updates ----
 
     def _update(self, rng: Random) -> None:
-        """At a node that runs; sometimes twice at once, here or at two nodes."""
+        """Make an update at a running node, and sometimes a concurrent one at the same or another node."""
         awake = [node for node in self.scene.nodes if node.core is not None]
         if not awake:
             return
@@ -123,7 +126,7 @@ class Adversary:
         return b"value %d" % self._labels
 
     def put(self, node: KeysNode, key: str, value: bytes | None) -> bool:
-        """A local update. Returns whether it is durable."""
+        """Make a local update. Return whether it is durable."""
         try:
             version = node.act(LanNode.put, key, value)
         except LanRefused:
@@ -131,31 +134,31 @@ class Adversary:
             return False
         if version is not None:
             self.scene.trace.note("put", node.number, key, str(value))
-        return (key, version) in self.scene.judge.updates
+        return (key, version) in self.scene.checker.updates
 
-    # ---- accidents ----
+    # ---- faults ----
 
     def _step(self, rng: Random) -> None:
         skew = self.scene.options.skew
         rng.choice(self.scene.nodes).skew = rng.randint(-skew, skew)
 
-    def _cut(self, rng: Random) -> None:
-        """Two parts, for a while."""
+    def _partition(self, rng: Random) -> None:
+        """Partition the nodes into two sets for a while."""
         scene = self.scene
         population = scene.options.population
         side = frozenset(rng.sample(range(population), rng.randint(1, population - 1)))
         scene.medium.split(side)
         scene.trace.note("cut", *sorted(side))
-        scene.world.after(rng.randint(scene.options.timeout, 5 * scene.options.window), self._join_up)
+        scene.world.after(rng.randint(scene.options.timeout, 5 * scene.options.window), self._end_partition)
 
-    def _join_up(self) -> None:
+    def _end_partition(self) -> None:
         self.scene.medium.split(frozenset())
 
     def _back_up(self, number: int) -> None:
         self._backups.setdefault(number, (self.scene.world.now, self.scene.nodes[number].disk.load()))
 
     def _restore_young(self) -> None:
-        """A backup younger than A; perhaps with its clock, and then the node does again what it did since."""
+        """Restore a backup younger than `stale_after`. With `clock_back`, also restore its clock and repeat updates."""
         scene = self.scene
         for number, (time, image) in sorted(self._backups.items()):
             age = scene.world.now - time
@@ -163,22 +166,22 @@ class Adversary:
                 self._restore(number, time, image)
                 if scene.options.clock_back:
                     scene.nodes[number].skew -= age
-                    self._live_again(number, time, age)
+                    self._repeat_updates(number, time, age)
                 return
 
-    def _live_again(self, number: int, since: int, age: int) -> None:
-        """Each update since the backup is made once more, at the same time by the node's clock, with another value."""
-        for update in list(self.scene.judge.updates.values()):
+    def _repeat_updates(self, number: int, since: int, age: int) -> None:
+        """Repeat each update since the backup at the same reading of the node's clock, with a different value."""
+        for update in list(self.scene.checker.updates.values()):
             if update.node == number and update.time >= since and update.entry.key.startswith("k"):
-                self.scene.world.at(update.time + age, self._again, number, update.entry.key)
+                self.scene.world.at(update.time + age, self._repeat_update, number, update.entry.key)
 
-    def _again(self, number: int, key: str) -> None:
+    def _repeat_update(self, number: int, key: str) -> None:
         if not self._healed:
             self._labels += 1
             self.put(self.scene.nodes[number], key, b"value %d" % self._labels)
 
     def _restore_old(self) -> None:
-        """A backup as old as it may be."""
+        """Restore a backup of any age."""
         for number, (time, image) in sorted(self._backups.items()):
             if number not in self.restored:
                 self._restore(number, time, image)
@@ -190,41 +193,42 @@ class Adversary:
         if scene.power.is_on(number):
             scene.power.crash(number)
         scene.nodes[number].disk.reset(image)
-        scene.judge.replaced(scene.world.now, number, image)
-        scene.judge.went_back[number] = None
+        scene.checker.replaced(scene.world.now, number, image)
+        scene.checker.rolled_back[number] = None
         self.restored[number] = time
 
     # ---- members ----
 
     def _join(self, number: int, rng: Random) -> None:
-        """A newcomer gets the membership entry of node 0, its sponsor, which may be down."""
+        """Start a joining node with the membership entry of its sponsor, node 0, which may be down."""
         scene = self.scene
-        sponsor, newcomer = scene.nodes[0], scene.nodes[number]
+        sponsor = scene.nodes[0]
+        joiner = scene.nodes[number]
         key = membership_key(sponsor.name)
-        newcomer.disk.reset(LanImage({key: sponsor.disk.load().entries[key]}))
+        joiner.disk.reset(LanImage({key: sponsor.disk.load().entries[key]}))
         scene.trace.note("join", number)
-        self.enter(newcomer)
+        self.enter(joiner)
         if scene.options.sponsor_writes:
-            self._insist(sponsor, newcomer)
+            self._write_membership(sponsor, joiner)
         if scene.power.is_on(number):
-            newcomer.start()
+            joiner.start()
         if not scene.options.sponsor_writes:
-            self._insist(newcomer, newcomer)
+            self._write_membership(joiner, joiner)
 
     def enter(self, node: KeysNode) -> None:
-        """The node counts as a member from now on."""
+        """Count the node as a member, and allow it to start."""
         node.born = True
-        self.scene.judge.members[node.number] = node.name
-        self.scene.judge.replaced(self.scene.world.now, node.number, node.disk.load())
+        self.scene.checker.members[node.number] = node.name
+        self.scene.checker.replaced(self.scene.world.now, node.number, node.disk.load())
 
-    def _insist(self, author: KeysNode, newcomer: KeysNode) -> None:
-        """`author` says that the newcomer is a member, as soon as it can."""
-        key = membership_key(newcomer.name)
-        if key not in self.scene.judge.has(author.number) and not self.put(author, key, membership(newcomer.name)):
-            self.scene.world.after(self.scene.options.timeout, self._insist, author, newcomer)
+    def _write_membership(self, author: KeysNode, joiner: KeysNode) -> None:
+        """Let `author` write the membership entry of the joining node, retrying until it is durable."""
+        key = membership_key(joiner.name)
+        if key not in self.scene.checker.has(author.number) and not self.put(author, key, membership(joiner.name)):
+            self.scene.world.after(self.scene.options.timeout, self._write_membership, author, joiner)
 
     def _remove(self, rng: Random) -> None:
-        """Some node says that another is no member any more; it may be down, or hold what nobody else has."""
+        """Let a node remove another member, which may be down or be the only holder of an update."""
         scene = self.scene
         if scene.options.nodes < 3 or self.removed is not None:
             return
@@ -233,11 +237,11 @@ class Adversary:
         others = [node for node in scene.nodes[: scene.options.nodes] if node.number != number]
         if self.put(rng.choice(others), membership_key(name), membership(name, REMOVED)):
             self.removed = number
-            scene.judge.removed(scene.world.now, number)
+            scene.checker.removed(scene.world.now, number)
 
 
 def with_night(schedule: Schedule, at: int, length: int) -> Schedule:
-    """The same schedule, but at `at` all nodes stop for `length`."""
+    """Return the schedule with a period of `length` inserted at the time `at`, in which all nodes are off."""
     nights = []
     for runs in schedule.runs:
         parts: list[Run] = []

@@ -1,38 +1,39 @@
-"""What one seed draws for the many-key LAN update layer. Every option has a random stream of its own."""
+"""Options of the scenario `lan`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.lan_update.settings import LanSettings
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.engine.result import RunOptions
+from roamcast.middleware.simulator.scenarios.base import Draw
 
 STORIES = ("plain", "clocks", "many", "partition", "backup", "night", "join", "mixed")
-"""What a run is about; `mixed` may be about all of it at once."""
+"""The kinds of fault on which a run can concentrate. "mixed" can include all of them."""
 LEGS = 4
-"""Sums, versions, wants, entries: an update crosses in so many packets."""
+"""Number of packets that an update needs to cross a link: digests, versions, requests and entries."""
 NEVER = 1 << 60
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KeysOptions:
-    """What one seed draws. Times in microseconds, shares from 0 to 1."""
+class KeysOptions(RunOptions):
+    """The options of one seed. Times are microseconds; probabilities range from 0 to 1."""
 
     story: str
     kind: str
-    """Of the schedule."""
+    """The kind of uptime schedule; see `draw_schedule`."""
     nodes: int
     joiners: int
-    """Come later, by way of one sponsor each."""
+    """Number of nodes that join later, each through a sponsor."""
     sponsor_writes: bool
-    """The sponsor makes their membership entries; else they do, at their first start."""
+    """Whether the sponsor writes a joining node's membership entry. Otherwise the node does, at its first start."""
     removals: int
     timeout: int
-    """Tw."""
+    """The send timeout Tw."""
     share: float
-    """Nodes of a chain run together for this share of the bound of theorem 1; such windows must be enough."""
+    """Overlap of neighbours in a chain, as a fraction of the bound of theorem 1. The checker takes it as sufficient."""
     days: int
     keys: int
     entries_max: int
@@ -40,52 +41,54 @@ class KeysOptions:
     updates: int
     deletes: float
     doubles: float
-    """Share of updates that come twice at once, here or at two nodes."""
+    """Probability that an update has a concurrent one, at the same or another node."""
     crashes: int
     crash_per_effect: float
     slow: bool
     """Every send takes Tw."""
     unsure: float
+    """Probability that a packet is reported as failed although it arrived."""
     skew: int
-    """Clocks are up to this far off until the end of the schedule."""
+    """Maximum clock error until the end of the schedule."""
     guarded: bool
-    """Nodes whose clocks are off take no updates."""
+    """Whether nodes with a wrong clock refuse updates."""
     steps: int
-    """Times that a clock steps within `skew`."""
+    """Number of clock steps within `skew`."""
     partitions: int
     old_backups: int
-    """Restored when what they do not know of has been purged."""
+    """Number of backups that are restored after the tombstones that they lack have been purged."""
     young_backups: int
     clock_back: bool
-    """A young backup comes back with its clock (not across a night: who was away too long cannot know it then)."""
+    """Whether a young backup is restored with its clock. Never with `night`: a node could not detect its absence."""
     night: bool
-    """Once, all are off for longer than A."""
+    """Whether all nodes are off once for longer than `stale_after`."""
     purges: bool
+    """Whether tombstones are purged."""
 
     @property
     def population(self) -> int:
-        """All nodes that there will ever be."""
+        """The number of nodes, including those that join later."""
         return self.nodes + self.joiners
 
     @property
     def bound(self) -> int:
-        """k Tw of theorem 1, just above; computing and storing take no time here."""
+        """A value just above the bound k Tw of theorem 1. Computing and storing take no time here."""
         packets = -(-(self.keys + self.population) // self.entries_max)
         return (2 * (LEGS + packets) + 1) * self.timeout + 1
 
     @property
     def window(self) -> int:
-        """How long two nodes run together that one may tell the other."""
+        """The time for which two nodes run together so that an update can pass between them."""
         return int(self.share * self.bound)
 
     @property
     def is_theorem(self) -> bool:
-        """Whether theorem 1 may be demanded: nobody is cut off, goes back in time, is stale, or comes new."""
+        """Whether theorem 1 applies: no node is partitioned, restored, stale, added or removed."""
         disturbed = self.partitions or self.old_backups or self.young_backups or self.night
         return not (disturbed or self.joiners or self.removals or self.guarded or self.kept_max < self.keys)
 
     def settings(self, day: int) -> LanSettings:
-        """The nodes' settings; `day`: the time for one pass of the schedule."""
+        """Return the nodes' settings. `day` is the time for one pass of the schedule."""
         stale_after = 3 * day + 20 * self.timeout if self.purges or self.night else NEVER
         return LanSettings(
             packet_timeout=self.timeout + 1,
@@ -97,31 +100,17 @@ class KeysOptions:
             skew_max=2 * self.timeout if self.guarded else NEVER,
         )
 
-    def banner(self) -> str:
-        """All options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
-
 
 def draw_keys(seed: int, overrides: Mapping[str, Any] | None = None) -> KeysOptions:
-    """The options of a seed. Raises ValueError for an unknown option or story."""
-    wanted = dict(overrides or {})
-    if unknown := wanted.keys() - {field.name for field in fields(KeysOptions)}:
-        raise ValueError(f"no option {min(unknown)!r}")
-
-    def pick(name: str, *choices: Any) -> Any:
-        return wanted.get(name, stream(seed, name).choice(choices))
-
-    def between(name: str, low: int, high: int) -> Any:
-        return wanted.get(name, stream(seed, name).randint(low, high))
-
-    story = pick("story", "plain", "plain", *STORIES)
-    if story not in STORIES:
-        raise ValueError(f"no story {story!r}; there are {', '.join(STORIES)}")
+    """Return the options of a seed. Raises ValueError for an unknown option or story."""
+    draw = Draw(KeysOptions, seed, overrides)
+    pick = draw.pick
+    between = draw.between
+    story = draw.word("story", "plain", "plain", *STORIES)
 
     def about(name: str, *choices: Any, idle: Any) -> Any:
-        """Drawn if the run is about `name`, and in one mixed run of three."""
-        mixed = story == "mixed" and stream(seed, f"mixed {name}").random() < 0.3
-        return stream(seed, name).choice(choices) if story == name or mixed else idle
+        """Draw from `choices` if the run involves the story `name`; otherwise return `idle`."""
+        return draw.choice(name, *choices) if draw.involves(story, name, 0.3) else idle
 
     timeout = 1_000
     keys = about("many", 20, 40, 60, idle=between("keys", 1, 8))
@@ -156,5 +145,4 @@ def draw_keys(seed: int, overrides: Mapping[str, Any] | None = None) -> KeysOpti
         "night": night,
         "purges": skew == 0 and (backup == "old" or pick("purges", True, False)),
     }
-    own = {"story": story, "keys": keys, "skew": skew}
-    return KeysOptions(**{**drawn, **own, **wanted})
+    return draw.build({**drawn, "story": story, "keys": keys, "skew": skew})

@@ -1,8 +1,8 @@
-"""The many-key LAN update layer in a simulated LAN: one seed's schedule with its accidents, then rest.
+"""One run of the scenario `lan`: configuration replication among nodes that are rarely all up.
 
-A run plays a schedule of halting nodes with updates and accidents in it, then everything is made whole: all nodes
-run, clocks are right, nobody crashes. By then theorem 1 must have held for every update; after it the stores must
-become equal and the LAN quiet, and, if tombstones are purged, none may be left in the end.
+The run first follows an uptime schedule with updates and faults, and checks theorem 1 of Saitoh et al. for every
+update. Then all nodes run without faults and with correct clocks. The stores must become equal, the LAN must become
+silent, and, if purging is enabled, all tombstones must disappear.
 """
 
 from __future__ import annotations
@@ -13,13 +13,12 @@ from typing import Any
 
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.config_records import Entry, LanImage, LanPacket, LanWrite, Version
-from roamcast.middleware.simulator.checkers.delivery import Violation
-from roamcast.middleware.simulator.checkers.lan import KeysJudge, line_of
+from roamcast.middleware.simulator.checkers.lan import LanChecker, line_of
 from roamcast.middleware.simulator.engine.disk import Disk, parse_disk_faults
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
 from roamcast.middleware.simulator.engine.lan_schedule import Power, Schedule, draw_schedule
-from roamcast.middleware.simulator.engine.result import Result
-from roamcast.middleware.simulator.engine.world import Trace, World
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.lan import (
     WALL,
     KeysNode,
@@ -29,20 +28,19 @@ from roamcast.middleware.simulator.nodes.lan import (
     membership_key,
     sign_as,
 )
+from roamcast.middleware.simulator.scenarios.base import Run, play
 from roamcast.middleware.simulator.scenarios.lan.faults import Adversary, with_night
 from roamcast.middleware.simulator.scenarios.lan.options import KeysOptions, draw_keys
-from roamcast.middleware.simulator.scenarios.stations.options import stream
-from roamcast.middleware.simulator.scenarios.stations.run import play
 
-EVENTS_MAX = 300_000
-"""More events than this in one run are a storm."""
 ROUNDS_MAX = 60
-"""Intervals of exchange until all must be equal."""
+"""Number of exchange intervals within which all stores must become equal."""
 QUIET_ROUNDS = 5
 
 
-class KeysRun:
-    """The LAN of one seed."""
+class KeysRun(Run[KeysOptions]):
+    """The nodes and the LAN of one seed. A directed test may supply the `schedule`."""
+
+    EVENTS_MAX = 300_000
 
     def __init__(
         self,
@@ -51,14 +49,17 @@ class KeysRun:
         disk_faults: frozenset[str] = frozenset(),
         schedule: Schedule | None = None,
     ) -> None:
-        self.options = options
-        self.world = World()
-        self.trace = Trace(self.world, lambda event: None)
-        self.judge = KeysJudge()
+        super().__init__(options)
+        self.checker = LanChecker()
         self.schedule = schedule or draw_schedule(
-            options.kind, seed, nodes=options.population, window=options.window, timeout=options.timeout,
-            days=options.days, crashes=options.crashes,
-        )  # fmt: skip
+            options.kind,
+            seed,
+            nodes=options.population,
+            window=options.window,
+            timeout=options.timeout,
+            days=options.days,
+            crashes=options.crashes,
+        )
         self.settings = options.settings(self.schedule.end // options.days)
         self.evening = stream(seed, "evening").randint(options.timeout, self.schedule.end)
         if options.night:
@@ -70,7 +71,7 @@ class KeysRun:
         self.nodes = [self._make_node(seed, number, disk_faults) for number in range(options.population)]
         self.adversary = Adversary(self, seed)
         self.in_flight = [0] * options.population
-        """Packets of each node's present life."""
+        """By node: the number of unfinished sends of its current boot."""
 
     def _make_node(self, seed: int, number: int, disk_faults: frozenset[str]) -> KeysNode:
         faults = parse_disk_faults(sorted(disk_faults), "station")
@@ -80,7 +81,7 @@ class KeysRun:
         node.crash_per_effect = self.options.crash_per_effect
         return node
 
-    # ---- what surrounds a node ----
+    # ---- the nodes' environment ----
 
     def _start(self, number: int) -> None:
         self.trace.note("start", number)
@@ -92,13 +93,13 @@ class KeysRun:
         self.in_flight[number] = 0
 
     def crash(self, node: KeysNode) -> None:
-        """Between two of its effects."""
+        """Crash a node between two of its effects."""
         self.power.crash(node.number)
 
     def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
-        """A packet for the medium."""
+        """Check a packet and pass it to the medium."""
         target = int(peer[1:])
-        self.judge.sent(node, target, packet)
+        self.checker.sent(node, target, packet)
         parts = (len(packet.sums), len(packet.described), len(packet.want), len(packet.entries))
         self.trace.note("send", node.number, target, packet.number, packet.stale, *parts)
         self.in_flight[node.number] += 1
@@ -109,41 +110,42 @@ class KeysRun:
         node.act(LanNode.acked if arrived else LanNode.failed, peer, number)
 
     def _deliver(self, target: int, source: int, packet: LanPacket) -> bool:
-        node, key = self.nodes[target], membership_key(f"n{source}")
-        before = dict(self.judge.has(target))
+        node = self.nodes[target]
+        key = membership_key(f"n{source}")
+        before = dict(self.checker.has(target))
         knew = key in before and not (before[key].value or b"").startswith(b"active")
         taken = node.take(f"n{source}", packet)
-        self.judge.taken(source, target, before, knew)
+        self.checker.received(source, target, before, knew)
         return taken
 
     def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
-        """Writes have become durable."""
+        """Check writes that have become durable."""
         self.trace.note("commit", node.number, *map(line_of, writes))
-        self.judge.committed(self.world.now, node.number, node.name, writes)
+        self.checker.committed(self.world.now, node.number, node.name, writes)
 
-    # ---- the run ----
+    # ---- phases ----
 
     def run(self) -> None:
-        """All of it. Raises Violation."""
+        """Run all phases. Raises Violation."""
         options = self.options
         self.set_up()
         self.adversary.begin()
-        self.advance(self.schedule.end)
+        self.advance_to(self.schedule.end)
         if options.is_theorem:
-            self.judge.check_theorem_1(self.power.runs(), options.window, self.world.now)
+            self.checker.check_theorem_1(self.power.runs(), options.window, self.world.now)
         self.adversary.heal()
         self.power.all_on()
-        self._rest()
+        self._await_quiescence()
         if options.purges:
             duration = self.settings.purge_after + 3 * self.settings.exchange_interval
             self.adversary.begin_late(duration)
-            self.advance(self.world.now + 2 * duration)
-            self._rest()
-            self.advance(self.world.now + duration)
+            self.advance_by(2 * duration)
+            self._await_quiescence()
+            self.advance_by(duration)
             self._check_purged()
 
     def set_up(self) -> None:
-        """All but the joiners have the membership entries of all but the joiners."""
+        """Give each founding node the membership entries of all founders."""
         founders = self.nodes[: self.options.nodes]
         entries = {}
         for node in founders:
@@ -154,70 +156,65 @@ class KeysRun:
             node.disk.reset(LanImage(dict(entries), WALL))
             self.adversary.enter(node)
 
-    def advance(self, time: int) -> None:
-        """Run until `time`. Raises Violation: too much happens."""
-        if not self.world.run_until(time, EVENTS_MAX):
-            raise Violation("storm", [f"more than {EVENTS_MAX} events by {self.world.now} us"])
-
-    def _rest(self) -> None:
-        """Soon all are equal and have authority; from then on nothing is sent."""
+    def _await_quiescence(self) -> None:
+        """Check that all stores soon become equal, with no node stale, and that nothing is sent after that."""
         interval = self.settings.exchange_interval
         for _ in range(ROUNDS_MAX):
-            self.advance(self.world.now + interval)
+            self.advance_by(interval)
             left = self._unsettled()
             if not left:
                 break
         else:
-            raise Violation("not converged", [f"after {ROUNDS_MAX} intervals of exchange:", *left])
-        self.judge.check_newest(self._may_be_lost())
+            raise Violation("not converged", [f"after {ROUNDS_MAX} exchange intervals:", *left])
+        self.checker.check_newest(self._may_be_lost())
         before = self.medium.sends
-        self.advance(self.world.now + QUIET_ROUNDS * interval)
+        self.advance_by(QUIET_ROUNDS * interval)
         if self.medium.sends != before:
-            raise Violation("not converged", [f"{self.medium.sends - before} packets at rest"])
+            raise Violation("not converged", [f"{self.medium.sends - before} packets after convergence"])
         left = self._unsettled()
         if left:
-            raise Violation("not converged", ["rest does not last:", *left])
+            raise Violation("not converged", ["the stores diverged again:", *left])
 
     def _unsettled(self) -> list[str]:
-        for number, name in self.judge.members.items():
+        for number, name in self.checker.members.items():
             core = self.nodes[number].core
             if core is None:
                 return [f"{name} is down"]
             status = core.status()
             if status["stale"] or status["former"] or status["removed"] or status["lapsed"]:
                 return [f"{name}: {status}"]
-            if sorted(core.peers()) != sorted(other for other in self.judge.members.values() if other != name):
+            if sorted(core.peers()) != sorted(other for other in self.checker.members.values() if other != name):
                 return [f"the members that {name} knows: {core.peers()}"]
         if any(self.in_flight):
-            return [f"packets are under way: {self.in_flight}"]
-        return self.judge.unequal()
+            return [f"packets are in flight: {self.in_flight}"]
+        return self.checker.unequal()
 
     def _check_purged(self) -> None:
-        left = self.judge.tombstones()
+        left = self.checker.tombstones()
         if left or self._unsettled():
             raise Violation("not converged", ["tombstones are left", *left, *self._unsettled()])
 
     def _may_be_lost(self) -> list[tuple[str, Version]]:
-        """Updates of nodes whose disk went back, or that were removed: nobody else need have had them."""
+        """Return the updates of restored or removed nodes, which may never have reached another node."""
         authors = {*self.adversary.restored, self.adversary.removed}
-        return [name for name, update in self.judge.updates.items() if update.node in authors]
+        return [name for name, update in self.checker.updates.items() if update.node in authors]
 
     def counts(self) -> dict[str, int]:
-        """What the run did, for the campaign's table."""
+        """Return the activity counters."""
         notices = [event for node in self.nodes for event in node.notices]
         return {
-            "updates": len(self.judge.updates),
-            "checks": self.judge.checks,
+            "updates": len(self.checker.updates),
+            "checks": self.checker.checks,
             "packets": self.medium.sends,
-            "commits": self.judge.commits,
-            "purged": sum(self.judge.purged.values()),
+            "commits": self.checker.commits,
+            "purged": sum(self.checker.purged.values()),
             "refused": self.adversary.refused,
             "restored": len(self.adversary.restored),
             "stale": notices.count("lan-stale"),
             "set_aside": notices.count("lan-set-aside"),
             "removed": notices.count("lan-removed"),
             "clock_off": notices.count("lan-clock-off"),
-            "lives": sum(self.power.lives),
+            "lives": sum(self.power.boots),
             "events": self.world.events_run,
         }
 
@@ -225,8 +222,8 @@ class KeysRun:
 def run_keys(
     seed: int, disk_faults: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None
 ) -> Result:
-    """Run one seed and judge it. `disk_faults`: names of injected disk faults.
+    """Run and check one seed. Raises ValueError for an unknown option.
 
-    Raises ValueError for an unknown option.
+    `disk_faults` are the names of injected disk faults; see `parse_disk_faults`.
     """
     return play("lan", seed, KeysRun(seed, draw_keys(seed, overrides), disk_faults))

@@ -1,94 +1,87 @@
-"""What one seed draws for the single-item algorithm, and the bounds of paper 004 that follow from it."""
+"""Options for runs of the single-item algorithm, and the bounds of Saitoh et al. that follow from them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 from math import floor
 from typing import Any
 
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.engine.result import RunOptions
+from roamcast.middleware.simulator.scenarios.base import Draw
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SingleItemOptions:
-    """What one seed draws. Times in microseconds, shares from 0 to 1."""
+class SingleItemOptions(RunOptions):
+    """The options of one seed. Times are microseconds; probabilities range from 0 to 1."""
 
     kind: str
-    """Of the schedule."""
+    """The kind of uptime schedule; see `draw_schedule`."""
     nodes: int
     timeout: int
-    """Tw, for a send."""
+    """Tw, the timeout of a send."""
     computing: int
-    """Tc, for an entry of the queue."""
+    """Tc, the time to process a queue entry."""
     storing: int
-    """Tf, for a store."""
+    """Tf, the time to store the item."""
     share: float
-    """Nodes of a chain run together for this share of the bound of theorem 1; such windows must be enough."""
+    """Overlap of neighbours in a chain, as a fraction of the bound of theorem 1. The checker takes it as sufficient."""
     days: int
     updates: int
     crashes: int
-    """Of those planned with the schedule."""
+    """Number of crashes that are part of the schedule."""
     crash_per_step: float
-    """Before any step of a node, its first one included."""
+    """Probability of a crash before each step of a node, including the first."""
     slow: bool
     """Every send takes Tw."""
     unsure: float
+    """Probability that a packet is reported as failed although it arrived."""
     skew: int
-    """Clocks are up to this far off."""
+    """Maximum clock error."""
     old: bool
-    """Every node starts with information of its own, each older or newer than the others'."""
+    """Whether every node starts with a different version of the item."""
 
     @property
     def passing(self) -> float:
-        """K_B of lemma 5: one pass over all nodes takes no longer, in Tw."""
+        """K_B of lemma 5: the longest time for one pass over all nodes, in units of Tw."""
         others = self.nodes - 1
         return others + (2 * self.nodes - 1) * others * self.computing / (self.timeout - others * self.computing)
 
     @property
     def bound(self) -> int:
-        """k Tw just above the bound of theorem 1; one Tw more than printed, in which the receiver hangs in a send."""
+        """Just above the bound k Tw of theorem 1, plus one Tw in which the receiver may be blocked in a send."""
         queue = self.queue_bound(self.nodes) * self.computing
         return floor((3 * self.passing + 1) * self.timeout + queue + self.storing) + 1
 
     @property
     def window(self) -> int:
-        """How long two nodes run together that one may tell the other."""
+        """The time for which two nodes run together so that an update can pass between them."""
         return floor(self.share * self.bound)
 
     @staticmethod
     def queue_bound(nodes: int) -> int:
-        """Corollary 4: a queue is never longer, unless an update has just been made."""
+        """Return the maximum queue length by corollary 4. It does not apply just after an update."""
         return (nodes + 1) * (nodes - 1)
 
     @property
     def settling(self) -> int:
-        """Theorem 2, repaired: the rest of a pass, a pass of answers, and what came in by then."""
+        """The corrected bound of theorem 2: the rest of a pass, a pass of answers, and the entries queued by then."""
         others = self.nodes - 1
         return 2 * others * self.timeout + (self.nodes + 3) * others * self.computing
 
-    def banner(self) -> str:
-        """All options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
-
 
 def draw_single_item(seed: int, overrides: Mapping[str, Any] | None = None) -> SingleItemOptions:
-    """The options of a seed. Raises ValueError for an unknown option."""
-    wanted = dict(overrides or {})
-    if unknown := wanted.keys() - {field.name for field in fields(SingleItemOptions)}:
-        raise ValueError(f"no option {min(unknown)!r}")
-
-    def pick(name: str, *choices: Any) -> Any:
-        return stream(seed, name).choice(choices)
-
-    nodes = wanted.get("nodes", stream(seed, "nodes").randint(2, 7))
-    timeout = wanted.get("timeout", 1_000)
+    """Return the options of a seed. Raises ValueError for an unknown option."""
+    draw = Draw(SingleItemOptions, seed, overrides)
+    pick = draw.pick
+    nodes = draw.between("nodes", 2, 7)
+    timeout = draw.overrides.get("timeout", 1_000)
     drawn = {
         "kind": pick("kind", "chain", "chain", "random", "always"),
         "nodes": nodes,
         "timeout": timeout,
-        "computing": stream(seed, "computing").randint(0, timeout // (2 * nodes)),
-        "storing": stream(seed, "storing").randint(0, timeout // 2),
+        "computing": draw.integer("computing", 0, timeout // (2 * nodes)),
+        "storing": draw.integer("storing", 0, timeout // 2),
         "share": 1.0,
         "days": nodes + 1,
         "updates": pick("updates", 1, 1, 2, 4),
@@ -99,4 +92,4 @@ def draw_single_item(seed: int, overrides: Mapping[str, Any] | None = None) -> S
         "skew": pick("skew", 0, 0, timeout, 1_000_000),
         "old": pick("old", False, False, True),
     }
-    return SingleItemOptions(**{**drawn, **wanted})
+    return draw.build(drawn)

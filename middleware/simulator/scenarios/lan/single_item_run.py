@@ -1,8 +1,8 @@
-"""The single-item algorithm of paper 004 in a simulated LAN: nodes halt, recover and crash; its theorems are checked.
+"""One run of the single-item algorithm of Saitoh et al., among nodes that stop, recover and crash.
 
-A run draws its options from a seed, plays a schedule with updates in it, then lets all nodes run until there is
-rest. Checked: no store goes back; theorem 1 at the earliest-path time of every node, after every update; corollary 4
-(queues); at rest all are equal; theorem 2, as repaired.
+The run follows an uptime schedule with updates, then lets all nodes run until quiescence. It checks that no store
+regresses, theorem 1 for every update and node, corollary 4 (queue lengths), that all stores end up equal, and the
+corrected theorem 2. It is used by the studies `lan` and `lan-theorems`, and is not a scenario of the command.
 """
 
 from __future__ import annotations
@@ -11,57 +11,54 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from roamcast.middleware.simulator.checkers.delivery import Violation
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
 from roamcast.middleware.simulator.engine.lan_schedule import Power, Schedule, draw_schedule, earliest_paths
-from roamcast.middleware.simulator.engine.world import World
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.reference.single_item import (
     INITIAL,
+    Dequeued,
     Message,
     Send,
     SingleItemNode,
     Step,
     Store,
-    Taken,
 )
+from roamcast.middleware.simulator.scenarios.base import Run
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions, draw_single_item
-from roamcast.middleware.simulator.scenarios.stations.options import stream
-
-EVENTS_MAX = 500_000
-"""More events than this in one run are a storm."""
 
 
 @dataclass(slots=True)
 class SingleItemResult:
-    """What came of one seed."""
+    """The outcome of one seed."""
 
     seed: int
     options: SingleItemOptions
     checks: int
-    """Times that theorem 1 demanded an update of a node."""
+    """Number of times that theorem 1 required a node to have an update."""
     settled: int
-    """Microseconds from the beginning of theorem 2 until rest."""
+    """Microseconds from the moment at which theorem 2 applies until quiescence."""
     longest: int
-    """Entries in the longest queue."""
+    """Length of the longest queue."""
     rule: str = ""
-    """The broken promise; '' = none."""
+    """The violated rule; empty if the run passed."""
     witness: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
 class _Node:
-    """One node over all its lives."""
+    """One node across restarts."""
 
     number: int
     net: list[int]
-    """In the order in which it tells them."""
+    """All nodes, in the order in which this node first sends to them."""
     skew: int
     stored: list[tuple[int, Message]]
-    """What was durable, since when."""
+    """The history of the durable item: (time of the write, item)."""
     core: SingleItemNode | None = None
 
     def had(self, time: int) -> Message:
-        """What was durable at `time`."""
+        """Return the item that was durable at `time`."""
         return next(mes for since, mes in reversed(self.stored) if since <= time)
 
 
@@ -69,8 +66,10 @@ def _age(mes: Message) -> tuple[int, int]:
     return (mes.stamp, mes.src_node)
 
 
-class SingleItemRun:
-    """The LAN of one seed. A directed test gives the schedule, and changes `nodes` before it calls `run`."""
+class SingleItemRun(Run[SingleItemOptions]):
+    """The nodes and the LAN of one seed. A directed test supplies the `schedule` and edits `nodes` before `run`."""
+
+    EVENTS_MAX = 500_000
 
     def __init__(
         self,
@@ -78,30 +77,38 @@ class SingleItemRun:
         options: SingleItemOptions,
         schedule: Schedule | None = None,
     ) -> None:
-        self.options = options
-        self.world = World()
-        self.checks = self.settled = self.longest = 0
+        super().__init__(options)
+        self.checks = 0
+        self.settled = 0
+        self.longest = 0
         self.commits: dict[Message, int] = {}
-        """When each update was first durable anywhere; what is there at the start counts as made then."""
+        """The time at which each update first became durable; 0 for the initial items."""
         self._made = 0
-        """When a user last asked for an update."""
+        """The time of the last update request."""
         self._rng = stream(seed, "crashes of nodes")
         self._crash_per_step = options.crash_per_step
-        self._rest_since = 0
+        self._idle_since = 0
         rng = stream(seed, "habits of nodes")
         numbers = range(options.nodes)
         ages = rng.sample(numbers, options.nodes)
         self.nodes = [
             _Node(
-                number, rng.sample(numbers, options.nodes), rng.randint(-options.skew, options.skew),
+                number,
+                rng.sample(numbers, options.nodes),
+                rng.randint(-options.skew, options.skew),
                 [(0, Message(ages[number], number, "old") if options.old else INITIAL)],
             )
             for number in numbers
-        ]  # fmt: skip
+        ]
         self.schedule = schedule or draw_schedule(
-            options.kind, seed, nodes=options.nodes, window=options.window, timeout=options.timeout,
-            days=options.days, crashes=options.crashes,
-        )  # fmt: skip
+            options.kind,
+            seed,
+            nodes=options.nodes,
+            window=options.window,
+            timeout=options.timeout,
+            days=options.days,
+            crashes=options.crashes,
+        )
         self.power = Power(self.world, stream(seed, "power"), self.schedule, options.timeout, self._start, self._stop)
         model = MediumModel(timeout=options.timeout, slow=options.slow, unsure=options.unsure)
         self.medium = Medium(self.world, stream(seed, "medium"), model, self.power, self._deliver)
@@ -121,10 +128,10 @@ class SingleItemRun:
 
     def _stop(self, number: int) -> None:
         self.nodes[number].core = None
-        self._rest_since = self.world.now
+        self._idle_since = self.world.now
 
     def request(self, number: int, data: str) -> None:
-        """A user updates the information at node `number`, if that runs."""
+        """Request an update at the node `number`, if it is running."""
         node = self.nodes[number]
         if node.core is not None:
             self._made = self.world.now
@@ -134,7 +141,7 @@ class SingleItemRun:
         node = self.nodes[number]
         if node.core is not None:
             step = node.core.receive(sender, mes)
-            self._look_at_queue(node, len(node.core.queue))
+            self._check_queue(node, len(node.core.queue))
             self._perform(node, step)
         return True
 
@@ -143,10 +150,10 @@ class SingleItemRun:
             step = core.resume()
             self._perform(node, step)
             if not core.busy:
-                self._rest_since = self.world.now
+                self._idle_since = self.world.now
 
     def _perform(self, node: _Node, step: Step | None) -> None:
-        """Do what the node asks for, if it asks for something new, and let it resume after that."""
+        """Perform the node's next step, if any, and resume the node when the step is complete."""
         core = node.core
         if step is None or core is None:
             return
@@ -154,7 +161,7 @@ class SingleItemRun:
             self.power.crash(node.number)
             return
         match step:
-            case Taken():
+            case Dequeued():
                 self.world.after(self.options.computing, self._resume, node, core)
             case Store(mes):
                 self.world.after(self.options.storing, self._stored, node, core, mes)
@@ -173,32 +180,32 @@ class SingleItemRun:
         self.commits.setdefault(mes, self.world.now)
         self._resume(node, core)
 
-    def _look_at_queue(self, node: _Node, length: int) -> None:
-        """Corollary 4, once no pass of an update that was made lasts any more."""
+    def _check_queue(self, node: _Node, length: int) -> None:
+        """Check corollary 4, unless the pass that follows the last update may still be in progress."""
         self.longest = max(self.longest, length)
         limit = self.options.queue_bound(self.options.nodes)
         if self.world.now > self._made + (self.options.passing + 1) * self.options.timeout and length > limit:
             raise Violation("queue", [f"node {node.number} has {length} entries at {self.world.now} us, over {limit}"])
 
-    # ---- the run and its end ----
+    # ---- phases and checks ----
 
     def run(self) -> None:
-        """The schedule, then rest. Raises Violation."""
+        """Run the schedule, then wait for quiescence. Raises Violation."""
         self.commits = {node.stored[0][1]: 0 for node in self.nodes}
-        self._advance(self.schedule.end)
+        self.advance_to(self.schedule.end)
         self._crash_per_step = 0.0
         self.power.all_on()
         options = self.options
-        self._advance(self.world.now + options.timeout + options.bound + options.settling)
+        self.advance_to(self.world.now + options.timeout + options.bound + options.settling)
         self._check_theorem_1()
-        self._check_rest()
+        self._check_quiescence()
 
-    def _advance(self, time: int) -> None:
-        if not self.world.run_until(time, EVENTS_MAX):
-            raise Violation("storm", [f"more than {EVENTS_MAX} events by {self.world.now} us"])
+    def counts(self) -> dict[str, int]:
+        """Return the activity counters."""
+        return {"checks": self.checks, "events": self.world.events_run}
 
     def _check_theorem_1(self) -> None:
-        """By all paths from where an update was made; then from wherever it really was, often earlier than due."""
+        """Check theorem 1 for paths from each update's origin, then from every node that actually had the update."""
         made = sorted(set(self.commits.values()))
         runs = self.power.runs()
         for time, following in zip(made, [*made[1:], self.world.now], strict=True):
@@ -211,14 +218,14 @@ class SingleItemRun:
             }
             sources = {number: time for number, since in had.items() if since <= time}
             ends = earliest_paths(runs, sources, self.options.window)
-            self._demand("late", newest, following, dict(enumerate(ends)))
+            self._require("late", newest, following, dict(enumerate(ends)))
             for number in range(len(self.nodes)):
                 others = {other: max(since, time) for other, since in had.items() if other != number}
                 end = earliest_paths(runs, others, self.options.window)[number]
-                self._demand("not passed on", newest, following, {number: end})
+                self._require("not passed on", newest, following, {number: end})
 
-    def _demand(self, rule: str, newest: Message, following: int, ends: Mapping[int, int | None]) -> None:
-        """Demand `newest`, or what is newer, of nodes by a time each, if that is before `following`."""
+    def _require(self, rule: str, newest: Message, following: int, ends: Mapping[int, int | None]) -> None:
+        """Check that each node has `newest` or a newer item by its time in `ends`, if that is before `following`."""
         for number, by in ends.items():
             if by is None or by >= following:
                 continue
@@ -227,26 +234,28 @@ class SingleItemRun:
                 words = f"{newest} was first stored at {self.commits[newest]} us"
                 raise Violation(rule, [words, f"node {number} has {self.nodes[number].had(by)} at {by} us"])
 
-    def _check_rest(self) -> None:
-        """All are equal and rest; theorem 2."""
+    def _check_quiescence(self) -> None:
+        """Check that all stores are equal, that all nodes are idle, and theorem 2."""
         stored = [node.stored[-1] for node in self.nodes]
         if len({mes for _, mes in stored}) > 1:
             raise Violation("unequal", [f"node {node.number} has {node.stored[-1][1]}" for node in self.nodes])
         if any(node.core is None or node.core.busy for node in self.nodes):
-            raise Violation("no quiescence", [f"{self.world.now} us"])
+            raise Violation("no quiescence", [f"a node is down or busy at {self.world.now} us"])
         begin = max(self.power.last_start, *(since for since, _ in stored))
-        self.settled = max(0, self._rest_since - begin)
+        self.settled = max(0, self._idle_since - begin)
         if self.settled > self.options.settling:
             raise Violation("no quiescence", [f"{self.settled} us after all were equal, over {self.options.settling}"])
 
 
 def run_single_item(seed: int, overrides: Mapping[str, Any] | None = None) -> SingleItemResult:
-    """Run one seed and judge it. Raises ValueError for an unknown option."""
+    """Run and check one seed. Raises ValueError for an unknown option."""
     options = draw_single_item(seed, overrides)
     run = SingleItemRun(seed, options)
-    rule, witness = "", []
+    rule = ""
+    witness = []
     try:
         run.run()
     except Violation as violation:
-        rule, witness = violation.rule, violation.witness
+        rule = violation.rule
+        witness = violation.witness
     return SingleItemResult(seed, options, run.checks, run.settled, run.longest, rule, tuple(witness))

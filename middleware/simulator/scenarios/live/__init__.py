@@ -1,1 +1,1 @@
-"""The live of the simulator."""
+"""The scenario `live`: delta-causal ordering among stations with inaccurate clocks."""

@@ -1,98 +1,87 @@
-"""What one seed draws for live messages. Every option has a random stream of its own."""
+"""Options of the scenario `live`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.engine.result import RunOptions
+from roamcast.middleware.simulator.scenarios.base import Draw
 
 STORIES = ("plain", "loss", "skew", "leaps", "restarts", "timers", "delta", "mixed")
-"""What a run is about; `mixed` may be about all of it at once."""
+"""The kinds of fault on which a run can concentrate. "mixed" can include all of them."""
 UNBOUNDED = -1
 DAY = 86_400_000_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LiveOptions:
-    """What one seed draws. Times in ticks of every clock, which may be few to a delta; shares from 0 to 1."""
+class LiveOptions(RunOptions):
+    """The options of one seed. Times are clock ticks, and delta may be only a few; probabilities range from 0 to 1."""
 
     story: str
     stations: int
     rule: str
     entries_max: int
-    """-1: all."""
+    """Maximum length of a list in a tag; -1 means no limit."""
     differ: bool
-    """Half of the stations list one entry more."""
+    """Whether half of the stations allow one more entry."""
     delta: int
     messages: int
-    """Occasions at which somebody sends."""
+    """Number of messages, not counting replies."""
     duration: int
     reply: float
-    """Chance that a message is answered, or told to others, when it is delivered."""
+    """Probability that a delivery causes another message."""
     broadcast: float
-    """Share of messages to all others; the rest goes to some."""
+    """Probability that a message goes to all other stations instead of a subset."""
     delay: int
-    """A message takes up to this."""
+    """Maximum delay of a message."""
     tail: float
-    """Share of messages that take up to two delta."""
+    """Probability that the maximum delay is two delta instead."""
     loss: float
     repeat: float
     spread: int
-    """Clocks are ahead of the true time by up to this, each by its own."""
+    """Maximum lead of a clock over the true time."""
     allowance: int
-    """Stamps that may run ahead of the clocks: what the setting `skew` has beyond `spread`."""
+    """The amount by which the setting `skew` exceeds `spread`, so that timestamps may run ahead of clocks."""
     wander: int
-    """Times at which some clock changes within the spread."""
+    """Number of clock steps within `spread`."""
     leaps: int
-    """Times at which some clock leaps by up to three delta, forward and back again or the other way round."""
+    """Number of times that a clock jumps by up to three delta in either direction, and later jumps back."""
     mad: bool
-    """One clock is a day ahead, for a while."""
+    """Whether one clock is a day ahead for a while."""
     restarts: int
     late: int
-    """Timers fire late by up to this."""
+    """Maximum lateness of a timer."""
     changes: int
-    """Times at which delta is changed, of which stations hear within two delta."""
+    """Number of changes of delta. Each reaches the stations within two delta."""
 
     def settings(self, slot: int, delta: int) -> LiveSettings:
-        """The settings of one station."""
+        """Return the settings of one station."""
         bound = None if self.entries_max == UNBOUNDED else self.entries_max + (self.differ and slot % 2)
         return LiveSettings(delta=delta, skew=self.spread + self.allowance, entries_max=bound, rule=Rule(self.rule))
 
-    def banner(self) -> str:
-        """All options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
-
 
 def draw_live(seed: int, overrides: Mapping[str, Any] | None = None) -> LiveOptions:
-    """The options of a seed. Raises ValueError for an unknown option, story or rule."""
-    wanted = dict(overrides or {})
-    if unknown := wanted.keys() - {field.name for field in fields(LiveOptions)}:
-        raise ValueError(f"no option {min(unknown)!r}")
+    """Return the options of a seed. Raises ValueError for an unknown option, story or rule."""
+    draw = Draw(LiveOptions, seed, overrides)
+    pick = draw.pick
+    story = draw.word("story", "plain", *STORIES)
+    rule = draw.word("rule", "horizon", "horizon", "horizon", "paper")
 
-    def pick(name: str, *choices: Any) -> Any:
-        return wanted.get(name, stream(seed, name).choice(choices))
-
-    story, rule = pick("story", "plain", *STORIES), pick("rule", "horizon", "horizon", "horizon", "paper")
-    for word, words in [(story, STORIES), (rule, [rule.value for rule in Rule])]:
-        if word not in words:
-            raise ValueError(f"no {word!r}; there are {', '.join(words)}")
-
-    def about(names: str, option: str, *choices: Any, idle: Any) -> Any:
-        """Drawn if the run is about one of `names`, and in one mixed run of two."""
-        mixed = story == "mixed" and stream(seed, f"mixed {names}").random() < 0.5
-        return pick(option, *choices) if story in names or mixed else wanted.get(option, idle)
+    def about(stories: str, option: str, *choices: Any, idle: Any) -> Any:
+        """Pick `option` if the run involves one of `stories`; otherwise its default is `idle`."""
+        return pick(option, *choices) if draw.involves(story, stories, 0.5) else draw.overrides.get(option, idle)
 
     least = int(rule == Rule.PAPER.value)
     delta = pick("delta", 8, 30, 30, 100, 1_000)
-    messages = wanted.get("messages", stream(seed, "messages").randint(10, 80))
+    messages = draw.between("messages", 10, 80)
     restarts = about("restarts", "restarts", 2, 4, 8, idle=0)
-    steady = not restarts  # a start trusts its clock: docs/internals/delta-causal.md
+    steady = not restarts  # a restarted station trusts its clock, so restarts exclude large clock errors
     changes = about("delta", "changes", 1, 2, 3, idle=0)
     drawn = {
-        "stations": wanted.get("stations", stream(seed, "stations").randint(2, 7)),
+        "stations": draw.between("stations", 2, 7),
         "entries_max": pick("entries_max", least, 1, 2, 4, 8, UNBOUNDED),
         "differ": not least and pick("differ", False, True),
         "delta": delta,
@@ -111,5 +100,4 @@ def draw_live(seed: int, overrides: Mapping[str, Any] | None = None) -> LiveOpti
         "mad": bool(about("leaps", "mad", False, True, idle=False) and steady),
         "late": about("timers", "late", 2, delta // 2, 2 * delta, idle=0),
     }
-    own = {"story": story, "rule": rule, "restarts": restarts, "changes": changes}
-    return LiveOptions(**{**drawn, **own, **wanted})
+    return draw.build({**drawn, "story": story, "rule": rule, "restarts": restarts, "changes": changes})

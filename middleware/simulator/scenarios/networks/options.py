@@ -3,38 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.model.settings import MS, SECOND, Settings
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.engine.radio import LinkShape
+from roamcast.middleware.simulator.scenarios.base import Draw
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkOptions:
-    """Times are microseconds; rates are bits per second."""
+class NetworkOptions(LinkShape):
+    """The shape of the phone's link, and the load."""
 
-    round_trip: int
-    jitter: int
-    """Each frame is delayed by up to this much more."""
-    up_rate: int
-    down_rate: int
-    stall: int
-    """The link carries nothing for this long ..."""
-    stall_every: int
-    """... after working for this long."""
     large_bytes: int
-    """Body of the large message."""
+    """Body size of the large message."""
     backlog: int
-    """Messages in a backlog."""
+    """Number of messages in a backlog."""
     small_bytes: int
-    """Body of each of them."""
+    """Body size of each of them."""
     fixed_timeouts: bool
     """The host behaves as under host link 1.1: one handshake at a time, no fragments, no allowance for delay."""
-
-    def banner(self) -> str:
-        """Return all options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
 
 
 def draw_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> NetworkOptions:
@@ -53,11 +41,8 @@ def draw_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> Netw
         "small_bytes": (20, 1_000, 5_000),
         "fixed_timeouts": (False,),
     }
-    drawn = {name: stream(seed, name).choice(values) for name, values in choices.items()}
-    for name, value in (overrides or {}).items():
-        if name not in drawn:
-            raise ValueError(f"no option {name!r}; there are {', '.join(drawn)}")
-        drawn[name] = type(drawn[name])(value)
+    draw = Draw(NetworkOptions, seed, overrides)
+    drawn = {name: type(values[0])(draw.pick(name, *values)) for name, values in choices.items()}
     for name in ("up_rate", "down_rate", "stall_every"):
         if drawn[name] < 1:
             raise ValueError(f"{name} is {drawn[name]}; it must be at least 1")

@@ -14,19 +14,18 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.writes import DurableState
-from roamcast.middleware.simulator.checkers.delivery import Judge, Violation
+from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.engine.disk import Disk, apply_writes, copy_state
 from roamcast.middleware.simulator.engine.links import WiredNet
 from roamcast.middleware.simulator.engine.radio import FRAMING_BYTES, ITEM_BYTES, ShapedRadio
-from roamcast.middleware.simulator.engine.result import Result
-from roamcast.middleware.simulator.engine.world import Trace, World
-from roamcast.middleware.simulator.nodes.application import Habits, apply_facts, copy_image
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.engine.result import Result, Violation
+from roamcast.middleware.simulator.nodes.application import Behaviour, apply_facts, copy_image
 from roamcast.middleware.simulator.nodes.slow_link_host import RacingHost
 from roamcast.middleware.simulator.nodes.station import StationNode
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
+from roamcast.middleware.simulator.scenarios.base import Run, play
 from roamcast.middleware.simulator.scenarios.networks.options import NetworkOptions, draw_networks
-from roamcast.middleware.simulator.scenarios.stations.options import stream
-from roamcast.middleware.simulator.scenarios.stations.run import EVENTS_MAX, play
 
 SLOTS = (1, 2, 3)
 STEP = 50 * MS
@@ -40,14 +39,15 @@ FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_b
 """2 s to attach and 10 s for an answer, whatever the delay and whatever arrives meanwhile."""
 
 
-class NetworkSimulation:
+class NetworkSimulation(Run[NetworkOptions]):
     """Three stations and two hosts, all with default settings."""
 
+    EVENTS_MAX = 1_500_000
+
     def __init__(self, seed: int, options: NetworkOptions) -> None:
-        self.options = options
-        self.world = World()
-        self.judge = Judge(gaps_allowed=False)
-        self.trace = Trace(self.world, self.judge.observe)
+        super().__init__(options)
+        self.checker = DeliveryChecker(gaps_allowed=False)
+        self.trace.listener = self.checker.observe
         self.radio = ShapedRadio(self.world, self.trace, stream(seed, "radio"), "phone", options)
         self.stations: dict[int, StationNode] = {}
         self._seed = seed
@@ -91,10 +91,10 @@ class NetworkSimulation:
         self._random_faults()
 
     def counts(self) -> dict[str, int]:
-        """Return what the run did, for the campaign's table."""
+        """Return the activity counters."""
         return {
-            "messages": len(self.judge.messages),
-            "deliveries": self.judge.deliveries,
+            "messages": len(self.checker.messages),
+            "deliveries": self.checker.deliveries,
             "wire_bytes": self.radio.wire_bytes,
             "virtual_s": self.world.now // SECOND,
         }
@@ -109,16 +109,16 @@ class NetworkSimulation:
                     station.enrol(host.number, host.name, lambda: None)
                 else:
                     station.learn(host.number, host.name)
-        self._advance(SECOND)
+        self.advance_by(SECOND)
         for host in (self.phone, self.server):
-            self.trace.tell("member", host.name)
+            self.trace.report("member", host.name)
             host.start()
 
     def _fetch_backlog(self) -> None:
         options = self.options
         self.phone.act(AgentCore.suspend)
         self._send(self.server, self.phone, options.backlog, options.small_bytes)
-        self._advance(60 * SECOND)
+        self.advance_by(60 * SECOND)
         self.phone.act(AgentCore.resume)
         self._expect_attached()
         self._expect_transfer(options.backlog, options.small_bytes, options.down_rate)
@@ -136,7 +136,8 @@ class NetworkSimulation:
 
     def _random_faults(self) -> None:
         """Move, cut and kill in the middle of handshakes and transfers. Everything must still arrive."""
-        rng, phone = stream(self._seed, "faults"), self.phone
+        rng = stream(self._seed, "faults")
+        phone = self.phone
         for _ in range(FAULTS):
             self._send(self.server, phone, 1, rng.choice((20, 10_000)))
             self._send(phone, self.server, 1, rng.choice((20, 10_000)))
@@ -151,13 +152,13 @@ class NetworkSimulation:
                     phone.kill()
                     phone.start()
                 case "crash":
-                    self.stations[rng.choice(SLOTS)].fall()
+                    self.stations[rng.choice(SLOTS)].crash_and_restart()
                 case "mute":
                     self.radio.mute ^= {rng.choice(SLOTS)}
-            self._advance(rng.randint(0, 8 * self._round_trip + 3 * SECOND))
+            self.advance_by(rng.randint(0, 8 * self._round_trip + 3 * SECOND))
         self.radio.mute.clear()
         self._expect("not delivered", 1_200 * SECOND, self._delivered)
-        self.judge.finish([phone.name, self.server.name])
+        self.checker.finish([phone.name, self.server.name])
 
     # ---- expectations ----
 
@@ -169,7 +170,8 @@ class NetworkSimulation:
 
     def _expect_transfer(self, count: int, size: int, rate: int) -> None:
         """Expect delivery within 1.3 times the line time and a round trip per window, all in one session."""
-        settings, epoch = Settings(), self._status()["epoch"]
+        settings = Settings()
+        epoch = self._status()["epoch"]
         wire_bytes = count * (size + ITEM_BYTES + FRAMING_BYTES)
         windows = 1 + max(count // settings.window_entries, wire_bytes // settings.window_bytes)
 
@@ -182,7 +184,7 @@ class NetworkSimulation:
         limit += (windows - 1) * 8 * 4 * FRAMING_BYTES * SECOND // self.options.up_rate  # four ACKs in each round trip
         self._expect("slow transfer", limit, lambda: same_session() and self._delivered())
         self._expect("no receipt", 600 * SECOND, lambda: same_session() and not self._status()["outbox"])
-        self._advance(20 * SECOND)
+        self.advance_by(20 * SECOND)
         same_session()
 
     def _expect(self, rule: str, limit: int, condition: Callable[[], bool]) -> None:
@@ -191,9 +193,9 @@ class NetworkSimulation:
         while not condition():
             if self.radio.working_time(self.world.now) > end:
                 raise Violation(rule, [f"not within {limit / SECOND:.1f} s", f"the phone's status: {self._status()}"])
-            self._advance(max(STEP, limit // 1_000))
+            self.advance_by(max(STEP, limit // 1_000))
 
-    # ---- the world ----
+    # ---- helpers ----
 
     def _host(self, name: str, counter: int, fixed_timeouts: bool) -> RacingHost:
         rng = stream(self._seed, f"host {name}")
@@ -207,7 +209,7 @@ class NetworkSimulation:
             name,
             SLOTS[0] << 32 | counter,
             settings,
-            Habits(),
+            Behaviour(),
             disk,
             rng,
             extended=not fixed_timeouts,
@@ -215,7 +217,7 @@ class NetworkSimulation:
 
     def _send(self, sender: RacingHost, receiver: RacingHost, count: int, size: int) -> None:
         for _ in range(count):
-            label = f"m{len(self.judge.messages)}"
+            label = f"m{len(self.checker.messages)}"
             sender.submit(label, label.encode().ljust(size), receiver.name, True)
 
     def _status(self) -> dict[str, Any]:
@@ -223,11 +225,7 @@ class NetworkSimulation:
         return self.phone.core.status()
 
     def _delivered(self) -> bool:
-        return self.judge.missing([self.phone.name, self.server.name]) is None
-
-    def _advance(self, duration: int) -> None:
-        if not self.world.run_until(self.world.now + duration, EVENTS_MAX):
-            raise Violation("storm", [f"more than {EVENTS_MAX} events by {self.world.now} us"])
+        return self.checker.missing([self.phone.name, self.server.name]) is None
 
 
 def run_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> Result:

@@ -1,1 +1,1 @@
-"""The stations of the simulator."""
+"""Scenarios of the complete system: stations, roaming hosts, operators, and faults in all of them."""

@@ -1,48 +1,52 @@
-"""The fault phase: load, moves and mishaps, each drawn from a random stream of its own."""
+"""The fault phase: load, roaming and faults, each kind drawn from its own random stream."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from roamcast.middleware.errors import LocalProtocolError
+from roamcast.middleware.fifo_broadcast.layout import FLAT
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.simulator.scenarios.stations.cluster_faults import ClusterFaults
-from roamcast.middleware.simulator.scenarios.stations.live_clocks import COMPARED, OFF_MAX, LiveClocks
-from roamcast.middleware.simulator.scenarios.stations.live_traffic import LiveLoad
-from roamcast.middleware.simulator.scenarios.stations.options import Options, stream
-
-if TYPE_CHECKING:
-    from roamcast.middleware.simulator.nodes.host import HostNode
-    from roamcast.middleware.simulator.nodes.station import StationNode
-    from roamcast.middleware.simulator.scenarios.stations.run import Simulation
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.nodes.host import HostNode
+from roamcast.middleware.simulator.nodes.station import StationNode
+from roamcast.middleware.simulator.scenarios.stations.deployment import Deployment
+from roamcast.middleware.simulator.scenarios.stations.layouts import draw_layout
+from roamcast.middleware.simulator.scenarios.stations.live_clocks import COMPARE_INTERVAL, WRONG_TIME_MAX, LiveClocks
+from roamcast.middleware.simulator.scenarios.stations.operators import Operators
 
 
 class Adversary:
-    """Schedules everything that happens to a simulation between its start and the end of the fault phase."""
+    """Schedules all load and faults of the fault phase."""
 
-    def __init__(self, simulation: Simulation, seed: int, options: Options) -> None:
-        self._sim = simulation
+    def __init__(self, seed: int, deployment: Deployment, operators: Operators) -> None:
         self._seed = seed
-        self._options = options
+        self._deployment = deployment
+        self._operators = operators
+        self._options = deployment.options
+        self._world = deployment.world
+        self._group = deployment.group
+        self._permissions = deployment.permissions
         self._end = 0
         self._sent = 0
+        self._sent_live = 0
 
     def begin(self) -> None:
-        """From now on for `options.duration`."""
-        options, world = self._options, self._sim.world
+        """Start the fault phase, which lasts for `options.duration`."""
+        options = self._options
+        world = self._world
         self._end = world.now + options.duration
         self._repeat("load", options.messages, self._send)
-        self._repeat("live", options.live, LiveLoad(self._sim).send)
+        self._repeat("live", options.live, self._send_live)
         if options.live_steps:
-            clocks = LiveClocks(self._sim)
-            clocks.begin(self._end + OFF_MAX + COMPARED)
+            clocks = LiveClocks(world, self._group, options.live_skew)
+            clocks.begin(self._end + WRONG_TIME_MAX + COMPARE_INTERVAL)
             self._repeat("clock steps", options.live_steps, clocks.step)
-        clusters = ClusterFaults(self._sim, self._later)
-        self._repeat("gateways", options.gateways_count, clusters.crash_gateway)
-        self._repeat("layouts", options.layouts_count, clusters.relayout)
+        self._repeat("gateways", options.gateways_count, self._crash_gateway)
+        self._repeat("layouts", options.layouts_count, self._relayout)
         self._repeat("hops", options.hops_count, self._hop)
         self._repeat("cuts", options.cuts_count, self._cut)
         self._repeat("partitions", options.partitions_count, self._partition)
@@ -54,86 +58,107 @@ class Adversary:
         self._repeat("leaves", options.leaves_count, self._leave)
         self._repeat("enrolments", options.late_hosts, self._enrol)
         self._repeat("changes", options.changes_count, self._change)
-        self._repeat("rights", options.rights_count, self._sim.rights.toggle)
-        self._repeat("joins", options.added_count, self._sim.operators.join)
-        self._repeat("retirements", options.retired_count, self._sim.operators.retire)
-        self._repeat("losses", options.lost_count, self._sim.operators.lose)
+        self._repeat("rights", options.rights_count, self._permissions.toggle)
+        self._repeat("joins", options.added_count, self._operators.join)
+        self._repeat("retirements", options.retired_count, self._operators.retire)
+        self._repeat("losses", options.lost_count, self._operators.lose)
 
     def _repeat(self, name: str, count: int, action: Callable[[Random], None]) -> None:
-        """`action` about `count` times in the phase, at random moments."""
+        """Schedule `action` as a Poisson process with `count` expected calls in the phase."""
         if count:
             self._next(stream(self._seed, f"do {name}"), self._options.duration / count, action)
 
     def _next(self, rng: Random, mean: float, action: Callable[[Random], None]) -> None:
-        time = self._sim.world.now + int(rng.expovariate(1 / mean))
+        time = self._world.now + int(rng.expovariate(1 / mean))
         if time < self._end:
-            self._sim.world.at(time, self._do, rng, mean, action)
+            self._world.at(time, self._do, rng, mean, action)
 
     def _do(self, rng: Random, mean: float, action: Callable[[Random], None]) -> None:
         action(rng)
         self._next(rng, mean, action)
 
     def _later(self, delay: int, action: Callable[..., None], *arguments: Any) -> None:
-        """The end of a mishap; none once the network heals, which ends them all."""
-        self._sim.world.after(delay, self._unless_calm, action, arguments)
+        """Schedule the end of a fault. It is skipped after the fault phase, whose end repairs everything."""
+        self._world.after(delay, self._unless_healed, action, arguments)
 
-    def _unless_calm(self, action: Callable[..., None], arguments: tuple[Any, ...]) -> None:
-        if not self._sim.calm:
+    def _unless_healed(self, action: Callable[..., None], arguments: tuple[Any, ...]) -> None:
+        if not self._deployment.healed:
             action(*arguments)
 
     # ---- load ----
 
     def _send(self, rng: Random) -> None:
         burst = rng.randint(2, 10) if rng.random() < self._options.burst else 1
-        host = rng.choice(self._sim.hosts)
+        host = rng.choice(self._group.hosts)
         for _ in range(burst):
             self._sent += 1
             label = f"m{self._sent}"
             to: str | None = None
             if rng.random() < self._options.mail:
-                to = rng.choice(self._sim.hosts).name
+                to = rng.choice(self._group.hosts).name
                 if rng.random() < self._options.unknown:
                     to = "nobody"
             if self._options.on_topic and rng.random() < self._options.on_topic:
                 self._send_on_topic(rng, host, label)
                 continue
             padding = rng.randint(0, self._options.padding)
-            host.submit(label, label.encode() + b" " + bytes(padding), to, self._sim.is_known(to))
+            host.submit(label, label.encode() + b" " + bytes(padding), to, self._deployment.is_known(to))
 
     def _send_on_topic(self, rng: Random, host: HostNode, label: str) -> None:
-        names = self._sim.rights.names
+        names = self._permissions.names
         topic = "nothing" if rng.random() < 0.02 else rng.choice(names)
-        known = self._sim.rights.known(host.name, topic, "send")
+        known = self._permissions.known(host.name, topic, "send")
         retain = rng.random() < self._options.retain
         cleared = retain and rng.random() < self._options.clear
         body = b"" if cleared else label.encode() + b" " + bytes(rng.randint(0, self._options.padding))
         host.publish(label, "retain" if retain else "send", topic, body, known)
 
+    def _send_live(self, rng: Random) -> None:
+        """Send one or three live messages (to all, to one host, or on a topic), some followed by a durable one."""
+        host = rng.choice(self._group.hosts)
+        options = self._options
+        for _ in range(rng.choice((1, 1, 1, 3))):
+            self._sent_live += 1
+            audience = rng.random()
+            to = None
+            is_topic = False
+            if audience < options.mail / 2:
+                to = rng.choice(self._group.hosts).name
+            elif options.topics and audience < 0.6:
+                to = rng.choice(self._permissions.names)
+                is_topic = True
+            deadline = options.live_delta if rng.random() < 0.7 else rng.randint(0, options.live_delta)
+            host.send_live(f"l{self._sent_live}", to, is_topic, deadline)
+            if rng.random() < 0.3:
+                self._sent_live += 1
+                label = f"l{self._sent_live}"
+                host.submit(label, label.encode() + b" ", None, True)
+
     def _change(self, rng: Random) -> None:
         self._sent += 1
-        host = rng.choice(self._sim.hosts)
-        topic = rng.choice(self._sim.rights.all_topics())
+        host = rng.choice(self._group.hosts)
+        topic = rng.choice(self._permissions.all_topics())
         host.publish(f"m{self._sent}", rng.choice(("sub", "sub", "unsub")), topic, b"", True)
 
     # ---- hosts ----
 
     def _hop(self, rng: Random) -> None:
-        host = rng.choice(self._sim.hosts)
-        host.act(_mover(rng.choice(self._sim.slots)))
-        at = self._sim.world.now
+        host = rng.choice(self._group.hosts)
+        host.act(_mover(rng.choice(self._group.slots)))
+        at = self._world.now
         while rng.random() < self._options.storm:
             at += rng.randint(0, 4 * self._options.radio_delay)
-            self._later(at - self._sim.world.now, host.act, _mover(rng.choice(self._sim.slots)))
+            self._later(at - self._world.now, host.act, _mover(rng.choice(self._group.slots)))
 
     def _cut(self, rng: Random) -> None:
-        host = rng.choice(self._sim.hosts)
+        host = rng.choice(self._group.hosts)
         if host.connection is not None:
-            self._sim.radio.break_(host.connection)
+            self._deployment.radio.break_(host.connection)
         if rng.random() < 0.3:
             host.act(AgentCore.network_changed)
 
     def _kill(self, rng: Random) -> None:
-        host = rng.choice(self._sim.hosts)
+        host = rng.choice(self._group.hosts)
         if rng.random() < 0.5:
             host.kill_in = rng.randint(0, 12)
         else:
@@ -145,7 +170,7 @@ class Adversary:
             host.start()
 
     def _nap(self, rng: Random) -> None:
-        host = rng.choice(self._sim.hosts)
+        host = rng.choice(self._group.hosts)
         until = rng.randint(0, self._options.duration // 2)
         how = rng.randint(0, 3)
         if how == 0:
@@ -155,49 +180,66 @@ class Adversary:
             host.act(AgentCore.detach)
             self._later(until, host.act, AgentCore.resume)
         elif how == 2:
-            if host.frozen_until <= self._sim.world.now:  # one freeze at a time keeps what waits for its end in order
-                host.frozen_until = self._sim.world.now + until
+            # overlapping freezes would reorder the events that wait for their end
+            if host.frozen_until <= self._world.now:
+                host.frozen_until = self._world.now + until
         else:
             host.set_radio(False)
             self._later(until, host.set_radio, True)
 
     def _wipe(self, rng: Random) -> None:
-        host = rng.choice(self._sim.hosts)
+        host = rng.choice(self._group.hosts)
         host.wipe()
         self._later(rng.randint(0, self._options.duration // 4), self._revive, host)
 
     def _leave(self, rng: Random) -> None:
-        rng.choice(self._sim.hosts).leave()
+        rng.choice(self._group.hosts).leave()
 
     def _enrol(self, rng: Random) -> None:
-        if self._sim.enrolled < self._options.hosts + self._options.late_hosts:
-            serving = [slot for slot in self._sim.slots if self._sim.stations[slot].serves()] or self._sim.slots
-            self._sim.enrol(rng.choice(serving), rng.randint(0, self._options.duration // 4))
+        if self._deployment.enrolled < self._options.hosts + self._options.late_hosts:
+            serving = [slot for slot in self._group.slots if self._group.stations[slot].serves()] or self._group.slots
+            self._deployment.enrol(rng.choice(serving), rng.randint(0, self._options.duration // 4))
 
     # ---- stations ----
 
     def _station(self, rng: Random) -> StationNode:
-        return self._sim.stations[rng.choice(self._sim.slots)]
+        return self._group.stations[rng.choice(self._group.slots)]
 
     def _crash(self, rng: Random) -> None:
         station = self._station(rng)
         if rng.random() < 0.7:
             station.crash_in = rng.randint(0, 20)
         elif station.up:
-            station.fall()
+            station.crash_and_restart()
 
     def _freeze(self, rng: Random) -> None:
-        self._station(rng).frozen_until = self._sim.world.now + rng.randint(0, self._options.duration // 3)
+        self._station(rng).frozen_until = self._world.now + rng.randint(0, self._options.duration // 3)
 
     def _partition(self, rng: Random) -> None:
-        one, other = rng.choice(self._sim.slots), rng.choice(self._sim.slots)
+        one = rng.choice(self._group.slots)
+        other = rng.choice(self._group.slots)
         if one != other:
-            self._sim.wired.partition(one, other, self._sim.world.now + rng.randint(0, self._options.duration // 2))
+            self._deployment.wired.partition(one, other, self._world.now + rng.randint(0, self._options.duration // 2))
+
+    # ---- clusters ----
+
+    def _crash_gateway(self, rng: Random) -> None:
+        """Crash an active gateway for a while."""
+        layout = self._deployment.layout
+        active = [slot for slot in self._group.slots if layout.is_gateway(slot) and slot not in layout.standbys]
+        if active:
+            station = self._group.stations[rng.choice(active)]
+            station.crash()
+            self._later(rng.randint(0, self._options.duration), station.start_again, station.boot)
+
+    def _relayout(self, rng: Random) -> None:
+        """Configure different clusters, or none."""
+        self._deployment.relayout(FLAT if rng.random() < 0.15 else draw_layout(rng, self._group.slots), rng)
 
 
 def _mover(slot: int) -> Callable[[AgentCore], None]:
     def call(core: AgentCore) -> None:
-        with suppress(LocalProtocolError):  # a station that the host has not heard of
+        with suppress(LocalProtocolError):  # the host may not know that station yet
             core.move(slot)
 
     return call

@@ -1,4 +1,4 @@
-"""Clusters for the stations there are: one gateway for all, one for each two, unequal ones, a projective plane."""
+"""Random cluster layouts for a group: one gateway for all, one per pair, unequal gateways, or a projective plane."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SHAPES = (*ONE, *PAIRS, UNEQUAL, FANO)
 
 
 def draw_layout(rng: Random, slots: Sequence[int]) -> Layout:
-    """A layout of these stations; flat if they are too few."""
+    """Return a random layout of the stations `slots`, or the flat one if they are too few."""
     fitting = [shape for shape in SHAPES if len(shape) <= len(slots)]
     if len(slots) < 2 or not fitting:
         return FLAT
@@ -38,7 +38,7 @@ def draw_layout(rng: Random, slots: Sequence[int]) -> Layout:
             clusters[k] += chosen
         shape = shape[1:]
     for slot in left:
-        if rng.random() < 0.9:  # the others count as of cluster 0
+        if rng.random() < 0.9:  # a station that no cluster lists belongs to cluster 0
             rng.choice(clusters).append(slot)
     layout = Layout(tuple(tuple(cluster) for cluster in clusters), frozenset(standbys))
     ensure(layout.fault() is None, f"{layout}: {layout.fault()}")

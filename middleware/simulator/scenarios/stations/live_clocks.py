@@ -1,51 +1,51 @@
-"""Clocks of stations that are set wrong, and set right again, while live messages are under way."""
+"""Clock faults for live messages: a station's clock is set wrong and later corrected."""
 
 from __future__ import annotations
 
 from random import Random
-from typing import TYPE_CHECKING
 
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.simulator.scenarios.stations.live_traffic import LiveStationNode
+from roamcast.middleware.simulator.engine.world import World
+from roamcast.middleware.simulator.nodes.group import Group
+from roamcast.middleware.simulator.nodes.mixed_live import LiveStationNode
 
-if TYPE_CHECKING:
-    from roamcast.middleware.simulator.scenarios.stations.run import Simulation
-
-COMPARED = 100 * MS
-"""Between two comparisons of clocks, which are exact; stations that run scaled down do so often."""
-OFF_MAX = 300 * MS
-"""A clock is wrong for so long at most."""
+COMPARE_INTERVAL = 100 * MS
+"""Interval between clock comparisons, which are exact. It is scaled down like the other timers."""
+WRONG_TIME_MAX = 300 * MS
+"""Maximum time for which a clock is wrong."""
 
 
 class LiveClocks:
-    """All clocks of a simulation."""
+    """The clocks of all stations. `skew` is the clock difference that the stations tolerate."""
 
-    def __init__(self, simulation: Simulation) -> None:
-        self._sim = simulation
+    def __init__(self, world: World, group: Group, skew: int) -> None:
+        self._world = world
+        self._group = group
+        self._skew = skew
         self._wrong: set[LiveStationNode] = set()
 
     def begin(self, until: int) -> None:
-        """Stations compare their clocks up to then."""
+        """Let the stations compare their clocks periodically until the time `until`."""
         self._compare(until)
 
     def _compare(self, until: int) -> None:
-        nodes = self._sim.stations
+        nodes = self._group.stations
         for slot, node in nodes.items():
             for peer, other in nodes.items():
                 if peer != slot and node.up and other.up:
                     node.put("peer_clock", peer, other.ahead_of(node))
-        if self._sim.world.now < until:
-            self._sim.world.after(COMPARED, self._compare, until)
+        if self._world.now < until:
+            self._world.after(COMPARE_INTERVAL, self._compare, until)
 
     def step(self, rng: Random) -> None:
-        """Somebody sets a clock wrong, and soon right again."""
-        node = rng.choice(list(self._sim.stations.values()))
+        """Step a random clock by more than the stations tolerate, and schedule its correction."""
+        node = rng.choice(list(self._group.stations.values()))
         if node not in self._wrong:
-            least = 2 * self._sim.options.live_skew + MS
+            least = 2 * self._skew + MS
             by = rng.choice((-1, 1)) * rng.choice((least, 10 * least, SECOND, 3_600 * SECOND))
             self._wrong.add(node)
             node.step(by)
-            self._sim.world.after(rng.randint(0, OFF_MAX), self._set_right, node, by)
+            self._world.after(rng.randint(0, WRONG_TIME_MAX), self._set_right, node, by)
 
     def _set_right(self, node: LiveStationNode, by: int) -> None:
         self._wrong.discard(node)

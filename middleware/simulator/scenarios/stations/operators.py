@@ -1,178 +1,182 @@
-"""What operators do to the group while everything runs: let a station join, retire one in order, give one up for lost.
+"""Operator actions on a running group: adding a station, retiring one, and declaring one lost.
 
-An operator repeats what has not happened yet, also when the faults have ended; what the replicated configuration says
-(who has ended) reaches each station after a while, and again after each start.
+The operator repeats a request until it succeeds, also after the fault phase. The replicated configuration, which lists
+the stations that have ended, reaches each station after a delay and again after each start.
 """
 
 from __future__ import annotations
 
 from random import Random
-from typing import TYPE_CHECKING
 
 from roamcast.middleware.model.effects import GroupEffect, Halt, HandedOver, Notice, SlotGiven
 from roamcast.middleware.model.settings import MS
-from roamcast.middleware.simulator.checkers.losses import give_up
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.checkers.losses import Losses, check_body_lost
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.nodes.station import StationNode
+from roamcast.middleware.simulator.scenarios.stations.deployment import Deployment
 
-if TYPE_CHECKING:
-    from roamcast.middleware.simulator.nodes.station import StationNode
-    from roamcast.middleware.simulator.scenarios.stations.run import Simulation
-
-PATIENCE = 100 * MS
+RETRY_INTERVAL = 100 * MS
+"""Interval at which the operator repeats a request."""
 LIVING_MIN = 2
 
 
 class Operators:
-    """Joins, retirements and losses of one run."""
+    """The joins, retirements and losses of one run."""
 
-    def __init__(self, simulation: Simulation, seed: int) -> None:
-        self._sim = simulation
-        self._seed = seed
+    def __init__(self, seed: int, deployment: Deployment, losses: Losses | None) -> None:
+        self._deployment = deployment
+        self._options = deployment.options
+        self._world = deployment.world
+        self._trace = deployment.trace
+        self._group = deployment.group
+        self._losses = losses
         self._rng = stream(seed, "operators")
         self._joining: dict[int, int] = {}
-        """Generation -> slot of its sponsor."""
-        self.lost: list[int] = []
+        """Generation of each joining station -> slot of its sponsor."""
         self.retiring: dict[int, int] = {}
-        """Slot -> heir."""
+        """Slot of each retiring station -> slot of its successor, or 0 if none is chosen yet."""
         self._released: set[int] = set()
         self._waits_for_nobody = False
-        self._spread_max = 10 * simulation.options.wired_delay
+        self._spread_max = 10 * self._options.wired_delay
+        for station in self._group.stations.values():
+            station.on_group_effect = self.effect
 
     # ---- join ----
 
     def join(self, rng: Random) -> None:
-        """`invite` and `join` at a random station."""
+        """Start a join with a random sponsor, like `mss-station invite` and `join`."""
         generation = rng.getrandbits(62) + 1
-        self._joining[generation] = rng.choice(self._sim.slots)
+        self._joining[generation] = rng.choice(self._group.slots)
         self._repeat_join(generation)
 
     def _repeat_join(self, generation: int) -> None:
         if generation not in self._joining:
             return
-        sponsor = self._sim.stations[self._joining[generation]]
+        sponsor = self._group.stations[self._joining[generation]]
         if not sponsor.serves():
-            self._joining[generation] = self._rng.choice(self._sim.slots)
+            self._joining[generation] = self._rng.choice(self._group.slots)
         elif sponsor.up:
             sponsor.put("reserve", f"s{generation & 0xFFFF}", generation)
-        self._sim.world.after(PATIENCE, self._repeat_join, generation)
+        self._world.after(RETRY_INTERVAL, self._repeat_join, generation)
 
     def effect(self, node: StationNode, effect: GroupEffect | Notice) -> None:
-        """A station has something for its operator, or for the configuration."""
+        """Handle an effect that a station emits for its operator or for the configuration."""
         match effect:
             case SlotGiven(_, generation, slot):
                 if generation in self._joining:
                     node.put("add_station", slot)
-                    self._sim.world.after(5 * MS, self._let_in, generation, slot, node)
-            case Halt():  # a newcomer that nobody but a lost sponsor counted, or one too late: it is given up
-                if node.slot not in self._sim.ended:
-                    self.lost.append(node.slot)
+                    self._world.after(5 * MS, self._admit, generation, slot, node)
+            case Halt():  # a joining station that came too late, or that only its lost sponsor knew: declare it lost
+                if node.slot not in self._group.ended:
+                    self._group.lost.append(node.slot)
                     self.end(node.slot, 0)
                     if self._waits_for_nobody:
                         self.release()
             case Notice(_, _, fields):
-                self._sim.trace.note("body lost", node.slot, *fields["message"])
-                give_up(self._sim, fields["message"])
-            case HandedOver(heir):
-                self._sim.trace.note("handed over", node.slot, heir)
-                self.end(node.slot, heir)
+                self._trace.note("body lost", node.slot, *fields["message"])
+                check_body_lost(self._group, self._losses, fields["message"])
+            case HandedOver(successor):
+                self._trace.note("handed over", node.slot, successor)
+                self.end(node.slot, successor)
 
-    def _let_in(self, generation: int, slot: int, sponsor: StationNode) -> None:
-        """The answer to JOIN goes out once it is durable that the newcomer is a member."""
+    def _admit(self, generation: int, slot: int, sponsor: StationNode) -> None:
+        """Answer the JOIN, and so start the new station, once its membership is durable at the sponsor."""
         view = sponsor.disk.state.view
         if generation in self._joining and view is not None and slot in view.members and not sponsor.ended:
             del self._joining[generation]
-            self._sim.add_station(slot, sponsor.slot)
+            self._deployment.add_station(slot, sponsor.slot).on_group_effect = self.effect
 
     # ---- retire ----
 
     def retire(self, rng: Random) -> None:
-        """`stations retire` of a random station."""
-        able = [slot for slot in self._sim.slots if slot not in self.retiring and self._may_end(slot)]
+        """Retire a random station, like `mss-station stations retire`."""
+        able = [slot for slot in self._group.slots if slot not in self.retiring and self._may_end(slot)]
         if able:
             self.retiring[rng.choice(able)] = 0
             self._repeat_retire()
 
     def _may_end(self, slot: int) -> bool:
-        leaving = [s for s in self.retiring if not self._sim.stations[s].ended]
-        serving = [s for s in self._sim.slots if s != slot and s not in leaving and self._sim.stations[s].serves()]
+        leaving = [s for s in self.retiring if not self._group.stations[s].ended]
+        serving = [s for s in self._group.slots if s != slot and s not in leaving and self._group.stations[s].serves()]
         return len(serving) >= LIVING_MIN - 1
 
     def _repeat_retire(self) -> None:
-        for slot, heir in list(self.retiring.items()):
-            station = self._sim.stations[slot]
-            if slot in self._sim.ended:
+        for slot, successor in list(self.retiring.items()):
+            station = self._group.stations[slot]
+            if slot in self._group.ended:
                 continue
-            if heir == 0 or heir in self._sim.ended or heir in self.retiring:
-                able = [s for s in self._sim.slots if s not in self.retiring and self._sim.stations[s].serves()]
-                self.retiring[slot] = heir = self._rng.choice(able) if able else 0
-            if heir and station.up:
-                station.put("retire", heir)
-        if any(slot not in self._sim.ended for slot in self.retiring):
-            self._sim.world.after(PATIENCE, self._repeat_retire)
+            if successor == 0 or successor in self._group.ended or successor in self.retiring:
+                able = [s for s in self._group.slots if s not in self.retiring and self._group.stations[s].serves()]
+                self.retiring[slot] = successor = self._rng.choice(able) if able else 0
+            if successor and station.up:
+                station.put("retire", successor)
+        if any(slot not in self._group.ended for slot in self.retiring):
+            self._world.after(RETRY_INTERVAL, self._repeat_retire)
 
     # ---- lose ----
 
     def lose(self, rng: Random) -> None:
-        """A station burns down, or only seems to; `stations retire --lost`. One at a time."""
-        settled = all(self._final_everywhere(slot) for slot in self._sim.ended)
-        able = [slot for slot in self._sim.slots if self._may_end(slot)]
+        """Declare a random station lost, like `stations retire --lost`, unless an earlier end is still unsettled."""
+        settled = all(self._final_everywhere(slot) for slot in self._group.ended)
+        able = [slot for slot in self._group.slots if self._may_end(slot)]
         if not settled or not able:
             return
         slot = rng.choice(able)
-        self.lost.append(slot)
-        if not self._sim.options.lost_alive:
-            self._sim.stations[slot].burn()
-        self._sim.trace.note("lost", slot)
+        self._group.lost.append(slot)
+        if not self._options.lost_alive:
+            self._group.stations[slot].destroy()
+        self._trace.note("lost", slot)
         self.end(slot, 0)
 
     def _final_everywhere(self, slot: int) -> bool:
-        views = [self._sim.stations[s].disk.state.view for s in self._sim.slots]
+        views = [self._group.stations[s].disk.state.view for s in self._group.slots]
         return all(view is not None and slot in view.final for view in views)
 
-    def end(self, slot: int, heir: int) -> None:
-        """The configuration says that the station has ended; the others come to know it."""
-        if slot in self._sim.ended:
+    def end(self, slot: int, successor: int) -> None:
+        """Record in the configuration that a station has ended, and notify the others after a delay."""
+        if slot in self._group.ended:
             return
-        self._sim.ended[slot] = heir
-        for other in self._sim.stations.values():
-            if other.slot not in self._sim.ended and not other.ended:  # who hears of this hears of its own end too
+        self._group.ended[slot] = successor
+        for other in self._group.stations.values():
+            # a station that has ended would also learn of its own end
+            if other.slot not in self._group.ended and not other.ended:
                 delay = self._rng.randint(0, self._spread_max)
-                self._sim.world.after(delay, other.order, "close_station", slot, heir)
-        self._sim.publish()
+                self._world.after(delay, other.configure, "close_station", slot, successor)
+        self._deployment.publish()
 
     def release(self) -> None:
-        """Nobody waits for hosts of lost stations any more, nor of those that are lost from now on."""
+        """Stop waiting for the hosts of lost stations, including stations that are lost later."""
         self._waits_for_nobody = True
-        for slot in [slot for slot in self.lost if slot not in self._released]:
+        for slot in [slot for slot in self._group.lost if slot not in self._released]:
             self._released.add(slot)
-            for told in [self._sim.stations[s] for s in self._sim.slots]:
-                told.order("close_station", slot, 0)
-                told.order("release_station", slot)
+            for station in [self._group.stations[s] for s in self._group.slots]:
+                station.configure("close_station", slot, 0)
+                station.configure("release_station", slot)
 
     def _runs(self, slot: int) -> bool:
-        return not self._sim.stations[slot].ended
+        return not self._group.stations[slot].ended
 
     def remind(self) -> None:
-        """The configuration reaches those at last who live on although they have ended."""
-        for slot, heir in self._sim.ended.items():
+        """Deliver the configuration to stations that have ended but are still running."""
+        for slot, successor in self._group.ended.items():
             if self._runs(slot):
-                self._sim.stations[slot].order("close_station", slot, heir)
+                self._group.stations[slot].configure("close_station", slot, successor)
 
     def unfinished(self) -> list[str]:
-        """What has been asked for and has not come about."""
-        left = [f"a newcomer waits for station {sponsor}" for sponsor in self._joining.values()]
-        for slot, heir in self.retiring.items():
-            core = self._sim.stations[slot].core
-            if slot not in self._sim.ended and core is not None:
-                left.append(f"station {slot} waits to hand over to {heir}: {core.heir.obstacles()}")
-        left += [f"station {slot} does not know that it has ended" for slot in self._sim.ended if self._runs(slot)]
-        for slot in self._sim.slots:
-            self._sim.stations[slot].disk.sync()
-            view = self._sim.stations[slot].disk.state.view
+        """Describe the requested membership changes that are not complete."""
+        left = [f"a joining station waits for station {sponsor}" for sponsor in self._joining.values()]
+        for slot, successor in self.retiring.items():
+            core = self._group.stations[slot].core
+            if slot not in self._group.ended and core is not None:
+                left.append(f"station {slot} waits to hand over to {successor}: {core.heir.obstacles()}")
+        left += [f"station {slot} does not know that it has ended" for slot in self._group.ended if self._runs(slot)]
+        for slot in self._group.slots:
+            self._group.stations[slot].disk.sync()
+            view = self._group.stations[slot].disk.state.view
             if view is None:
                 continue
             if view.sponsor or not view.serving:
                 left.append(f"station {slot} does not serve yet: {view.members}")
-            if view.final.keys() != self._sim.ended.keys() & set(view.members):
-                left.append(f"ended are {list(self._sim.ended)}, at station {slot} final are {list(view.final)}")
+            if view.final.keys() != self._group.ended.keys() & set(view.members):
+                left.append(f"stations {list(self._group.ended)} have ended; {slot} has settled {list(view.final)}")
         return left

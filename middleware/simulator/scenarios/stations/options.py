@@ -1,50 +1,54 @@
-"""From a seed to a scenario: every option is drawn from a random stream of its own, named after it.
+"""Options of the full-system scenarios.
 
-So one option can be overridden without shifting the others, and a new one changes no old run's draws.
+An override changes only that option: values that are derived from other options use the drawn values.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
-from random import Random
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import DAY, MS, SECOND, Settings
 from roamcast.middleware.simulator.engine.links import LinkModel
+from roamcast.middleware.simulator.engine.result import RunOptions
+from roamcast.middleware.simulator.scenarios.base import Draw, require_one_of
 
 SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite")
 FLAVOURS = ("mixed", "mixed", "mixed", "few", "few", "group")
-"""What the scenarios `topics` and `mixed-live` are beside having topics, and live messages: drawn."""
-
-
-def stream(seed: int, name: str) -> Random:
-    """The random stream `name` of a seed."""
-    return Random(f"{seed}/{name}")
+"""The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
-    """What one seed draws. Times in microseconds, shares from 0 to 1; `*_count` = expected events while faults last."""
+class Options(RunOptions):
+    """The options of one seed.
+
+    Times are microseconds, and probabilities range from 0 to 1. A `*_count` is the expected number of such events in
+    the fault phase. Fields without a description go to `Settings`, `LinkModel` or `StationFaults`.
+    """
 
     stations: int
     hosts: int
     late_hosts: int
-    """Enrolled while everything runs."""
+    """Number of hosts that are enrolled during the fault phase."""
     messages: int
     duration: int
-    """Of the fault phase."""
+    """Length of the fault phase."""
     mail: float
+    """Probability that a message is a direct message."""
     unknown: float
-    """Share of mail that goes to a name nobody has."""
+    """Probability that a direct message goes to a name that does not exist."""
     burst: float
+    """Probability that a host sends 2 to 10 messages at once."""
     padding: int
-    """Bytes that a body has at most beyond its label."""
+    """Maximum number of bytes that a body has in addition to its label."""
     hops_count: int
+    """Moves of a host to another station."""
     storm: float
-    """Share of hops that are followed by others within one round trip."""
+    """Probability that a move is followed by another within about one round trip."""
     cuts_count: int
+    """Broken host connections."""
     radio_delay: int
     radio_loss: float
     wired_delay: int
@@ -60,18 +64,19 @@ class Options:
     kills_count: int
     kill_per_effect: float
     naps_count: int
-    """Times a host is out of coverage, or suspended, for a while."""
+    """Periods in which a host is suspended, detached, frozen or out of coverage."""
     wipes_count: int
+    """Deletions of a host's state."""
     leaves_count: int
     """Hosts that end their membership."""
     vanish: bool
-    """One host never comes back."""
+    """Whether one host never comes back."""
     away: float
-    """Share of hosts that stay away in the away phase."""
+    """Probability that a host stays absent in the away phase."""
     restart_empty: bool
-    """A station is restarted once its log has been collected."""
+    """Whether a station is restarted after its log has drained."""
     lazy: float
-    """Share of hosts whose application takes slowly and acknowledges late."""
+    """Probability that a host's application consumes slowly and acknowledges late."""
     window_entries: int
     window_bytes: int
     frame_bytes: int
@@ -93,130 +98,160 @@ class Options:
     added_count: int
     """Stations that join."""
     retired_count: int
-    """Stations that are retired in order."""
+    """Stations that are retired."""
     lost_count: int
-    """Stations that are given up for lost."""
+    """Stations that are declared lost."""
     lost_alive: bool
-    """... although they live."""
+    """Whether those stations keep running."""
     release: bool
-    """The hosts of lost stations are not waited for, once the faults have ended."""
+    """Whether the operator stops waiting for the hosts of lost stations as soon as the fault phase ends."""
     copies: int
     """Stations that must have a message before it counts as stored."""
     lean_bytes: int
-    """Mail of so many bytes and more has its body only where it is needed; 0: none."""
+    """Size from which a direct message is replicated as a header-only entry; 0 = never."""
     lean_blind: bool
-    """... and nobody guesses where that is."""
+    """Whether stations place such bodies at no peer, so that every station that needs one must pull it."""
     skew: int
-    """Clocks of the stations are up to this far off."""
+    """Maximum error of a station's clock."""
     topics: int
-    """0: no topics."""
+    """Number of topics."""
     on_topic: float
-    """Share of messages that are sent on a topic, and of these ..."""
+    """Probability that a message is sent on a topic."""
     retain: float
-    """... those that are retained."""
+    """Probability that a topic message is retained."""
     clear: float
-    """Share of the retained ones that clear the last value."""
+    """Probability that a retained message is empty and so clears the topic's retained message."""
     changes_count: int
-    """Subscriptions, and ends of them."""
+    """Subscriptions and unsubscriptions."""
     rights_count: int
-    """Rights that are given or taken."""
+    """Permissions that are granted or revoked."""
     rights_spread: int
-    """Stations hear of new rights so late at most."""
+    """Maximum delay until a station learns of a permission change."""
     presence: bool
     presence_grace: int
     live: int
-    """Live messages, or groups of them; 0: none."""
+    """Expected number of live messages, or bursts of them."""
     live_delta: int
     live_skew: int
     live_entries: int
     live_loss: float
-    """Share of live frames that are lost, and ..."""
+    """Probability that a live frame between stations is lost."""
     live_slow: float
-    """... that come later by up to delta."""
+    """Probability that it is delayed by up to delta."""
     live_steps: int
-    """Times that a station's clock is set wrong, and right again."""
+    """Expected number of times that a station's clock is set wrong and later corrected."""
     clusters: bool
-    """Stations are in clusters."""
+    """Whether stations are arranged in clusters."""
     gateways_count: int
-    """Times that an active gateway crashes."""
+    """Crashes of an active gateway."""
     layouts_count: int
-    """Times that the clusters change."""
+    """Changes of the cluster layout."""
     heartbeat: int
 
     def link_model(self) -> LinkModel:
-        """How the links behave in the fault phase."""
+        """Return the parameters of the links in the fault phase."""
         return LinkModel(
-            radio_delay=(self.radio_delay // 10, self.radio_delay), radio_loss=self.radio_loss,
-            radio_late=20 * self.radio_delay, queue_max=self.queue_max, notice_max=10 * self.radio_delay,
-            wired_delay=(self.wired_delay // 10, self.wired_delay), wired_loss=self.wired_loss,
-            wired_repeat=self.wired_repeat, wired_slow=self.wired_slow,
-        )  # fmt: skip
+            radio_delay=(self.radio_delay // 10, self.radio_delay),
+            radio_loss=self.radio_loss,
+            radio_late=20 * self.radio_delay,
+            queue_max=self.queue_max,
+            notice_max=10 * self.radio_delay,
+            wired_delay=(self.wired_delay // 10, self.wired_delay),
+            wired_loss=self.wired_loss,
+            wired_repeat=self.wired_repeat,
+            wired_slow=self.wired_slow,
+        )
 
     def settings(self) -> Settings:
-        """The stations' settings, scaled down to the delays of the links."""
+        """Return the stations' settings, scaled down to the delays of the links."""
         expires = self.expiry or 30 * DAY
         return Settings(
-            window_entries=self.window_entries, window_bytes=self.window_bytes, frame_bytes=self.frame_bytes,
-            claims_tick=self.claims_tick, nack_timeout=3 * self.claims_tick + 2 * self.wired_delay,
-            poll_timeout=6 * self.claims_tick + 2 * self.wired_delay, poll_timeout_max=SECOND,
-            copies=self.copies, lean_bytes=self.lean_bytes,
-            send_window=self.send_window, out_of_order_max=self.out_of_order_max, nack_rows_max=self.nack_rows_max,
+            window_entries=self.window_entries,
+            window_bytes=self.window_bytes,
+            frame_bytes=self.frame_bytes,
+            claims_tick=self.claims_tick,
+            nack_timeout=3 * self.claims_tick + 2 * self.wired_delay,
+            poll_timeout=6 * self.claims_tick + 2 * self.wired_delay,
+            poll_timeout_max=SECOND,
+            copies=self.copies,
+            lean_bytes=self.lean_bytes,
+            send_window=self.send_window,
+            out_of_order_max=self.out_of_order_max,
+            nack_rows_max=self.nack_rows_max,
             nack_bytes_max=40 * self.nack_rows_max + 60,
-            heartbeat=self.heartbeat, down_after=3 * self.heartbeat,
-            presence_grace=self.presence_grace, spool_grace=self.spool_grace, spool_behind_rows=self.spool_behind_rows,
-            spool_behind_time=10 * self.spool_grace, spool_bytes_max=self.spool_bytes_max or 256 << 20,
-            away_max=expires, ephemeral_away_max=min(expires, 60 * SECOND),
-            collect_interval=self.collect_interval, collect_rows=self.collect_rows,
-            handoff_retry=self.handoff_retry, handoff_retry_max=max(self.handoff_retry, 500 * MS),
-            pull_retry=self.handoff_retry, pull_retry_max=max(self.handoff_retry, 500 * MS),
-            custody_retry=2 * self.handoff_retry, custody_retry_max=2 * SECOND,
-            spool_part_bytes=self.spool_part_bytes, spool_parts_per_answer=1 + self.spool_part_bytes % 4,
-            wait_interval=300 * MS, attach_interval=5 * MS, attach_burst=20, takeovers_max=1_000_000,
+            heartbeat=self.heartbeat,
+            down_after=3 * self.heartbeat,
+            presence_grace=self.presence_grace,
+            spool_grace=self.spool_grace,
+            spool_behind_rows=self.spool_behind_rows,
+            spool_behind_time=10 * self.spool_grace,
+            spool_bytes_max=self.spool_bytes_max or 256 << 20,
+            away_max=expires,
+            ephemeral_away_max=min(expires, 60 * SECOND),
+            collect_interval=self.collect_interval,
+            collect_rows=self.collect_rows,
+            handoff_retry=self.handoff_retry,
+            handoff_retry_max=max(self.handoff_retry, 500 * MS),
+            pull_retry=self.handoff_retry,
+            pull_retry_max=max(self.handoff_retry, 500 * MS),
+            custody_retry=2 * self.handoff_retry,
+            custody_retry_max=2 * SECOND,
+            spool_part_bytes=self.spool_part_bytes,
+            spool_parts_per_answer=1 + self.spool_part_bytes % 4,
+            wait_interval=300 * MS,
+            attach_interval=5 * MS,
+            attach_burst=20,
+            takeovers_max=1_000_000,
             silence_slack=500 * MS,
-            live_delta=self.live_delta, live_skew=self.live_skew, live_entries=self.live_entries,
+            live_delta=self.live_delta,
+            live_skew=self.live_skew,
+            live_entries=self.live_entries,
             clock_settle=200 * MS if self.expiry else 3_600 * SECOND,
-        )  # fmt: skip
+        )
 
     def agent_settings(self) -> AgentSettings:
-        """The agents' settings, scaled down likewise."""
+        """Return the agents' settings, scaled down to the delays of the links."""
         round_trip = 2 * self.radio_delay + 4 * self.wired_delay
         return AgentSettings(
-            ack_entries=max(1, self.window_entries // 4), ack_delay=5 * self.radio_delay,
-            ping_active=SECOND, ping_idle=SECOND, answer_timeout=max(500 * MS, 5 * round_trip), freeze=500 * MS,
-            suspect_timeout=max(100 * MS, 2 * round_trip), wait_grace=SECOND,
-            attach_timeout=max(50 * MS, 3 * round_trip), backoff=20 * MS, backoff_max=300 * MS, settled=300 * MS,
-            hold_min=100 * MS, hold_max=300 * MS, timeout_backoff_max=0,
-        )  # fmt: skip
-
-    def banner(self) -> str:
-        """All options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
+            ack_entries=max(1, self.window_entries // 4),
+            ack_delay=5 * self.radio_delay,
+            ping_active=SECOND,
+            ping_idle=SECOND,
+            answer_timeout=max(500 * MS, 5 * round_trip),
+            freeze=500 * MS,
+            suspect_timeout=max(100 * MS, 2 * round_trip),
+            wait_grace=SECOND,
+            attach_timeout=max(50 * MS, 3 * round_trip),
+            backoff=20 * MS,
+            backoff_max=300 * MS,
+            settled=300 * MS,
+            hold_min=100 * MS,
+            hold_max=300 * MS,
+            timeout_backoff_max=0,
+        )
 
 
 def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Options:
-    """The options of a seed. Raises ValueError for an unknown scenario or option."""
-    if scenario not in SCENARIOS:
-        raise ValueError(f"no scenario {scenario!r}; there are {', '.join(SCENARIOS)}")
-    flavour = stream(seed, "flavour").choice(FLAVOURS) if scenario in ("topics", "mixed-live") else scenario
+    """Return the options of a seed. Raises ValueError for an unknown scenario or option."""
+    require_one_of("scenario", scenario, SCENARIOS)
+    source = Draw(Options, seed, overrides)
+    flavour = source.choice("flavour", *FLAVOURS) if scenario in ("topics", "mixed-live") else scenario
     flavour = "group" if scenario == "composite" else flavour
-    drawn = _draw(flavour, seed) | _draw_operators(flavour, seed) | _draw_topics(scenario, seed)
-    drawn |= _draw_live(scenario, seed) | _draw_clusters(scenario, seed)
-    known = {field.name for field in fields(Options)}
-    for name, value in (overrides or {}).items():
-        if name not in known:
-            raise ValueError(f"no option {name!r}")
-        drawn[name] = value
-    return Options(**drawn)
+    return source.build(
+        _draw(flavour, source)
+        | _draw_operators(flavour, source)
+        | _draw_topics(scenario, source)
+        | _draw_live(scenario, source)
+        | _draw_clusters(scenario, source)
+    )
 
 
-def _draw(scenario: str, seed: int) -> dict[str, Any]:
-    few, long, group = scenario == "few", scenario == "long", scenario == "group"
-
-    def pick(name: str, *choices: Any) -> Any:
-        return stream(seed, name).choice(choices)
-
-    def between(name: str, low: int, high: int) -> int:
-        return stream(seed, name).randint(low, high)
+def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:
+    few = scenario == "few"
+    long = scenario == "long"
+    group = scenario == "group"
+    pick = source.choice
+    between = source.integer
 
     messages = between("messages", 150, 400) if long else between("messages", 8, 50)
     pace = pick("pace", 500, 2 * MS, 8 * MS, 30 * MS)
@@ -224,11 +259,7 @@ def _draw(scenario: str, seed: int) -> dict[str, Any]:
     effort = 4 if long else 1
     expiry = 0 if group else pick("expiry", 0, 0, 0, 0, 0, 0, 50 * MS, 300 * MS)
     return {
-        "stations": between("stations", 1, 4)
-        if group
-        else between("stations", 2, 4)
-        if few
-        else between("stations", 2, 6),
+        "stations": between("stations", 1 if group else 2, 4 if group or few else 6),
         "hosts": between("hosts", 1, 3) if few else between("hosts", 1, 12),
         "late_hosts": pick("late_hosts", 0, 0, 1, 2),
         "messages": messages,
@@ -281,10 +312,8 @@ def _draw(scenario: str, seed: int) -> dict[str, Any]:
     }
 
 
-def _draw_operators(scenario: str, seed: int) -> dict[str, Any]:
-    def pick(name: str, *choices: Any) -> Any:
-        return stream(seed, name).choice(choices)
-
+def _draw_operators(scenario: str, source: Draw[Options]) -> dict[str, Any]:
+    pick = source.choice
     group = scenario == "group"
     return {
         "copies": pick("copies", 1, 1, 2),
@@ -298,17 +327,15 @@ def _draw_operators(scenario: str, seed: int) -> dict[str, Any]:
     }
 
 
-def _draw_topics(scenario: str, seed: int) -> dict[str, Any]:
-    def pick(name: str, *choices: Any) -> Any:
-        return stream(seed, name).choice(choices)
-
+def _draw_topics(scenario: str, source: Draw[Options]) -> dict[str, Any]:
+    pick = source.choice
     topics = pick("topics", 1, 1, 2, 3) if scenario in ("topics", "mixed-live") else 0
     return {
         "topics": topics,
         "on_topic": pick("on_topic", 0.4, 0.6, 0.9) if topics else 0.0,
         "retain": pick("retain", 0.0, 0.3, 0.7),
         "clear": pick("clear", 0.0, 0.0, 0.2),
-        "changes_count": stream(seed, "changes").randint(4, 40) if topics else 0,
+        "changes_count": source.integer("changes", 4, 40) if topics else 0,
         "rights_count": pick("rights", 0, 0, 3, 8, 15) if topics else 0,
         "rights_spread": pick("rights_spread", 0, 5 * MS, 50 * MS, 400 * MS),
         "presence": bool(topics) and pick("presence", True, False),
@@ -316,18 +343,15 @@ def _draw_topics(scenario: str, seed: int) -> dict[str, Any]:
     }
 
 
-def _draw_live(scenario: str, seed: int) -> dict[str, Any]:
-    """Clocks are as far off as live service allows, and a stamp may run ahead of its clock by some microseconds."""
+def _draw_live(scenario: str, source: Draw[Options]) -> dict[str, Any]:
+    """Draw the live options. Clock errors are as large as the stations tolerate, less a margin for timestamps."""
     if scenario != "mixed-live":
         fixed = {"live_delta": 500 * MS, "live_skew": 50 * MS, "live_entries": 4}
         return {"live": 0, **fixed, "live_loss": 0.0, "live_slow": 0.0, "live_steps": 0}
-
-    def pick(name: str, *choices: Any) -> Any:
-        return stream(seed, name).choice(choices)
-
+    pick = source.choice
     skew = pick("live_skew", 0, 2 * MS, 20 * MS)
     return {
-        "live": stream(seed, "live").randint(10, 120),
+        "live": source.integer("live", 10, 120),
         "live_delta": pick("live_delta", 30 * MS, 100 * MS, 400 * MS),
         "live_loss": pick("live_loss", 0.0, 0.1, 0.3),
         "live_slow": pick("live_slow", 0.0, 0.1, 0.5),
@@ -340,13 +364,10 @@ def _draw_live(scenario: str, seed: int) -> dict[str, Any]:
     }
 
 
-def _draw_clusters(scenario: str, seed: int) -> dict[str, Any]:
+def _draw_clusters(scenario: str, source: Draw[Options]) -> dict[str, Any]:
     if scenario != "composite":
         return {"clusters": False, "gateways_count": 0, "layouts_count": 0, "heartbeat": SECOND}
-
-    def pick(name: str, *choices: Any) -> Any:
-        return stream(seed, name).choice(choices)
-
+    pick = source.choice
     return {
         "clusters": True,
         "stations": pick("composite stations", 3, 4, 5, 5, 6, 6, 7, 8, 9),

@@ -1,1 +1,1 @@
-"""The unicast of the simulator."""
+"""The scenario `cmd`: causal unicast (station mail) with crashes, membership changes and restored backups."""

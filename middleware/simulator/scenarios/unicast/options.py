@@ -1,56 +1,57 @@
-"""What one seed draws for the causal unicast. Every option has a random stream of its own."""
+"""Options of the scenario `cmd`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.model.settings import MS
-from roamcast.middleware.simulator.scenarios.stations.options import stream
+from roamcast.middleware.simulator.engine.result import RunOptions
+from roamcast.middleware.simulator.scenarios.base import Draw
 from roamcast.middleware.simulator.scenarios.unicast.patterns import PATTERNS
 
 STORIES = ("plain", "crashes", "down", "limits", "join", "lost", "backup", "mixed")
-"""What a run is about; `mixed` may be about all of it at once."""
+"""The kinds of fault on which a run can concentrate. "mixed" can include all of them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnicastOptions:
-    """What one seed draws. Times in microseconds, shares from 0 to 1."""
+class UnicastOptions(RunOptions):
+    """The options of one seed. Times are microseconds; probabilities range from 0 to 1."""
 
     story: str
     stations: int
     pattern: str
     messages: int
-    """Occasions at which somebody sends, while faults last."""
+    """Number of send events in the fault phase, not counting replies."""
     duration: int
-    """Of the fault phase."""
+    """Length of the fault phase."""
     reply: float
-    """Chance that mail is answered when it is read."""
+    """Probability that reading a mail causes another."""
     own: float
-    """Chance that mail is to the sender itself."""
+    """Probability that a station sends to itself."""
     delay: int
-    """A frame takes up to this, and from a tenth of it on."""
+    """Maximum delay of a frame. The minimum is a tenth of it."""
     slow: float
-    """Share of frames that take up to ten times as long."""
+    """Probability that the maximum delay is ten times as long."""
     loss: float
     repeat: float
     crashes: int
     crash_per_effect: float
     down: bool
-    """One station is down from soon after the start until all is healed."""
+    """Whether one station is down from early in the fault phase until its end."""
     lazy: float
-    """Share of stations whose application reads slowly."""
+    """Probability that a station's application reads slowly."""
     padding: int
-    """Bytes that a body has at most beyond its label."""
+    """Maximum number of extra bytes in a body."""
     joiners: int
     lost: int
-    """Stations that burn down."""
+    """Number of stations that are destroyed."""
     hearsay: int
-    """Stations hear of a change of the group within this, each at its own time."""
+    """Maximum delay until a station learns of a membership change."""
     backup: str
-    """'' | 'empty' | 'older': what one station starts again from."""
+    """The store from which one station is restored: "empty", "older", or "" for no restore."""
     outbox_bytes_max: int
     held_bytes_max: int
     inbox_bytes_max: int
@@ -58,39 +59,28 @@ class UnicastOptions:
     window_bytes: int
 
     def settings(self) -> MailSettings:
-        """The stations' settings."""
+        """Return the stations' settings."""
         return MailSettings(
-            body_bytes_max=4_096, outbox_bytes_max=self.outbox_bytes_max, held_bytes_max=self.held_bytes_max,
-            inbox_bytes_max=self.inbox_bytes_max, window_mails=self.window_mails, window_bytes=self.window_bytes,
-        )  # fmt: skip
-
-    def banner(self) -> str:
-        """All options on one line."""
-        return " ".join(f"{name}={value}" for name, value in asdict(self).items())
+            body_bytes_max=4_096,
+            outbox_bytes_max=self.outbox_bytes_max,
+            held_bytes_max=self.held_bytes_max,
+            inbox_bytes_max=self.inbox_bytes_max,
+            window_mails=self.window_mails,
+            window_bytes=self.window_bytes,
+        )
 
 
 def draw_unicast(seed: int, overrides: Mapping[str, Any] | None = None) -> UnicastOptions:
-    """The options of a seed. Raises ValueError for an unknown option, story or pattern."""
-    wanted = dict(overrides or {})
-    if unknown := wanted.keys() - {field.name for field in fields(UnicastOptions)}:
-        raise ValueError(f"no option {min(unknown)!r}")
-
-    def pick(name: str, *choices: Any) -> Any:
-        return wanted.get(name, stream(seed, name).choice(choices))
-
-    def between(name: str, low: int, high: int) -> Any:
-        return wanted.get(name, stream(seed, name).randint(low, high))
-
-    story = pick("story", "plain", *STORIES)
-    pattern = pick("pattern", *PATTERNS)
-    for word, words in [(story, STORIES), (pattern, PATTERNS)]:
-        if word not in words:
-            raise ValueError(f"no {word!r}; there are {', '.join(words)}")
+    """Return the options of a seed. Raises ValueError for an unknown option, story or pattern."""
+    draw = Draw(UnicastOptions, seed, overrides)
+    pick = draw.pick
+    between = draw.between
+    story = draw.word("story", "plain", *STORIES)
+    pattern = draw.word("pattern", *PATTERNS)
 
     def about(name: str, option: str, *choices: Any, idle: Any) -> Any:
-        """Drawn if the run is about `name`, and in one mixed run of three."""
-        mixed = story == "mixed" and stream(seed, f"mixed {name}").random() < 0.35
-        return stream(seed, option).choice(choices) if story == name or mixed else idle
+        """Draw `option` if the run involves the story `name`; otherwise return `idle`."""
+        return draw.choice(option, *choices) if draw.involves(story, name, 0.35) else idle
 
     plenty = 1 << 26
     lost = about("lost", "lost", 1, 1, 2, idle=0)
@@ -118,5 +108,4 @@ def draw_unicast(seed: int, overrides: Mapping[str, Any] | None = None) -> Unica
         "window_mails": about("limits", "window_mails", 1, 3, 64, idle=pick("window_mails", 4, 64)),
         "window_bytes": about("limits", "window_bytes", 1, 2_000, 1 << 20, idle=1 << 20),
     }
-    own = {"story": story, "pattern": pattern, "lost": lost}
-    return UnicastOptions(**{**drawn, **own, **wanted})
+    return draw.build({**drawn, "story": story, "pattern": pattern, "lost": lost})

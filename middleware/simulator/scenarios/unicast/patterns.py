@@ -1,4 +1,4 @@
-"""Who sends to whom: patterns of traffic, for the runs and for the study of s-records."""
+"""Traffic patterns for the scenario `cmd` and the study `s-records`."""
 
 from __future__ import annotations
 
@@ -8,16 +8,22 @@ from random import Random
 PATTERNS = ("uniform", "fanout", "groups", "star", "ring", "pairs", "chain")
 GROUP = 4
 OUTSIDE = 0.1
-"""Share of the mail of a group that leaves it."""
+"""Probability that mail leaves its group in the pattern "groups"."""
 
 
 def targets(pattern: str, sender: int, stations: Sequence[int], rng: Random) -> list[int]:
-    """To whom `sender` sends at one occasion, in order; empty: to nobody. `stations` has the sender in it.
+    """Return the destinations of one send event of `sender`, in order. `stations` includes the sender.
 
-    uniform: anybody. fanout: half of all others. groups: four that keep to themselves, mostly. star: the first station
-    and all others. ring: the next. pairs: each its partner. chain: a neighbour, request and answer up and down.
+    - uniform: any other station.
+    - fanout: half of the other stations.
+    - groups: mostly a station in the sender's group of four.
+    - star: the first station; from the first station, any other.
+    - ring: the next station.
+    - pairs: the sender's partner, if it has one.
+    - chain: the previous or the next station.
     """
-    here, count = stations.index(sender), len(stations)
+    here = stations.index(sender)
+    count = len(stations)
     others = [station for station in stations if station != sender]
     if not others:
         return []

@@ -1,0 +1,189 @@
+"""Construction of the stations, hosts and networks of a full-system run, and changes to their configuration."""
+
+from __future__ import annotations
+
+from random import Random
+
+from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
+from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.settings import MS
+from roamcast.middleware.model.view import View
+from roamcast.middleware.model.writes import DurableState
+from roamcast.middleware.simulator.checkers.replicas import ReplicaChecker
+from roamcast.middleware.simulator.checkers.topic_revocation import check_permissions
+from roamcast.middleware.simulator.engine.disk import Disk, copy_state, parse_disk_faults
+from roamcast.middleware.simulator.engine.links import RadioNet, WiredNet
+from roamcast.middleware.simulator.engine.randomness import stream
+from roamcast.middleware.simulator.engine.result import Violation
+from roamcast.middleware.simulator.engine.world import Trace, World
+from roamcast.middleware.simulator.nodes.application import Behaviour, apply_facts, copy_image
+from roamcast.middleware.simulator.nodes.clustered_station import ClusterStationNode
+from roamcast.middleware.simulator.nodes.group import Group
+from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
+from roamcast.middleware.simulator.nodes.station import header_only
+from roamcast.middleware.simulator.nodes.station_faults import StationFaults
+from roamcast.middleware.simulator.scenarios.stations.layouts import draw_layout
+from roamcast.middleware.simulator.scenarios.stations.options import Options
+from roamcast.middleware.simulator.scenarios.stations.permissions import Permissions
+
+
+class Deployment:
+    """Adds stations and hosts to `group`, and stands in for the replicated configuration.
+
+    The constructor creates the networks and the founding stations, but does not start them.
+    """
+
+    def __init__(
+        self, seed: int, options: Options, world: World, trace: Trace, group: Group, disk_faults: frozenset[str]
+    ) -> None:
+        self.options = options
+        self.world = world
+        self.trace = trace
+        self.group = group
+        self.healed = False
+        """Whether the fault phase has ended."""
+        self.enrolled = 0
+        """Number of enrolments requested so far."""
+        model = options.link_model()
+        self.radio = RadioNet(world, trace, model, stream(seed, "radio"))
+        self.wired = WiredNet(world, model, stream(seed, "wired"), group.stations)
+        self.permissions = Permissions(seed, options, world, trace, group)
+        founders = tuple(range(1, options.stations + 1))
+        self.layout = draw_layout(stream(seed, "clusters"), founders) if options.clusters else FLAT
+        self._layout_version = 0
+        self._seed = seed
+        self._disk_faults = sorted(disk_faults)
+        self._replicas = ReplicaChecker(group.stations)
+        for slot in founders:
+            self._make_station(slot, founders, DurableState())
+        self.permissions.publish_immediately()
+        self.publish()
+
+    # ---- stations ----
+
+    def _make_station(self, slot: int, founders: tuple[int, ...], state: DurableState) -> ClusterStationNode:
+        options = self.options
+        rng = stream(self._seed, f"station {slot}")
+        faults = parse_disk_faults(self._disk_faults, "station")
+        node = ClusterStationNode(
+            self.world,
+            self.trace,
+            self.radio,
+            self.wired,
+            slot=slot,
+            founders=founders,
+            settings=options.settings(),
+            disk=Disk(state, self._replicas.apply, copy_state, stream(self._seed, f"disk {slot}"), faults),
+            faults=StationFaults(),
+            rng=rng,
+            skew=rng.randint(-options.skew, options.skew),
+        )
+        if options.lean_blind:
+            node.placement = header_only
+        node.check_delivery = check_permissions
+        node.live_loss = options.live_loss
+        node.live_slow = options.live_slow
+        node.begin(self.group.stations, self.layout, options.clusters)
+        self.group.stations[slot] = node
+        return node
+
+    def add_station(self, slot: int, sponsor: int) -> ClusterStationNode:
+        """Create, start and return a station whose JOIN has been answered. Raises Violation if `slot` is in use."""
+        if slot in self.group.stations:
+            raise Violation("slot assigned twice", [f"station {sponsor} admits a second station as {slot}"])
+        view = View(tuple(sorted((sponsor, slot))), serving=False, sponsor=sponsor)
+        node = self._make_station(slot, (), DurableState(view=view))
+        node.known = {host.number: host.name for host in self.group.hosts}
+        node.faults = self.station_faults()
+        self.permissions.initialise(node)
+        for ended, successor in self.group.ended.items():
+            node.configure("close_station", ended, successor)
+        self.trace.note("joins", slot, sponsor)
+        node.start()
+        self.publish()
+        return node
+
+    def station_faults(self) -> StationFaults:
+        """Return the fault parameters of a station for the current phase."""
+        options = self.options
+        if self.healed:
+            return StationFaults(options.one_by_one, tick_spacing=options.claims_tick // 4)
+        return StationFaults(
+            one_by_one=options.one_by_one,
+            crash_per_effect=options.crash_per_effect,
+            full_per_write=options.full_per_write,
+            tick_spacing=options.claims_tick // 4,
+            down_time=(0, options.duration // 4),
+        )
+
+    # ---- configuration ----
+
+    def publish(self) -> None:
+        """Give every station the current list of stations, which it passes on to its hosts."""
+        for station in self.group.stations.values():
+            station.configure("set_stations", self.listed())
+
+    def listed(self) -> tuple[tuple[str, int, str, bytes], ...]:
+        """Return (name, slot, address, key) of each station that has not ended."""
+        return tuple((f"s{slot}", slot, "", b"") for slot in self.group.slots)
+
+    def relayout(self, layout: Layout, rng: Random) -> None:
+        """Change the cluster layout. Each station learns of it after a random delay."""
+        self.layout = layout
+        self._layout_version += 1
+        for station in self.group.stations.values():
+            delay = rng.randint(0, 10 * self.options.wired_delay)
+            self.world.after(delay, station.relayout, self._layout_version, layout)
+
+    # ---- hosts ----
+
+    def enrol(self, slot: int, import_delay: int) -> None:
+        """Enrol a new host at the station `slot`.
+
+        Within `import_delay` after the enrolment is durable, the other stations learn of the host and it starts.
+        """
+        self.enrolled += 1
+        name = f"h{self.enrolled}"
+        number = slot << 32 | self.enrolled
+        rng = stream(self._seed, f"host {name}")
+        group = self.group
+        behaviour = Behaviour()
+        if rng.random() < self.options.lazy:
+            behaviour = Behaviour(
+                take_max=rng.randint(1, 4),
+                take_gap=rng.randint(0, 20 * MS),
+                lag=rng.randint(0, 6),
+                ack_delay=rng.randint(1, 50 * MS),
+            )
+        faults = parse_disk_faults(self._disk_faults, "agent")
+        disk = Disk(AgentImage(), apply_facts, copy_image, stream(self._seed, f"disk {name}"), faults)
+        settings = self.options.agent_settings()
+        host = LiveHost(
+            self.world, self.trace, self.radio, group.stations, name, number, settings, behaviour, disk, rng
+        )
+
+        def done() -> None:
+            self.trace.report("member", name)
+            group.hosts.append(host)
+            group.named[name] = host
+            host.peers = group.named
+            self.permissions.joined(name)
+            for other, station in group.stations.items():
+                if other != slot:
+                    self.world.after(rng.randint(0, import_delay), station.learn, number, name)
+            self.world.after(rng.randint(0, import_delay), self._first_start, host)
+
+        group.stations[slot].enrol(number, name, done)
+
+    def _first_start(self, host: LiveHost) -> None:
+        if host.core is None and host.boot == 0 and not self.healed:
+            host.start()
+
+    def is_known(self, name: str | None) -> bool | None:
+        """Return True if all stations know the addressee, False if it does not exist, and otherwise None."""
+        if name is None:
+            return True
+        host = self.group.named.get(name)
+        if host is None:
+            return False
+        return True if all(host.number in station.known for station in self.group.stations.values()) else None

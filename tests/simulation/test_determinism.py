@@ -1,0 +1,70 @@
+"""Traces and study tables depend only on the seed, and not on Python's hash randomisation.
+
+Run as a module, this file prints the output of all `COMMANDS` as JSON, so that one process per hash seed serves all.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from roamcast.middleware.simulator.cli import main
+from roamcast.middleware.simulator.studies import max_cb, s_records
+
+COMMANDS = {
+    "--scenario mixed --seed 5 --count 3": 3,
+    "--scenario lan --seed 5 --count 6": 6,
+    "--scenario cmd --seed 5 --count 8": 8,
+    "--scenario live --seed 5 --count 8": 8,
+    "--scenario clusters --seed 1 --count 4 --set rows=8": 4,
+    "study lan-theorems --seeds 30": 0,
+    "study max-cb --seeds 1": 0,
+    "study s-records --seeds 1": 0,
+}
+"""Arguments -> number of trace digests in the output."""
+
+
+def print_outputs(chart_directory: str) -> None:
+    max_cb.NUMBERS = (4,)
+    max_cb.MESSAGES = 50
+    s_records.NUMBERS = (4, 8)
+    s_records.MAILS = 50
+    outputs = {}
+    for command in COMMANDS:
+        extra = ["--out", chart_directory] if command.startswith("study") else []
+        with contextlib.redirect_stdout(io.StringIO()) as out:
+            assert main([*command.split(), *extra]) == 0, out.getvalue()
+        outputs[command] = out.getvalue()
+    print(json.dumps(outputs))
+
+
+@pytest.fixture(scope="module")
+def outputs(tmp_path_factory: pytest.TempPathFactory) -> list[dict[str, str]]:
+    """The output of every command under each of three hash seeds."""
+    command = [sys.executable, "-m", "tests.simulation.test_determinism", str(tmp_path_factory.mktemp("charts"))]
+    results = []
+    for hash_seed in ("0", "1", "2"):
+        environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
+        done = subprocess.run(command, cwd=Path(__file__).parents[2], env=environment, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        results.append(json.loads(done.stdout))
+    return results
+
+
+def test_the_output_is_the_same_under_any_hash_seed(outputs: list[dict[str, str]]) -> None:
+    first, second, third = outputs
+    for command, digests in COMMANDS.items():
+        assert first[command].count("trace sha256 ") == digests, command
+        assert "seeds" in first[command], command
+        assert first[command] == second[command] == third[command], command
+
+
+if __name__ == "__main__":
+    print_outputs(sys.argv[1])
