@@ -56,7 +56,7 @@ class FakeStation:
 
     def receive_host(self, connection: Connection, frame: UpFrame) -> None:
         assert isinstance(frame, UpAck)
-        self.received.append(frame.c)
+        self.received.append(frame.cursor)
 
     def receive_peer(self, slot: int, frame: PeerFrame) -> None:
         self.frames.append((slot, frame))

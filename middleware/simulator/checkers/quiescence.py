@@ -57,7 +57,7 @@ def _custody(group: Group, host: HostNode) -> list[str]:
         (slot, record)
         for slot in group.slots
         for record in group.stations[slot].disk.state.records.values()
-        if record.mh[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
+        if record.host_id[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
     ]
     if len(records) == 1:
         record = records[0][1]
@@ -72,7 +72,7 @@ def _custody(group: Group, host: HostNode) -> list[str]:
 
 def _never_joined(record: RecordImage, incarnation: int) -> bool:
     """Return whether the record is an unconfirmed join of a former incarnation, which holds nothing and expires."""
-    return bool(record.join) and record.mh[1] != incarnation
+    return bool(record.join) and record.host_id[1] != incarnation
 
 
 def _is_living(number: int, living: Sequence[HostNode]) -> bool:
