@@ -24,6 +24,7 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.engine.disk import Disk
+from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.world import World
 from roamcast.middleware.simulator.nodes.lan import (
     WALL,
@@ -34,7 +35,6 @@ from roamcast.middleware.simulator.nodes.lan import (
     membership_key,
     sign_as,
 )
-from roamcast.middleware.simulator.scenarios.stations.options import stream
 from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 DELAY = MS

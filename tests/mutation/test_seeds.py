@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.simulator.checkers.delivery import Violation
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.scenarios.live.options import draw_live
 from roamcast.middleware.simulator.scenarios.live.run import LiveRun
 from tests.mutation.harness import mutated
@@ -72,7 +72,7 @@ def test_a_delta_causal_fault_is_visible_to_applications(mutant, live_seed, opti
     """With the checks of timestamps and tags turned off, messages are still delivered out of causal order."""
     with mutated(mutant):
         run = LiveRun(live_seed, draw_live(live_seed, options))
-        run.judge.invariants = False
+        run.checker.invariants = False
         with pytest.raises(Violation) as caught:
             run.run()
     assert caught.value.rule == "causal order"

@@ -42,8 +42,8 @@ MUTANTS = (
         Edit(
             "middleware/simulator/nodes/unicast.py",
             "MailNode._perform",
-            "self.disk.sync()\nself._around.transmit(self.slot, peer, frame)",
-            "self._around.transmit(self.slot, peer, frame)",
+            "self.disk.sync()\nself._environment.transmit(self.slot, peer, frame)",
+            "self._environment.transmit(self.slot, peer, frame)",
         ),
     ),
     Mutant(

@@ -81,7 +81,7 @@ MUTANTS = (
         "The permission checker treats the presence of a host that the station does not know yet as denied.",
         Edit(
             "middleware/simulator/checkers/topic_revocation.py",
-            "check_rights",
+            "check_permissions",
             "name.startswith(PRESENCE_PREFIX)",
             "False",
         ),

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from roamcast.analytics.model.evidence import Segment
+from roamcast.middleware.simulator.scenarios.base import play
 from roamcast.middleware.simulator.scenarios.stations.options import draw
-from roamcast.middleware.simulator.scenarios.stations.run import Simulation, play
+from roamcast.middleware.simulator.scenarios.stations.run import Simulation
 from tests.unit.analytics import audit_events
 
 DAY = 86_400_000_000

@@ -90,9 +90,9 @@ def test_runs_of_the_simulator_give_no_finding(part: int, seed: int) -> None:
         print(f"seed {chosen}")
         run = simulated_mails.LoggedRun(chosen, backup="", messages=30)
         rows = run.logs()
-        assert not (found := judged(rows, before=Before(ended=frozenset(run.judge.closed)))), found[:3]
+        assert not (found := judged(rows, before=Before(ended=frozenset(run.checker.closed)))), found[:3]
         mails += sum(event == "arrived" for line in rows.values() for _, event, _ in line)
-        ends += bool(run.judge.closed)
+        ends += bool(run.checker.closed)
     print(f"{mails} mails arrived; {ends} runs with ends of stations")
     assert mails > 300
 

@@ -29,9 +29,9 @@ def test_1_day_and_night_with_one_overlap_of_just_k_tw_and_two_relays(seed):
     run.set_up()
     run.world.at(0, run.adversary.put, run.nodes[0], "k0", b"1")
     run.advance(4 * w)
-    run.judge.check_theorem_1(run.power.runs(), w, 4 * w)
-    assert run.judge.checks == 3, "one for each other node"
-    assert run.judge.has(3)["k0"].value == b"1"
+    run.checker.check_theorem_1(run.power.runs(), w, 4 * w)
+    assert run.checker.checks == 3, "one for each other node"
+    assert run.checker.has(3)["k0"].value == b"1"
 
 
 def test_2_the_source_stops_after_its_first_send(lan):
