@@ -71,8 +71,8 @@ class Setting:
         most = self.show(self.most)
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
         bounds = f"of at least {least}" if self.most == INT64_MAX else f"from {least} to {most}"
-        example = {Kind.DURATION: " (30d, 10s, 250ms)", Kind.BYTES: " (64KiB, 8GiB)", Kind.COUNT: ""}[self.kind]
-        return f"{what} {bounds}{example}"
+        units = f" (units: {', '.join(UNITS[self.kind])})" if self.kind in UNITS else ""
+        return f"{what} {bounds}{units}"
 
     def check(self, value: Any) -> Plain:
         """Return `value` if it is valid for this setting. Raises SchemaError."""

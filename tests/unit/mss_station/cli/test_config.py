@@ -116,9 +116,9 @@ def test_all_settings_are_listed_with_their_description(operator: Operator) -> N
         ("config set", ("settings/awaymax", "1d"), "did you mean away-max"),
         ("config set", ("away-max", "1d"), "did you mean settings/away-max?"),
         ("config set", (AWAY, "soon"), "a duration from 1s to 366d"),
-        ("config set", (AWAY, "-1d"), "a duration from 1s to 366d (30d, 10s, 250ms), not '-1d'"),
-        ("config set", (AWAY, "-1d", "--json"), "a duration from 1s to 366d (30d, 10s, 250ms), not '-1d'"),
-        ("config set", (AWAY, "--", "-1d"), "a duration from 1s to 366d (30d, 10s, 250ms), not '-1d'"),
+        ("config set", (AWAY, "-1d"), "a duration from 1s to 366d (units: us, ms, s, min, h, d), not '-1d'"),
+        ("config set", (AWAY, "-1d", "--json"), "a duration from 1s to 366d (units: us, ms, s, min, h, d), not '-1d'"),
+        ("config set", (AWAY, "--", "-1d"), "a duration from 1s to 366d (units: us, ms, s, min, h, d), not '-1d'"),
         ("config history", ("\udcff",), "not valid UTF-8"),
         ("config set", (AWAY, "10s"), "ephemeral-away-max must not be above away-max"),
         (
