@@ -28,7 +28,7 @@ def test_1_day_and_night_with_one_overlap_of_just_k_tw_and_two_relays(seed):
     run = KeysRun(seed, options, schedule=Schedule("chain", runs, 4 * w))
     run.set_up()
     run.world.at(0, run.adversary.put, run.nodes[0], "k0", b"1")
-    run.advance(4 * w)
+    run.advance_to(4 * w)
     run.checker.check_theorem_1(run.power.runs(), w, 4 * w)
     assert run.checker.checks == 3, "one for each other node"
     assert run.checker.has(3)["k0"].value == b"1"
