@@ -149,7 +149,7 @@ class CoreGroup:
 
     def all_delivered(self) -> bool:
         """Return whether all stations have delivered the same messages."""
-        return len({tuple(core.ledger.table.vector("delivered")) for core in self._cores.values()}) == 1
+        return len({tuple(core.station.table.vector("delivered")) for core in self._cores.values()}) == 1
 
 
 def _nothing_left_out(slot: int, n: int) -> bytes:

@@ -31,7 +31,7 @@ from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import PutRecord, Write
-from roamcast.middleware.state.record import Subs
+from roamcast.middleware.state.extensions import Subs
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.transport.wire.host import encode_down, encode_up
@@ -239,9 +239,9 @@ class CoreWorld:
         def enrol(core: StationCore) -> None:
             for host in fresh:
                 core.enrol(host.number, host.name)
-                (record,) = core.ledger.of_host(host.number)
+                (record,) = core.station.records_of(host.number)
                 record.set_subs(subs or {})
-                core.ledger.persist(PutRecord(record.image()))
+                core.station.persist(PutRecord(record.image()))
 
         def learn(core: StationCore) -> None:
             for host in fresh:

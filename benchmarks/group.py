@@ -16,7 +16,7 @@ from roamcast.middleware.lan_update.effects import LanPersist
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.writes import PutRecord
-from roamcast.middleware.state.record import Subs
+from roamcast.middleware.state.extensions import Subs
 from roamcast.mss_station.config.replicator import make_node
 from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.settings import Plain
@@ -99,9 +99,9 @@ class StationGroup:
                 node.put(host_key(card.name), host_value(card))
                 core.enrol(card.number, card.name)
             for host, subs in self._add_topics(node, subscribed, first.slot).items():
-                (record,) = core.ledger.of_host(core.ledger.numbers[host])
+                (record,) = core.station.records_of(core.station.numbers[host])
                 record.set_subs(subs)
-                core.ledger.persist(PutRecord(record.image()))
+                core.station.persist(PutRecord(record.image()))
             result = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
             opened.store.commit([*rows, *result])

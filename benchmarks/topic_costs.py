@@ -16,7 +16,7 @@ from benchmarks.plan import Plan
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.topics import Topic, Topics
-from roamcast.middleware.state.record import Subs
+from roamcast.middleware.state.extensions import Subs
 from roamcast.transport.limits import UINT32_MAX
 from roamcast.transport.wire.host import decode_down
 
@@ -87,7 +87,7 @@ def _headers(workdir: Path, count: int) -> Json:
         (data,) = [data for last, data in station.downs if last >= 0]
         frame = decode_down(data)
         assert isinstance(frame, Msg) and len(frame.entries) == 1
-        row = station.core.ledger.table.row_at(frame.last)
+        row = station.core.station.table.row_at(frame.last)
         assert row is not None and row.addressee == topic.number
         content = len(BODY) + len(sender.name) + len(topic.name)
         return {

@@ -1,1 +1,1 @@
-"""Custody of mobile hosts: sessions, handoff, streams, spools (paper 000, extended)."""
+"""Custody of mobile hosts: sessions, handoff, retention and expiry (docs/internals/custody.md)."""

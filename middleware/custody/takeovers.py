@@ -1,9 +1,8 @@
-"""Two devices with one identity, each of which ends the other and comes again: that is noticed, told, and slowed down.
+"""Detection of two devices that share one identity and keep replacing each other, as after cloning an agent.
 
-A device that moves, however often, ends its own sessions and says so (HELLO names the last one). Two devices do not
-know of each other's: the one that comes second is a new incarnation, and the first, which is attached, loses its name.
-Several times within a minute, and the identity is suspended for a while: its HELLOs are answered WAIT with the reason,
-its custody stays where it is. Source: security.md, 'a cloned agent state'; field case BL-18.
+A device that moves names its last session in HELLO, however often it does so. A second device cannot: it becomes a new
+incarnation and displaces the first, which is still attached. After `takeovers_max` such takeovers within a minute, the
+identity is suspended for a minute. Its HELLOs are answered with WAIT and the reason, and its custody does not move.
 """
 
 from __future__ import annotations
@@ -14,38 +13,39 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.station import StationState
 
 SPAN = 60 * SECOND
+"""The period over which takeovers are counted, and the length of a suspension."""
 
 
 class Takeovers:
-    """Counts, per host, devices that lost their name here while they were attached."""
+    """The takeover counts and suspensions of the hosts at one station."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self.ledger = ledger
+    def __init__(self, station: StationState) -> None:
+        self.station = station
         self._counts: dict[int, tuple[int, int]] = {}
-        """Host -> (since, count)."""
+        """(start of the period, count) by host number."""
         self._suspended: dict[int, int] = {}
-        """Host -> until when."""
+        """The monotonic end of the suspension, by host number."""
 
     def count(self, number: int) -> None:
-        """A newer incarnation has ended one that was attached; one too many suspends the identity."""
-        ledger = self.ledger
-        since, count = self._counts.get(number, (ledger.now, 0))
-        since, count = (since, count + 1) if ledger.now - since < SPAN else (ledger.now, 1)
+        """Count the displacement of an attached incarnation, and suspend the identity at the limit."""
+        station = self.station
+        since, count = self._counts.get(number, (station.now, 0))
+        since, count = (since, count + 1) if station.now - since < SPAN else (station.now, 1)
         self._counts[number] = (since, count)
-        if count == ledger.settings.takeovers_max:
+        if count == station.settings.takeovers_max:
             del self._counts[number]
-            self._suspended[number] = ledger.now + SPAN
-            ledger.notice("alarm", "identity-suspended", host=ledger.name_of(number), seconds=SPAN // SECOND)
+            self._suspended[number] = station.now + SPAN
+            station.notice("alarm", "identity-suspended", host=station.name_of(number), seconds=SPAN // SECOND)
 
     def suspended(self, number: int) -> bool:
-        """Whether the host may not attach or move now."""
+        """Return whether the host is barred from attaching and moving at present."""
         until = self._suspended.get(number)
-        if until is not None and self.ledger.now >= until:
+        if until is not None and self.station.now >= until:
             del self._suspended[number]
             return False
         return until is not None
 
     def refuse(self, channel: Channel) -> None:
-        """Tell a device of a suspended identity."""
+        """Send WAIT to a device whose identity is suspended."""
         reason = "two devices use this identity in turn: enrol one of them under a name of its own"
-        self.ledger.tell(channel, Wait(reason, self.ledger.own, 0))
+        self.station.send_to_host(channel, Wait(reason, self.station.own, 0))

@@ -1,11 +1,12 @@
-"""Bodies of mail that are not here: whoever owes one to a host pulls it, and its stream waits; the log never does.
+"""Fetching the bodies of header-only log entries (docs/internals/causal-broadcast.md).
 
-A lean row (`Row.lean`) is a header whose body went to other stations. R of a station does not pass it as long as a
-record here owes it: so its origin, and whoever else has the body, still has the row. That holds for custody that nobody
-guards for too, since it is taken only once no body is missing that R here has passed (`lacks`). If the origin is lost,
-every living station is asked; a body that none of them has is given up, and the operator is told.
+The body of a large direct message goes only to some stations; the others store a header-only entry (`Row.lean`). A
+station that needs the body for a host pulls it. That host's stream waits meanwhile, but the log does not.
 
-Source: one-order.md 3.7 and scenario 15; docs/internals/causal-broadcast.md 'Lean bodies'.
+A station's GC watermark does not pass an entry that is pending for one of its records, so the stations with the body
+still have it. Custody that no former station backs is accepted only when no body below the watermark is missing
+(`Bodies.lacks`). If the origin is lost, all remaining stations are asked. A body that none of them has is declared
+lost, with an alarm.
 """
 
 from __future__ import annotations
@@ -21,142 +22,151 @@ from roamcast.middleware.model.station_frames import Body, BodyFrame, Keep, Kept
 from roamcast.middleware.model.writes import PutBody, Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import Owed, fold, owed
+from roamcast.middleware.state.stream import PendingEntry, move_to_spool, pending_entries
 
-AHEAD = 64
-"""Bodies that are asked for at once for one host."""
+PREFETCH_MAX = 64
+"""The number of bodies that are requested at once for one host."""
 WANTED_MAX = 1_024
-"""Bodies that are waited for in all; the first of each stream is asked for beyond that too."""
+"""The limit on outstanding bodies. The first missing body of each stream is requested even beyond it."""
 ROUND_BYTES = 4 * MIB
-"""Bodies that one station is asked for in one round, in frames of PULL_BYTES."""
+"""The total size of the bodies that are requested from one station in one round."""
 PULL_BYTES = MIB
+"""The total size of the bodies that one PULL requests."""
 NUMBERS_MAX = 1_024
+"""The limit on the sequence numbers in one PULL or KEEP."""
 LEASE = 10 * SECOND
-"""A body that no record here owes yet is wanted for so long; whoever wants it says it again."""
+"""The lifetime of a request for a body that is not yet pending for any record. The requester renews it."""
 
 
 @dataclass(slots=True)
 class _Wanted:
-    """A body that is waited for."""
+    """An outstanding request for a body."""
 
     row: Row
     due: int
+    """The monotonic time of the next PULL."""
     delay: int
+    """The current retransmission interval."""
     records: list[Record] = field(default_factory=list)
+    """The records whose streams wait for the body."""
     until: int = 0
-    """Wanted until then, whether a record owes it or not."""
+    """The end of the lease: until then the body is needed even if no record waits for it."""
     tries: int = 0
     lacking: set[int] = field(default_factory=set)
-    """Stations that do not have it either, of those that live now; asked only if its origin has ended."""
+    """The remaining stations that have reported that they lack the body. Used only after the origin's removal."""
 
 
 class Bodies:
-    """Both sides of PULL and BODY at one station."""
+    """Both sides of PULL, BODY, KEEP and KEPT at one station."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self.ledger = ledger
-        self.came: Callable[[Record], None]
-        """The stream of a record can go on. Set by `Downlink`."""
-        self.heir_has: Callable[[], None]
-        """The heir of this station, which ends in order, has more bodies. Set by `Heir`."""
+    def __init__(self, station: StationState) -> None:
+        self.station = station
+        self.on_body_ready: Callable[[Record], None]
+        """The callback that resumes a record's stream. `Downlink` sets it."""
+        self.on_kept: Callable[[], None]
+        """The callback for a KEPT from this retiring station's successor. `Drain` sets it."""
         self.kept: set[MessageId] = set()
-        """Of a station that ends in order: mail of which its heir has the body, or that nobody needs any more."""
+        """While retiring: the direct messages whose body the successor has, or that no host needs."""
         self._wanted: dict[MessageId, _Wanted] = {}
         self._due = 0
-        self._living = ledger.view.living
+        self._living = station.view.living
         self._since = 0
+        """The time at which the current set of stations was first asked. PULL carries it and BODY echoes it."""
 
     def __len__(self) -> int:
         return len(self._wanted)
 
-    # ---- what is missing ----
+    # ---- missing bodies ----
 
     def missing(self, host: int, base: Vector, after: int = 0) -> Iterator[tuple[int, Row]]:
-        """(position, row) in the log, behind `after` and beyond `base`: mail to the host whose body is not here."""
-        given_up = self.ledger.given_up
-        return (one for one in self.ledger.table.lean_mail(host, base, after) if one[1].id not in given_up)
+        """Yield (position, entry) for the host's header-only entries after position `after` and beyond `base`."""
+        lost_bodies = self.station.lost_bodies
+        return (item for item in self.station.table.lean_mail(host, base, after) if item[1].id not in lost_bodies)
 
-    def in_flight(self, record: Record) -> list[Write]:
-        """What was sent of the log here, in any session, and the host has not acknowledged goes into the spool.
+    def spool_in_flight(self, record: Record) -> list[Write]:
+        """Spool the entries that were sent to the host, in any session here, and not acknowledged. Return the writes.
 
-        So it comes elsewhere as it came here: among it nothing that was passed here, before a SUB or behind its end.
+        The next station then repeats them in the same order. In its own order it might add messages that the host
+        skipped here because they preceded a SUB or followed the end of a subscription.
         """
-        entries, end = self.ready(record, record.acked_c)
+        entries, end = self.spoolable(record, record.acked_cursor)
         end = min(end, max(record.sent, record.sent_before))
-        taken = [one for one in entries if one[0] <= end]
-        if not taken:
+        sent = [item for item in entries if item[0] <= end]
+        if not sent:
             return []
-        return fold(self.ledger, record, taken, end, self.ledger.table.vector_at(end))
+        return move_to_spool(self.station, record, sent, end, self.station.table.vector_at(end))
 
-    def first(self, record: Record, after: int) -> int:
-        """Position of the first entry of the log that is owed and whose body is not here; last position + 1 if none.
+    def first_missing(self, record: Record, after: int) -> int:
+        """Return the position of the host's first pending entry without a body, or the end of the log plus 1.
 
-        It is asked for, and some that follow it.
+        That body and some later ones are requested.
         """
         found = 0
         for count, (position, row) in enumerate(self.missing(record.host_id[0], record.base, after)):
-            if found and (count >= AHEAD or len(self._wanted) >= WANTED_MAX):
+            if found and (count >= PREFETCH_MAX or len(self._wanted) >= WANTED_MAX):
                 break
             found = found or position
             wanted = self._want(row)
             if record not in wanted.records:
                 wanted.records.append(record)
-        return found or self.ledger.table.last_position + 1
+        return found or self.station.table.last_position + 1
 
-    def ready(self, record: Record, after: int) -> tuple[list[Owed], int]:
-        """What a spool can take of the stream behind `after`: all before the first body that is not here. And up to
-        where that covers the log.
-        """
-        stream = owed(self.ledger, record, after)
-        end = self.first(record, after) - 1
-        return list(takewhile(lambda one: one[0] <= end, stream)), end
+    def spoolable(self, record: Record, after: int) -> tuple[list[PendingEntry], int]:
+        """Return the pending entries after `after` up to the first missing body, and the last position they cover."""
+        stream = pending_entries(self.station, record, after)
+        end = self.first_missing(record, after) - 1
+        return list(takewhile(lambda item: item[0] <= end, stream)), end
 
     def lacks(self, host: int, base: Vector) -> bool:
-        """Whether custody of a host with this base cannot be taken yet: a body is not here, and nothing here keeps it.
+        """Return whether custody of a host at `base` must wait for a missing body, and request such bodies.
 
-        R as announced may have passed its row, so that it can be dropped everywhere.
+        This concerns entries that the announced GC watermark has passed, since all stations may drop them at any time.
         """
-        ledger = self.ledger
-        passed = ledger.fifo.reduce.claims[ledger.own]
-        unguarded = [row for _, row in self.missing(host, base) if row.n <= entry(passed, row.slot)]
-        for row in unguarded[:AHEAD]:
-            self._want(row).until = ledger.now + LEASE
-        return bool(unguarded)
+        station = self.station
+        passed = station.fifo.reduce.claims[station.own]
+        unretained = [row for _, row in self.missing(host, base) if row.n <= entry(passed, row.slot)]
+        for row in unretained[:PREFETCH_MAX]:
+            self._want(row).until = station.now + LEASE
+        return bool(unretained)
 
     def _want(self, row: Row) -> _Wanted:
         wanted = self._wanted.get(row.id)
         if wanted is None:
-            now = self.ledger.now
-            wanted = self._wanted[row.id] = _Wanted(row, now, self.ledger.settings.pull_retry)
+            now = self.station.now
+            wanted = self._wanted[row.id] = _Wanted(row, now, self.station.settings.pull_retry)
             self._due = now
         return wanted
 
     def _is_needed(self, wanted: _Wanted) -> bool:
         row = wanted.row
-        if not row.lean or self.ledger.table.origins[row.slot].get(row.n) is not row:
+        if not row.lean or self.station.table.origins[row.slot].get(row.n) is not row:
             return False
-        return wanted.until > self.ledger.now or any(self._owes(record, row) for record in wanted.records)
+        return wanted.until > self.station.now or any(self._is_pending_for(record, row) for record in wanted.records)
 
-    def _owes(self, record: Record, row: Row) -> bool:
-        held = self.ledger.held.get(record.key)
-        in_books = self.ledger.get(record.host_id, record.arrival_epoch) is record or (
+    def _is_pending_for(self, record: Record, row: Row) -> bool:
+        held = self.station.held.get(record.key)
+        registered = self.station.get(record.host_id, record.arrival_epoch) is record or (
             held is not None and held[1] is record
         )
-        return in_books and record.state in ("open", "moved") and row.n > entry(record.base, row.slot)
+        return registered and record.state in ("open", "moved") and row.n > entry(record.base, row.slot)
 
-    # ---- asking ----
+    # ---- requests ----
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next."""
+        """Return the monotonic time at which `expire` must run, or None."""
         return self._due if self._wanted else None
 
-    def expire(self, *, giving_up: bool = True) -> None:
-        """Ask for what is due; give up what nobody has (that changes what streams are owed, so not in mid-output)."""
-        ledger, now = self.ledger, self.ledger.now
+    def expire(self, *, declare_lost: bool = True) -> None:
+        """Send the PULLs that are due, and declare the bodies that no station has as lost.
+
+        A loss changes the hosts' streams, so the caller passes `declare_lost=False` while it emits their frames.
+        """
+        station = self.station
+        now = station.now
         if not self._wanted or now < self._due:
             return
-        if ledger.view.living != self._living or not self._since:
-            self._ask_anew()
+        if station.view.living != self._living or not self._since:
+            self._restart_requests()
         rounds: dict[tuple[int, int], list[Row]] = {}
         sizes: dict[int, int] = {}
         for ident, wanted in list(self._wanted.items()):
@@ -166,41 +176,45 @@ class Bodies:
                 del self._wanted[ident]
                 continue
             target = self._target(wanted)
-            if target is None and self._is_hopeless(wanted):
-                if giving_up:
-                    self._give_up(wanted)
+            if target is None and self._is_lost(wanted):
+                if declare_lost:
+                    self._declare_lost(wanted)
                 continue
-            asked = sizes.get(target or 0, 0)
-            if target is not None and asked < ROUND_BYTES:
-                sizes[target] = asked + wanted.row.size
+            requested = sizes.get(target or 0, 0)
+            if target is not None and requested < ROUND_BYTES:
+                sizes[target] = requested + wanted.row.size
                 rounds.setdefault((target, ident[0]), []).append(wanted.row)
                 wanted.tries += 1
-                wanted.due = now + wanted.delay + ledger.fifo.timing.allowance(target)
-                wanted.delay = min(2 * wanted.delay, ledger.settings.pull_retry_max)
+                wanted.due = now + wanted.delay + station.fifo.timing.allowance(target)
+                wanted.delay = min(2 * wanted.delay, station.settings.pull_retry_max)
             else:
-                wanted.due = now + ledger.settings.pull_retry
+                wanted.due = now + station.settings.pull_retry
         for (target, origin), rows in rounds.items():
             self._pull(target, origin, rows)
         self._due = min((wanted.due for wanted in self._wanted.values()), default=now)
 
-    def _ask_anew(self) -> None:
-        """The group has changed: who has what is asked again, and older answers do not count."""
-        self._living, self._since = self.ledger.view.living, self.ledger.now
+    def _restart_requests(self) -> None:
+        """Start all requests again after a change of membership, and invalidate earlier answers."""
+        self._living, self._since = self.station.view.living, self.station.now
         for wanted in self._wanted.values():
             wanted.lacking.clear()
-            wanted.due, wanted.tries, wanted.delay = self.ledger.now, 0, self.ledger.settings.pull_retry
+            wanted.due, wanted.tries, wanted.delay = self.station.now, 0, self.station.settings.pull_retry
 
     def _target(self, wanted: _Wanted) -> int | None:
-        """The origin; after two tries whoever lives in turn, for any may have it. None: nobody is left to be asked."""
-        fifo, origin = self.ledger.fifo, wanted.row.slot
+        """Return the station to ask next, or None if none is left.
+
+        The origin is asked first. After two tries the reachable stations take turns, since any may have the body.
+        """
+        fifo = self.station.fifo
+        origin = wanted.row.slot
         if origin in fifo.peers:
-            if fifo.timing.is_transferring(origin, self.ledger.now):
+            if fifo.timing.is_transferring(origin, self.station.now):
                 return origin
-            others = [i for i in fifo.peers if i != origin and fifo.is_live(i, self.ledger.now)]
+            others = [i for i in fifo.peers if i != origin and fifo.is_live(i, self.station.now)]
             ring = [origin, *others] if wanted.tries >= 2 else [origin]
         else:
             left = [i for i in fifo.peers if i not in wanted.lacking]
-            ring = [i for i in left if fifo.is_live(i, self.ledger.now)] or left
+            ring = [i for i in left if fifo.is_live(i, self.station.now)] or left
         return ring[wanted.tries % len(ring)] if ring else None
 
     def _pull(self, target: int, origin: int, rows: list[Row]) -> None:
@@ -208,121 +222,131 @@ class Bodies:
         size = 0
         for row in sorted(rows, key=lambda row: row.n):
             if numbers and (size + row.size > PULL_BYTES or len(numbers) >= NUMBERS_MAX):
-                self.ledger.ask(target, Pull(origin, self._since, tuple(numbers)))
+                self.station.send_to_peer(target, Pull(origin, self._since, tuple(numbers)))
                 numbers, size = [], 0
             numbers.append(row.n)
             size += row.size
-        self.ledger.ask(target, Pull(origin, self._since, tuple(numbers)))
+        self.station.send_to_peer(target, Pull(origin, self._since, tuple(numbers)))
 
-    # ---- answering ----
+    # ---- received frames ----
 
-    def receive(self, station: int, frame: BodyFrame) -> None:
-        """What stations say to each other of bodies."""
-        ledger = self.ledger
-        if frame.origin not in ledger.fifo.origins:
-            ledger.out.append(Reject(station, "bad-origin", f"bodies of stream {frame.origin}"))
+    def receive(self, peer: int, frame: BodyFrame) -> None:
+        """Handle a PULL, BODY, KEEP or KEPT from `peer`."""
+        station = self.station
+        if frame.origin not in station.fifo.origins:
+            station.out.append(Reject(peer, "bad-origin", f"bodies of stream {frame.origin}"))
             return
         match frame:
             case Pull():
-                self._pulled(station, frame)
+                self._pulled(peer, frame)
             case Body():
-                self._body(station, frame)
+                self._body(peer, frame)
             case Keep():
-                self._keep(station, frame)
+                self._keep(peer, frame)
             case Kept():
-                if ledger.view.handing and station == ledger.view.retiring:
+                if station.view.handing and peer == station.view.retiring:
                     self.kept.update((frame.origin, n) for n in frame.numbers)
-                    self.heir_has()
+                    self.on_kept()
 
-    def _pulled(self, station: int, frame: Pull) -> None:
-        """Send what is here; of a stream that has ended also say what is not, since nothing more comes of it."""
-        ledger, rows = self.ledger, self.ledger.table.origins[frame.origin]
-        ended = frame.origin not in ledger.view.living
+    def _pulled(self, peer: int, frame: Pull) -> None:
+        """Answer PULL with the stored bodies. For a removed origin also list the missing ones, which cannot arrive."""
+        station = self.station
+        rows = station.table.origins[frame.origin]
+        ended = frame.origin not in station.view.living
         bodies: list[SpoolItem] = []
         lacking: list[int] = []
         size = 0
         for n in frame.numbers:
             row = rows.get(n)
             if row is not None and row.kind is Kind.MAIL and not row.lean:
-                if bodies and size + row.size > ledger.settings.nack_bytes_max:
+                if bodies and size + row.size > station.settings.nack_bytes_max:
                     break
                 bodies.append(SpoolItem(row.slot, n, row.item, row.size))
                 size += row.size
-                if frame.origin == ledger.own:
-                    ledger.whereabouts.found(row.addressee, station, ledger.hlc)
+                if frame.origin == station.own:
+                    station.locations.confirm(row.addressee, peer, station.hlc)
             elif ended and n <= rows.stored:
                 lacking.append(n)
         if bodies or lacking:
-            ledger.ask(station, Body(frame.origin, frame.since, tuple(bodies), tuple(lacking)))
+            station.send_to_peer(peer, Body(frame.origin, frame.since, tuple(bodies), tuple(lacking)))
 
-    def _body(self, station: int, frame: Body) -> None:
-        ledger = self.ledger
+    def _body(self, peer: int, frame: Body) -> None:
+        """Store the received bodies, resume the streams that waited for them, and note which bodies `peer` lacks."""
+        station = self.station
         writes: list[PutBody] = []
         waiting: list[Record] = []
-        for one in frame.bodies:
-            wanted = self._wanted.get((frame.origin, one.n))
-            if wanted is None or ledger.table.origins[frame.origin].get(one.n) is not wanted.row:
-                continue  # a late copy
-            if one.item is None or one.size != wanted.row.size:
-                ledger.out.append(Reject(station, "bad-body", f"{one.size} bytes for row {wanted.row.id}"))
+        for item in frame.bodies:
+            wanted = self._wanted.get((frame.origin, item.n))
+            if wanted is None or station.table.origins[frame.origin].get(item.n) is not wanted.row:
+                continue  # a late duplicate
+            if item.item is None or item.size != wanted.row.size:
+                station.out.append(Reject(peer, "bad-body", f"{item.size} bytes for row {wanted.row.id}"))
                 continue
             del self._wanted[wanted.row.id]
-            ledger.table.fill(wanted.row, one.item)
-            writes.append(PutBody(wanted.row, one.item))
+            station.table.fill(wanted.row, item.item)
+            writes.append(PutBody(wanted.row, item.item))
             waiting += [record for record in wanted.records if record not in waiting]
         if writes:
-            ledger.persist(*writes)
-            self._go_on(waiting)
-        for n in frame.lacking if frame.since == self._since and frame.origin not in ledger.view.living else ():
+            station.persist(*writes)
+            self._resume(waiting)
+        for n in frame.lacking if frame.since == self._since and frame.origin not in station.view.living else ():
             wanted = self._wanted.get((frame.origin, n))
             if wanted is not None:
-                wanted.lacking |= {station}
-                wanted.due = self._due = ledger.now
+                wanted.lacking |= {peer}
+                wanted.due = self._due = station.now
 
-    def _go_on(self, records: list[Record]) -> None:
-        """Streams that waited go on, those of absent hosts at the next collection; what they lack next is wanted."""
+    def _resume(self, records: list[Record]) -> None:
+        """Resume attached hosts' streams and request the next bodies. Absent hosts resume at the next collection."""
         for record in records:
             if record.channel is not None:
-                self.came(record)
+                self.on_body_ready(record)
             elif not any(record in wanted.records for wanted in self._wanted.values()):
-                self.first(record, record.acked_c)
+                self.first_missing(record, record.acked_cursor)
         for wanted in self._wanted.values():
             if not wanted.tries:
-                wanted.due = self._due = self.ledger.now
+                wanted.due = self._due = self.station.now
 
-    # ---- the end of a body ----
+    # ---- lost bodies and retirement ----
 
-    def _is_hopeless(self, wanted: _Wanted) -> bool:
-        """Whether no living station has it: its origin has ended, and all have said so of the group as it is now."""
-        view = self.ledger.view
+    def _is_lost(self, wanted: _Wanted) -> bool:
+        """Return whether a body that all peers lack is lost: its origin is removed, and all removals are final."""
+        view = self.station.view
         return wanted.row.slot not in view.living and view.closed.keys() == view.final.keys()
 
-    def _give_up(self, wanted: _Wanted) -> None:
-        """It went with lost stations: streams pass it, and the operator is told."""
-        ledger, row = self.ledger, wanted.row
+    def _declare_lost(self, wanted: _Wanted) -> None:
+        """Raise an alarm for a lost body, and let the streams skip its entry."""
+        station = self.station
+        row = wanted.row
         del self._wanted[row.id]
-        ledger.given_up.add(row.id)
-        ledger.notice(
-            "alarm", "body-lost", message=row.id, sender=ledger.name_of(row.host),
-            host=ledger.name_of(row.addressee), bytes=row.size,
-        )  # fmt: skip
+        station.lost_bodies.add(row.id)
+        station.notice(
+            "alarm",
+            "body-lost",
+            message=row.id,
+            sender=station.name_of(row.host),
+            host=station.name_of(row.addressee),
+            bytes=row.size,
+        )
         for record in wanted.records:
-            self.came(record)
+            self.on_body_ready(record)
 
-    def forget(self) -> None:
-        """Rows were dropped."""
-        origins = self.ledger.table.origins
-        self.ledger.given_up = {(slot, n) for slot, n in self.ledger.given_up if origins[slot].get(n) is not None}
+    def prune_lost(self) -> None:
+        """Forget the lost bodies whose entries have been garbage-collected."""
+        origins = self.station.table.origins
+        self.station.lost_bodies = {
+            (slot, n) for slot, n in self.station.lost_bodies if origins[slot].get(n) is not None
+        }
 
-    def _keep(self, station: int, frame: Keep) -> None:
-        """A station that ends in order has these: they are pulled here, for whoever will need them."""
-        ledger, rows = self.ledger, self.ledger.table.origins[frame.origin]
+    def _keep(self, peer: int, frame: Keep) -> None:
+        """Answer a retiring station's KEEP: pull the bodies that are missing here, and confirm the others."""
+        station = self.station
+        rows = station.table.origins[frame.origin]
         have: list[int] = []
         for n in frame.numbers:
             row = rows.get(n)
             if row is not None and row.lean:
-                self._want(row).until = ledger.now + LEASE
+                self._want(row).until = station.now + LEASE
             elif n <= rows.stored:
                 have.append(n)
-        if have and not ledger.view.retiring:
-            ledger.ask(station, Kept(frame.origin, tuple(have)))
+        if have and not station.view.retiring:
+            station.send_to_peer(peer, Kept(frame.origin, tuple(have)))

@@ -1,8 +1,9 @@
-"""Presence: the station that has a host's custody says in the order whether the host is attached.
+"""Presence: the station with custody of a host publishes, as log entries, whether the host is attached.
 
-Level-triggered: what was said last (`record.shown`, which travels with custody) is compared with what is true, and said
-anew if it differs. Attached: by a confirmed session, before anything that the host says in it. Away: after a grace.
-Values compare by attempt, away after attached, so a late word about an old session changes nothing (one-order.md 4.5).
+Publication is level-triggered. The last published value travels with custody (`Record.published_presence`), and a new
+entry is written whenever the actual state differs from it. A host is online from the confirmation of a session, before
+any of its messages in that session, and offline after `presence-grace` without one. Values are compared by attach
+epoch, with offline after online, so a late entry about an old session changes nothing.
 """
 
 from __future__ import annotations
@@ -14,149 +15,167 @@ from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
 from roamcast.middleware.model.writes import PutRecord, Write
-from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
 RETRY = SECOND
+"""The interval between attempts to publish, in microseconds."""
 
 
 class Presence:
-    """What one station says of the hosts in its custody; nothing unless the configuration wants it."""
+    """The publisher of presence for the hosts in one station's custody. It is idle unless presence is enabled."""
 
-    def __init__(self, ledger: StationState, gate: Gate) -> None:
-        self.ledger = ledger
-        self.gate = gate
+    def __init__(self, station: StationState, backpressure: Backpressure) -> None:
+        self.station = station
+        self.backpressure = backpressure
         self._heap: list[tuple[int, int, Record]] = []
+        """(due time, tie-breaker, record) of the scheduled checks."""
         self._count = count()
         self._ended: dict[int, int] = {}
-        """Station that has ended -> when to look whose presence nobody else tells."""
+        """The time at which to check for hosts that a station has left online, by its slot (possibly this one's)."""
 
     def start(self) -> None:
-        """After a start everybody is away."""
-        self.ledger.left += [record for record in self.ledger.all_records() if record.shown]
+        """Schedule the checks after a restart, which has disconnected every host."""
+        self.station.detached += [record for record in self.station.all_records() if record.published_presence]
 
     def configured(self) -> None:
-        """Presence may be wanted from now on: who is attached, and who is not any more, has not been told."""
-        if not self.ledger.topics.presence:
-            shown = [record for record in self.ledger.all_records() if record.shown]
-            for record in shown:
-                record.set_shown(None)  # the values have gone: all is said again if it is wanted again
-            if shown:
-                self.ledger.persist(*(PutRecord(record.image()) for record in shown))
+        """Apply the presence setting: publish what is outstanding if it is on, or forget what was published if off."""
+        if not self.station.topics.presence:
+            published = [record for record in self.station.all_records() if record.published_presence]
+            for record in published:
+                # The retained values are gone, so enabling presence must publish again.
+                record.set_published_presence(None)
+            if published:
+                self.station.persist(*(PutRecord(record.image()) for record in published))
         else:
-            self._ended.setdefault(self.ledger.own, self.ledger.now + RETRY)
-            self.ledger.left += [r for r in self.ledger.all_records() if r.shown and r.channel is None]
-            for record in list(self.ledger.channels.values()):
-                self.look(record)
+            self._ended.setdefault(self.station.own, self.station.now + RETRY)
+            self.station.detached += [
+                r for r in self.station.all_records() if r.published_presence and r.channel is None
+            ]
+            for record in list(self.station.channels.values()):
+                self.reconcile(record)
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next."""
+        """Return the monotonic time at which `expire` must run, or None."""
         return min([*self._ended.values(), *(due for due, _, _ in self._heap[:1])], default=None)
 
     def expire(self) -> None:
-        """Hosts whose grace is over."""
-        ledger = self.ledger
-        left, ledger.left = ledger.left, []
+        """Run the checks that are due: hosts whose grace period is over, and hosts of removed stations."""
+        station = self.station
+        left, station.detached = station.detached, []
         for record in left:
-            self._watch(record, record.away_from + ledger.settings.presence_grace)
-        while self._heap and self._heap[0][0] <= ledger.now:
+            self._schedule(record, record.away_from + station.settings.presence_grace)
+        while self._heap and self._heap[0][0] <= station.now:
             record = heapq.heappop(self._heap)[2]
-            if ledger.get(record.host_id, record.arrival_epoch) is record:
-                self.look(record)
-        for slot in [slot for slot, due in self._ended.items() if due <= ledger.now]:
+            if station.get(record.host_id, record.arrival_epoch) is record:
+                self.reconcile(record)
+        for slot in [slot for slot, due in self._ended.items() if due <= station.now]:
             del self._ended[slot]
-            if self.gate.closed() is not None:
-                self._ended[slot] = ledger.now + RETRY
-            elif ledger.topics.presence and not self._say_of_ended(slot):
-                self._ended[slot] = ledger.now + 10 * RETRY
+            if self.backpressure.blocked_reason() is not None:
+                self._ended[slot] = station.now + RETRY
+            elif station.topics.presence and not self._publish_for_ended(slot):
+                self._ended[slot] = station.now + 10 * RETRY
 
-    def _watch(self, record: Record, due: int) -> None:
+    def _schedule(self, record: Record, due: int) -> None:
         heapq.heappush(self._heap, (due, next(self._count), record))
 
-    def farewell(self) -> None:
-        """This station is about to hand over its records: whoever is left is away, and its heir may forget some."""
-        for record in self.ledger.all_records():
-            if record.shown is not None and record.shown[1] and self.ledger.topics.presence:
-                self._say(record, record.shown[0], False)
+    def publish_all_offline(self) -> None:
+        """Publish all hosts as offline before a retirement hands their records over; the successor may discard some."""
+        for record in self.station.all_records():
+            if record.published_presence is not None and record.published_presence[1] and self.station.topics.presence:
+                self._publish(record, record.published_presence[0], False)
 
     def ended(self, slot: int) -> None:
-        """Station `slot` is no more: who was attached there, or on the way, is away as far as is known.
+        """Schedule offline entries for the hosts that were attached to, or moving to, the removed station `slot`.
 
-        Every living station says so, one after the other, unless another one has; and of the hosts that it gave away
-        itself. One that is attached somewhere has had a word about a later attempt, or will have; so will one whose
-        join is not confirmed yet.
+        The remaining stations take turns, and skip hosts that an earlier one has handled. Each also covers the hosts
+        that it published itself and then handed off. A host that is attached elsewhere has, or will get, an entry with
+        a later epoch; so will a host with an unconfirmed join.
         """
-        rank = self.ledger.view.living.index(self.ledger.own) if self.ledger.own in self.ledger.view.living else 0
-        self._ended[slot] = self.ledger.now + (1 + rank) * RETRY
+        rank = self.station.view.living.index(self.station.own) if self.station.own in self.station.view.living else 0
+        self._ended[slot] = self.station.now + (1 + rank) * RETRY
 
-    def _say_of_ended(self, slot: int) -> bool:
-        """False: of some host it is not certain yet, since its custody here is on the move."""
-        ledger, settled = self.ledger, True
-        for topic in ledger.last.topics():
-            value, host = ledger.last.get(topic), topic & ~PRESENCE
-            if value is None or topic < PRESENCE or value.slot not in (slot, ledger.own) or value.order[2]:
+    def _publish_for_ended(self, slot: int) -> bool:
+        """Publish as offline the hosts that station `slot` or this one has left online.
+
+        Return False if the check must be repeated, because the custody of some host is still moving.
+        """
+        station = self.station
+        settled = True
+        for topic in station.retained.topics():
+            value = station.retained.get(topic)
+            host = topic & ~PRESENCE
+            if value is None or topic < PRESENCE or value.slot not in (slot, station.own) or value.order[2]:
                 continue
-            known, records = ledger.hosts.get(host), [r for r in ledger.of_host(host) if not r.join]
-            # what is left of an attempt before that one says nothing of it
+            known = station.hosts.get(host)
+            records = [r for r in station.records_of(host) if not r.join]
+            # Records left over from earlier attempts are no evidence about this one.
             records = [r for r in records if r.channel is not None or (r.order, r.highest_epoch) >= value.order[:2]]
-            if any(r.shown is not None and (r.shown[1] or r.shown[0] >= value.order[1]) for r in records):
-                continue  # it tells by itself, or has just done so
+            if any(
+                r.published_presence is not None
+                and (r.published_presence[1] or r.published_presence[0] >= value.order[1])
+                for r in records
+            ):
+                continue  # the record publishes its own presence, or has just done so
             if any(not self._is_away(record, value.order[:2]) for record in records):
                 settled = False
-            elif host in ledger.names and known is not None:
+            elif host in station.names and known is not None:
                 self._write(host, known.incarnation, (value.order[0], 0), value.order[1], False)
         return settled
 
     def _is_away(self, record: Record, attempt: tuple[int, ...]) -> bool:
-        """Whether custody is here, of no older attempt than this one, and nobody is attached by it.
+        """Return whether `record` proves that the session `attempt`, a (join order, epoch) pair, is over.
 
-        Of an incarnation that is no more it is certain wherever custody is.
+        It does if custody of that or a later attempt is here and the host is not attached. For an older incarnation it
+        does not matter where custody is.
         """
         if attempt[0] < record.order and record.channel is None:
             return True
-        here = record.live and record.confirmed and record.channel is None
+        here = record.is_active and record.confirmed and record.channel is None
         return here and attempt <= (record.order, record.highest_epoch)
 
-    def look(self, record: Record) -> None:
-        """Say what is true of the host if it is not what was said; what cannot be said now is looked at again."""
-        if not self._said(record):
-            self._watch(record, self.ledger.now + RETRY)
+    def reconcile(self, record: Record) -> None:
+        """Publish the host's presence if it has changed. If that is not possible now, schedule another attempt."""
+        if not self._try_reconcile(record):
+            self._schedule(record, self.station.now + RETRY)
 
-    def _said(self, record: Record) -> bool:
-        ledger = self.ledger
-        if not ledger.topics.presence or record.host_id[0] not in ledger.names or record.join:
+    def _try_reconcile(self, record: Record) -> bool:
+        """Publish the host's presence if it has changed. Return False if this must be tried again."""
+        station = self.station
+        if not station.topics.presence or record.host_id[0] not in station.names or record.join:
             return True
         attached = record.channel is not None and record.state == "open" and record.last_epoch == record.session_epoch
-        shown = record.shown
+        published = record.published_presence
         if attached:
-            truth = (record.session_epoch, True)
-        elif shown is None or not shown[1] or record.channel is not None:
+            actual = (record.session_epoch, True)
+        elif published is None or not published[1] or record.channel is not None:
             return True
         elif record.state == "moved" and not record.successor_spooled:
             return False
         else:
-            truth = (shown[0], False)
-        if truth == shown:
+            actual = (published[0], False)
+        if actual == published:
             return True
-        if self.gate.closed() is not None:
+        if self.backpressure.blocked_reason() is not None:
             return False
-        self._say(record, *truth)
+        self._publish(record, *actual)
         return True
 
-    def _say(self, record: Record, epoch: int, attached: bool) -> None:
-        ledger = self.ledger
-        newest = ledger.last.get(PRESENCE | record.host_id[0])
-        record.set_shown((epoch, attached))
+    def _publish(self, record: Record, epoch: int, attached: bool) -> None:
+        station = self.station
+        newest = station.retained.get(PRESENCE | record.host_id[0])
+        record.set_published_presence((epoch, attached))
         late = newest is not None and newest.order >= (record.order, epoch, not attached)
-        if late:  # a newer attempt has spoken, elsewhere
-            ledger.persist(PutRecord(record.image()))
+        if late:  # another station has published a newer attempt
+            station.persist(PutRecord(record.image()))
             return
         self._write(*record.host_id, (record.order, 0), epoch, attached, PutRecord(record.image()))
 
     def _write(
         self, host: int, incarnation: int, order: tuple[int, int], epoch: int, attached: bool, *more: Write
     ) -> None:
-        kind, name = Kind.ONLINE if attached else Kind.OFFLINE, f"{PRESENCE_PREFIX}{self.ledger.names[host]}"
+        kind = Kind.ONLINE if attached else Kind.OFFLINE
+        name = f"{PRESENCE_PREFIX}{self.station.names[host]}"
         topic = PRESENCE | host
-        self.ledger.write_row(kind, host, incarnation, *more, number=epoch, taken=order, addressee=topic, topic=name)
+        self.station.write_row(kind, host, incarnation, *more, number=epoch, taken=order, addressee=topic, topic=name)

@@ -1,8 +1,10 @@
-"""Who is subscribed to what at the end of the log, and what becomes of subscriptions that are not allowed any more.
+"""The index of subscribers, and the revocation of subscriptions (docs/internals/subscriptions.md).
 
-An index from topics to attached hosts, so that a message on a topic costs work for those only that are given it. And
-the rules of rights that go (one-order.md 4.4): a station that knows hands nothing on a denied topic to a host, also
-nothing that was waiting; the host is told which SUBs have ended, until it is known to know.
+The index maps each topic to the attached hosts that are subscribed at the end of the log, so a message costs work only
+for its recipients.
+
+Once a station knows that a permission is revoked, it delivers nothing more on that topic to the host, not even its
+backlog. The ended subscriptions are reported to the host until it confirms them.
 """
 
 from __future__ import annotations
@@ -15,32 +17,33 @@ from roamcast.middleware.model.rows import Kind, MessageId, Row, entry
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import PutRecord, Write
 from roamcast.middleware.state import stream
+from roamcast.middleware.state.extensions import Subs
 from roamcast.middleware.state.log_events import log_ended
-from roamcast.middleware.state.record import Record, Subs
+from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
-EVERY: MessageId = (0, 0)
-"""Stands for every SUB of a host."""
-TOLD_MAX = 1_000
-"""Ended SUBs that are remembered of a host; of more the oldest are forgotten."""
+ALL_SUBS: MessageId = (0, 0)
+"""In place of the id of a SUB: all subscriptions of the host."""
+ENDED_MAX = 1_000
+"""The number of ended subscriptions that are remembered per host. The oldest are forgotten first."""
 
 
 class Subscriptions:
-    """Those of the records at one station."""
+    """The subscriptions of the hosts in one station's custody."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self.ledger = ledger
-        self.stripped: set[Channel] = set()
-        """In this tick: what was meant for them has to be looked at again."""
+    def __init__(self, station: StationState) -> None:
+        self.station = station
+        self.revoked_channels: set[Channel] = set()
+        """The channels that lost a subscription in this tick, and whose frames must be computed again."""
         self._by_topic: dict[int, dict[Channel, Record]] = {}
-        self._of: dict[Channel, Subs] = {}
+        self._by_channel: dict[Channel, Subs] = {}
 
     # ---- the index of attached hosts ----
 
     def attach(self, channel: Channel, record: Record) -> None:
-        """The record has a session on this channel."""
-        subs = dict(stream.subs_after(self.ledger, record, self.ledger.table.last_position))
-        self._of[channel] = subs
+        """Index the subscriptions of a session that has opened on `channel`."""
+        subs = dict(stream.subs_after(self.station, record, self.station.table.last_position))
+        self._by_channel[channel] = subs
         by_topic = self._by_topic
         for topic in subs:
             channels = by_topic.get(topic)
@@ -49,164 +52,180 @@ class Subscriptions:
             channels[channel] = record
 
     def detach(self, channel: Channel) -> None:
-        """The channel is gone."""
-        for topic in list(self._of.get(channel, ())):
+        """Remove `channel` from the index."""
+        for topic in list(self._by_channel.get(channel, ())):
             self._end(channel, topic)
-        self._of.pop(channel, None)
+        self._by_channel.pop(channel, None)
 
     def subscribers(self, topic: int) -> Collection[Channel]:
-        """Channels of attached hosts that are subscribed at the end of the log."""
+        """Return the channels of the hosts that are subscribed to `topic` at the end of the log."""
         return self._by_topic.get(topic, ())
 
     def count(self, channel: Channel) -> int:
-        """How many subscriptions the host on this channel has."""
-        return len(self._of.get(channel, ()))
+        """Return the number of subscriptions of the host on `channel`."""
+        return len(self._by_channel.get(channel, ()))
 
-    def has_room(self, channel: Channel, topic: int, most: int) -> bool:
-        """Whether the host on this channel may subscribe to the topic, or is already, with so many at most."""
-        subs = self._of.get(channel, ())
-        return topic in subs or len(subs) < most
+    def has_room(self, channel: Channel, topic: int, limit: int) -> bool:
+        """Return whether the host is already subscribed to `topic` or has fewer than `limit` subscriptions."""
+        subs = self._by_channel.get(channel, ())
+        return topic in subs or len(subs) < limit
 
     def _end(self, channel: Channel, topic: int) -> None:
-        if self._of[channel].pop(topic, None) is not None:
+        if self._by_channel[channel].pop(topic, None) is not None:
             channels = self._by_topic[topic]
             del channels[channel]
             if not channels:
                 del self._by_topic[topic]
 
-    # ---- the order goes on ----
+    # ---- delivered entries ----
 
     def placed(self, row: Row) -> None:
-        """A SUB, or the end of one, has taken its place in the log."""
-        for record in list(self.ledger.records.get((row.host, row.incarnation), {}).values()):
+        """Apply a delivered SUB, UNSUB or NOSUB to the index, and revoke a SUB that is not permitted."""
+        for record in list(self.station.records.get((row.host, row.incarnation), {}).values()):
             channel = record.channel
-            if channel in self._of and row.n > entry(record.base, row.slot):
+            if channel in self._by_channel and row.n > entry(record.base, row.slot):
                 self._end(channel, row.addressee)
-                if row.kind is Kind.SUB and row.id not in record.dead:
-                    self._of[channel][row.addressee] = row.id
+                if row.kind is Kind.SUB and row.id not in record.ended_subs:
+                    self._by_channel[channel][row.addressee] = row.id
                     self._by_topic.setdefault(row.addressee, {})[channel] = record
-            if row.kind is Kind.SUB and not self.ledger.topics.may_receive(row.addressee, row.host):
-                self.strip(record)
+            if row.kind is Kind.SUB and not self.station.topics.may_receive(row.addressee, row.host):
+                self.revoke_denied(record)
 
-    # ---- rights ----
+    # ---- permissions ----
 
     def configure(self, topics: Topics) -> None:
-        """These are the topics and rights from now on. A topic that is not known yet keeps the value that it has."""
-        ledger = self.ledger
-        before, ledger.topics = ledger.topics, topics
-        changed = topics.changed(before) if ledger.configured else None
-        ledger.configured = True
-        gone = [t for t in ledger.last.topics() if (before.exists(t) or topics.was_removed(t)) and not topics.exists(t)]
-        if writes := ledger.last.remove(gone):
-            ledger.persist(*writes)
-        for record in ledger.all_records() if changed is None or changed else ():
-            self.strip(record, changed)
+        """Adopt new topics and permissions, and revoke what they deny.
 
-    def strip(self, record: Record, among: Collection[int] | None = None) -> None:
-        """End what is not allowed any more, durably, and tell the host if it is there. among: as in `denied`."""
-        writes = self.denied(record, among=among)
-        if writes is not None:
-            self.ledger.persist(PutRecord(record.image()), *writes)
-            self.tell(record)
-
-    def denied(self, record: Record, opening: int = 0, among: Collection[int] | None = None) -> list[Write] | None:
-        """End what is not allowed any more: every SUB in force between `base` and the end of the log, and those under
-        which the spool owes something. Returns writes, for one Persist with the record; None: nothing has changed.
-        opening: the session that is about to begin. among: only these topics are looked at; the others are as they
-        were when the record was looked at before.
+        Retained messages of removed topics are deleted. A topic that this station does not know yet keeps its own.
         """
-        ledger, host = self.ledger, record.host_id[0]
-        if not ledger.configured or record.state != "open":
+        station = self.station
+        before, station.topics = station.topics, topics
+        changed = topics.changed(before) if station.configured else None
+        station.configured = True
+        removed = [
+            t for t in station.retained.topics() if (before.exists(t) or topics.was_removed(t)) and not topics.exists(t)
+        ]
+        if writes := station.retained.remove(removed):
+            station.persist(*writes)
+        for record in station.all_records() if changed is None or changed else ():
+            self.revoke_denied(record, changed)
+
+    def revoke_denied(self, record: Record, among: Collection[int] | None = None) -> None:
+        """End the record's denied subscriptions durably, and notify the host if attached. See `end_denied`."""
+        writes = self.end_denied(record, among=among)
+        if writes is not None:
+            self.station.persist(PutRecord(record.image()), *writes)
+            self.report_ended(record)
+
+    def end_denied(self, record: Record, opening: int = 0, among: Collection[int] | None = None) -> list[Write] | None:
+        """End the record's subscriptions that are not permitted, and remove their entries from its spool.
+
+        This covers every SUB in force between `base` and the end of the log, and every SUB with spooled entries.
+
+        Args:
+            record: The record to check.
+            opening: The epoch of the session that is about to open, or 0.
+            among: The topics to check, if the others are unchanged since the last check; None for all.
+
+        Returns:
+            The writes to persist atomically with the record, or None if nothing has changed.
+        """
+        station = self.station
+        host = record.host_id[0]
+        if not station.configured or record.state != "open":
             return None
         found: dict[MessageId, int] = {}
 
-        may_receive = ledger.topics.may_receive
+        may_receive = station.topics.may_receive
 
-        def look(topic: int, sub: MessageId) -> None:
+        def check(topic: int, sub: MessageId) -> None:
             if among is not None and topic not in among:
                 return
-            if sub not in record.dead and sub != EVERY and not may_receive(topic, host):
+            if sub not in record.ended_subs and sub != ALL_SUBS and not may_receive(topic, host):
                 found[sub] = topic
 
         subs = record.subs
         for topic in subs if among is None else subs.keys() & among:
             if not may_receive(topic, host):
-                look(topic, subs[topic])
-        for _, row in stream.changes(ledger, record):
+                check(topic, subs[topic])
+        for _, row in stream.changes(station, record):
             if row.kind is Kind.SUB:
-                look(row.addressee, row.id)
+                check(row.addressee, row.id)
         for spooled in record.spool:
             if spooled.item.topic:
-                look(spooled.item.topic, spooled.item.sub)
+                check(spooled.item.topic, spooled.item.sub)
         if not found:
             return None
-        writes = ledger.spools.drop(record, lambda item: item.topic > 0 and item.sub in found)
-        self._bury(record, {sub: ledger.topic_name(topic) for sub, topic in found.items()})
+        writes = station.spools.drop(record, lambda item: item.topic > 0 and item.sub in found)
+        self._mark_ended(record, {sub: station.topic_name(topic) for sub, topic in found.items()})
         record.set_subs({topic: sub for topic, sub in record.subs.items() if sub not in found})
-        if record.channel in self._of:
-            self.stripped.add(record.channel)
-            for topic in [topic for topic, sub in self._of[record.channel].items() if sub in found]:
+        if record.channel in self._by_channel:
+            self.revoked_channels.add(record.channel)
+            for topic in [topic for topic, sub in self._by_channel[record.channel].items() if sub in found]:
                 self._end(record.channel, topic)
         for (slot, n), topic in found.items():
-            log_ended(ledger, record, topic, (slot, n), opening)
-            ledger.notice("info", "unsubscribed", host=ledger.name_of(host), topic=ledger.topic_name(topic))
+            log_ended(station, record, topic, (slot, n), opening)
+            station.notice("info", "unsubscribed", host=station.name_of(host), topic=station.topic_name(topic))
         return writes
 
     def end_all(self, record: Record, opening: int = 0) -> None:
-        """What the host is subscribed to is not known here, or was given up: it has to ask again. The caller saves.
+        """End all subscriptions of a host whose state was lost or discarded, so that it must subscribe again.
 
-        Its SUBs that are here mean nothing either: it may have had them elsewhere, and then would not be told again.
-        opening: the session that is about to begin.
+        Its stored SUBs are ended too: the host may have received them elsewhere, and would not report them again.
+        `opening` is the epoch of the session that is about to open, or 0. The caller saves the record.
         """
-        ledger = self.ledger
-        if not ledger.topics and not ledger.topics.presence and not record.subs:
+        station = self.station
+        if not station.topics and not station.topics.presence and not record.subs:
             return
-        rows = [*(row for _, row in stream.changes(ledger, record)), *ledger.table.waiting()]
+        rows = [*(row for _, row in stream.changes(station, record)), *station.table.waiting()]
         subs = [row for row in rows if row.kind is Kind.SUB and (row.host, row.incarnation) == record.host_id]
-        record.set_dead(record.dead | {EVERY: ("", False)} | {row.id: ("", True) for row in subs})
-        log_ended(ledger, record, 0, EVERY, opening)
+        record.set_ended_subs(record.ended_subs | {ALL_SUBS: ("", False)} | {row.id: ("", True) for row in subs})
+        log_ended(station, record, 0, ALL_SUBS, opening)
         record.set_subs({})
 
-    def _bury(self, record: Record, ended: dict[MessageId, str]) -> None:
-        dead = record.dead | {sub: (name, False) for sub, name in ended.items()}
-        record.set_dead(dict(list(dead.items())[-TOLD_MAX:]))
+    def _mark_ended(self, record: Record, ended: dict[MessageId, str]) -> None:
+        remembered = record.ended_subs | {sub: (name, False) for sub, name in ended.items()}
+        record.set_ended_subs(dict(list(remembered.items())[-ENDED_MAX:]))
 
-    # ---- the host is told ----
+    # ---- reports to the host ----
 
-    def untold(self, record: Record) -> tuple[tuple[int, int, str], ...]:
-        """What a WELCOME or UNSUBSCRIBED says; the record remembers that it has said it."""
-        told = {sub: name for sub, (name, known) in record.dead.items() if not known}
-        record.listed = frozenset(told)
-        return tuple((*sub, name) for sub, name in sorted(told.items()))
+    def unreported(self, record: Record) -> tuple[tuple[int, int, str], ...]:
+        """Return (slot, n, topic) of the unconfirmed ends for WELCOME or UNSUBSCRIBED, and mark them as sent."""
+        unconfirmed = {sub: name for sub, (name, known) in record.ended_subs.items() if not known}
+        record.reported_subs = frozenset(unconfirmed)
+        return tuple((*sub, name) for sub, name in sorted(unconfirmed.items()))
 
-    def confirmed(self, record: Record) -> None:
-        """The host has that WELCOME. The caller saves the record."""
-        self._known(record)
-        self.tell(record)
+    def session_confirmed(self, record: Record) -> None:
+        """Confirm the ends that WELCOME listed, and report any newer ones. The caller saves the record."""
+        self._mark_reported(record)
+        self.report_ended(record)
 
-    def heard(self, record: Record) -> None:
-        """The host has what `tell` has said last."""
-        if record.listed and record.last_epoch == record.session_epoch:
-            self._known(record)
-            self.ledger.persist(PutRecord(record.image()))
+    def report_acknowledged(self, record: Record) -> None:
+        """Handle HEARD: the host has received the last UNSUBSCRIBED."""
+        if record.reported_subs and record.last_epoch == record.session_epoch:
+            self._mark_reported(record)
+            self.station.persist(PutRecord(record.image()))
 
-    def _known(self, record: Record) -> None:
-        if record.listed:
-            known = {sub: (name, told or sub in record.listed) for sub, (name, told) in record.dead.items()}
-            if EVERY in record.listed:
-                known.pop(EVERY, None)
-            record.set_dead(known)
-            record.listed = frozenset()
+    def _mark_reported(self, record: Record) -> None:
+        if record.reported_subs:
+            known = {
+                sub: (name, reported or sub in record.reported_subs)
+                for sub, (name, reported) in record.ended_subs.items()
+            }
+            if ALL_SUBS in record.reported_subs:
+                known.pop(ALL_SUBS, None)
+            record.set_ended_subs(known)
+            record.reported_subs = frozenset()
 
-    def tell(self, record: Record) -> None:
-        """What the host may not know, once its session is confirmed: before, it can still be forgotten."""
+    def report_ended(self, record: Record) -> None:
+        """Send UNSUBSCRIBED for the unconfirmed ends, unless the session is unconfirmed and may still be discarded."""
         confirmed = record.last_epoch == record.session_epoch
         if record.channel is None or not confirmed or record.join:
             return
-        if ended := self.untold(record):
-            self.ledger.tell(record.channel, Unsubscribed(record.session_epoch, ended))
+        if ended := self.unreported(record):
+            self.station.send_to_host(record.channel, Unsubscribed(record.session_epoch, ended))
 
     def names(self, record: Record) -> Iterator[str]:
-        """Topics that the record is subscribed to at the end of the log, for an operator."""
-        subs = stream.subs_after(self.ledger, record, self.ledger.table.last_position)
-        return (self.ledger.topic_name(topic) for topic in sorted(subs))
+        """Return the names of the topics to which the host is subscribed at the end of the log."""
+        subs = stream.subs_after(self.station, record, self.station.table.last_position)
+        return (self.station.topic_name(topic) for topic in sorted(subs))

@@ -1,6 +1,6 @@
-"""What a station tells its delivery log of live messages. Source: docs/reference/delivery-log.md.
+"""The delivery log events for live messages (docs/reference/delivery-log.md).
 
-Misses are added up over a tick, so a flood of them is a few events. None of it is a fact of the store.
+Drops are summed over a tick, so a flood of them produces few events. These events are not tied to any durable write.
 """
 
 from __future__ import annotations
@@ -16,52 +16,64 @@ from roamcast.middleware.state.station import StationState
 
 _CODES = {cause: code for code, cause in enumerate(CAUSES)}
 _NO_MISSES = frozenset({"taken", "given"})
+"""The counters that do not count drops."""
 
 
 class LiveLog:
-    """Of one life of one station."""
+    """The writer of live events for one run of a station."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self._ledger = ledger
-        self._told: Counter[str] = Counter()
-        """What was counted before this tick."""
+    def __init__(self, station: StationState) -> None:
+        self._station = station
+        self._logged: Counter[str] = Counter()
+        """The counters at the end of the previous tick."""
         self._by_slot: Counter[tuple[str, int]] = Counter()
-        """Of this tick, where it is known whose message it was."""
+        """This tick's drops by (cause, origin), where the origin is known."""
 
-    def taken(self, record: Record, number: int, cast: LiveCast) -> None:
-        """A host's live message goes out. number: of the last own message that it comes after."""
+    def accepted(self, record: Record, number: int, cast: LiveCast) -> None:
+        """Log a live message accepted from a host. `number` is the host's last durable message before it."""
         past = [value for stamp, slot in cast.past.entries for value in (slot, stamp)]
         floor = [value for pair in cast.floor for value in pair]
-        self._ledger.log(
-            LIVE, cast.stamp, *record.host_id, record.session_epoch, number, cast.kind, cast.addressee, cast.delta, cast.deadline,
-            len(cast.body), cast.past.horizon, past, floor,
-        )  # fmt: skip
+        self._station.log(
+            LIVE,
+            cast.stamp,
+            *record.host_id,
+            record.session_epoch,
+            number,
+            cast.kind,
+            cast.addressee,
+            cast.delta,
+            cast.deadline,
+            len(cast.body),
+            cast.past.horizon,
+            past,
+            floor,
+        )
 
-    def handed(self, name: Id, reading: int, hosts: int) -> None:
-        """It goes to so many hosts here, behind all rows that have places; the clock reads `reading`."""
+    def delivered(self, message_id: Id, reading: int, hosts: int) -> None:
+        """Log a delivery to `hosts` hosts at the current end of the log. `reading` is the live clock."""
         if hosts:
-            self._ledger.log(HANDED, name[1], name[0], self._ledger.table.last_position, reading, hosts)
+            self._station.log(HANDED, message_id[1], message_id[0], self._station.table.last_position, reading, hosts)
 
     def dropped(self, cause: str, slot: int) -> None:
-        """The core has not taken a message of that station; it is among the counts of this tick."""
+        """Attribute one of this tick's counted drops to the origin `slot`."""
         self._by_slot[cause, slot] += 1
 
     def flush(self, counts: Mapping[str, int]) -> None:
-        """The tick ends. counts: by cause, since the start."""
-        if counts == self._told:
+        """Log the drops of this tick. `counts` holds the totals by cause since the start."""
+        if counts == self._logged:
             return
         for cause, count in counts.items():
-            more = count - self._told[cause]
-            if more and cause not in _NO_MISSES:
-                self._miss(cause, more)
-        self._told = Counter(counts)
+            missed = count - self._logged[cause]
+            if missed and cause not in _NO_MISSES:
+                self._miss(cause, missed)
+        self._logged = Counter(counts)
         self._by_slot.clear()
 
-    def _miss(self, cause: str, more: int) -> None:
+    def _miss(self, cause: str, missed: int) -> None:
         code = _CODES.get(cause, 0)
-        for (why, slot), count in sorted(self._by_slot.items()):
-            if why == cause:
-                self._ledger.log(MISSED, code, slot, count)
-                more -= count
-        if more:
-            self._ledger.log(MISSED, code, 0, more)
+        for (reason, slot), count in sorted(self._by_slot.items()):
+            if reason == cause:
+                self._station.log(MISSED, code, slot, count)
+                missed -= count
+        if missed:
+            self._station.log(MISSED, code, 0, missed)

@@ -1,6 +1,7 @@
-"""Live messages that were taken here and went out, and are not yet given to hosts here; what their hosts are told.
+"""The queues of live messages that wait for their *floor*: the log entries that must be delivered before them.
 
-Live messages that wait until all rows that they follow have their places here; each for one such row at a time.
+`FloorQueue` holds messages from other stations. `OwnQueue` holds those of this station's hosts, which have already gone
+to the peers; a sender is notified if its message is dropped here. Times are readings of the live clock.
 """
 
 from __future__ import annotations
@@ -20,99 +21,105 @@ from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
 WAITING_MAX = 10_000
+"""The limit on the messages in a `FloorQueue`. Further messages are dropped."""
 WAITING_BYTES_MAX = 16 * MIB
-"""More are dropped."""
+"""The limit on the total size of their bodies."""
 
 
-class LiveFloors:
-    """Of one station. Work per row that is placed grows with the stations that are waited for, and what it frees."""
+class FloorQueue:
+    """Live messages from other stations, each of which waits for one log entry at a time.
 
-    def __init__(self, ledger: StationState) -> None:
-        self._ledger = ledger
+    The work per delivered entry grows only with the number of awaited origins and of the messages that it frees.
+    """
+
+    def __init__(self, station: StationState) -> None:
+        self._station = station
         self._casts: dict[Id, LiveCast] = {}
         self._bytes = 0
-        """Of their bodies."""
-        self._for: dict[int, list[tuple[int, Id]]] = {}
-        """Station -> heap of (its row that is waited for, who waits)."""
-        self._over: list[tuple[int, Id]] = []
-        """Heap of (reading from which it is over, message); some have gone on."""
+        """The total size of the waiting bodies."""
+        self._by_slot: dict[int, list[tuple[int, Id]]] = {}
+        """For each origin, a heap of (awaited sequence number, waiting message)."""
+        self._expiries: list[tuple[int, Id]] = []
+        """A heap of (expiry time, message). It may contain messages that have already left."""
 
     def __len__(self) -> int:
         return len(self._casts)
 
     def blocker(self, cast: LiveCast) -> MessageId | None:
-        """A row that it follows and that has no place here yet. What exists nowhere any more holds nobody up.
+        """Return an entry of the message's floor that has not been delivered here, or None.
 
-        A slot that is not known yet is that of a station that is about to join.
+        Entries beyond a removed station's cut do not block. An unknown slot does: its station is about to join.
         """
         return next((row for row in cast.floor if self._lacks(*row)), None)
 
     def _lacks(self, slot: int, n: int) -> bool:
-        table = self._ledger.table
-        return slot >= table.width or table.origins[slot].delivered < self._ledger.view.cut_of(slot, n)
+        table = self._station.table
+        return slot >= table.width or table.origins[slot].delivered < self._station.view.cut_of(slot, n)
 
-    def hold(self, name: Id, cast: LiveCast, blocker: MessageId) -> bool:
-        """It waits, for this row first. False: too many do."""
-        if name not in self._casts:
+    def hold(self, message_id: Id, cast: LiveCast, blocker: MessageId) -> bool:
+        """Queue a message behind the entry `blocker`. Return False if the queue is full."""
+        if message_id not in self._casts:
             if len(self._casts) >= WAITING_MAX or self._bytes + len(cast.body) > WAITING_BYTES_MAX:
                 return False
-            self._casts[name] = cast
+            self._casts[message_id] = cast
             self._bytes += len(cast.body)
-            heappush(self._over, (name[0] + cast.delta + 1, name))
-            self._block(name, blocker)
+            heappush(self._expiries, (message_id[0] + cast.delta + 1, message_id))
+            self._block(message_id, blocker)
         return True
 
-    def _block(self, name: Id, blocker: MessageId) -> None:
-        heappush(self._for.setdefault(blocker[0], []), (blocker[1], name))
+    def _block(self, message_id: Id, blocker: MessageId) -> None:
+        heappush(self._by_slot.setdefault(blocker[0], []), (blocker[1], message_id))
 
     def freed(self) -> list[tuple[Id, LiveCast]]:
-        """Those that need not wait any more, in the order of stamps."""
+        """Remove and return the messages whose floor has been delivered, in timestamp order."""
         found = []
-        for slot, heap in list(self._for.items()):
+        for slot, heap in list(self._by_slot.items()):
             while heap and not self._lacks(slot, heap[0][0]):
-                name = heappop(heap)[1]
-                cast = self._casts.get(name)
+                message_id = heappop(heap)[1]
+                cast = self._casts.get(message_id)
                 if cast is None:
                     continue
                 blocker = self.blocker(cast)
                 if blocker is None:
-                    found.append((name, self._casts.pop(name)))
+                    found.append((message_id, self._casts.pop(message_id)))
                     self._bytes -= len(cast.body)
                 else:
-                    self._block(name, blocker)
+                    self._block(message_id, blocker)
             if not heap:
-                del self._for[slot]
-        return sorted(found, key=lambda one: one[0])
+                del self._by_slot[slot]
+        return sorted(found, key=lambda item: item[0])
 
     def forget(self, clock: int) -> int:
-        """Drop what is over. Returns how many."""
+        """Drop the messages that have expired at `clock`, and return their number."""
         before = len(self._casts)
-        while self._over and (self._over[0][0] <= clock or self._over[0][1] not in self._casts):
-            cast = self._casts.pop(heappop(self._over)[1], None)
+        while self._expiries and (self._expiries[0][0] <= clock or self._expiries[0][1] not in self._casts):
+            cast = self._casts.pop(heappop(self._expiries)[1], None)
             self._bytes -= len(cast.body) if cast is not None else 0
-        if sum(map(len, self._for.values())) > 2 * len(self._casts) + WAITING_MAX // 10:
-            self._for = {slot: [one for one in heap if one[1] in self._casts] for slot, heap in self._for.items()}
-            for heap in self._for.values():
+        if sum(map(len, self._by_slot.values())) > 2 * len(self._casts) + WAITING_MAX // 10:
+            self._by_slot = {
+                slot: [item for item in heap if item[1] in self._casts] for slot, heap in self._by_slot.items()
+            }
+            for heap in self._by_slot.values():
                 heapify(heap)
         return before - len(self._casts)
 
     def next_deadline(self) -> int | None:
-        """The reading at which `forget` has something to do."""
-        return self._over[0][0] if self._over else None
+        """Return the clock reading at which `forget` must run, or None."""
+        return self._expiries[0][0] if self._expiries else None
 
 
 DROPPED = {
-    "unfounded": "what it follows has not come here",
-    "expired": "it was over before hosts here could be given it",
-    "behind": "what it follows did not come here in time",
-    "overtaken": "hosts here may have been given what follows it",
+    "unfounded": "an earlier message of this host has not reached this station",
+    "expired": "the deadline passed before the message could be delivered at this station",
+    "behind": "the messages that precede it did not reach this station in time",
+    "overtaken": "hosts at this station may already have received a later message",
 }
-"""Code of LIVE_REFUSED -> text."""
+"""The texts of LIVE_REFUSED, by code."""
 
 
 @dataclass(frozen=True, slots=True)
-class Own:
-    """Taken here; its host, in the session in which it came, is told if it is dropped here."""
+class OwnMessage:
+    """A live message accepted from a host, with the session to notify if it is dropped here."""
 
     id: Id
     cast: LiveCast
@@ -120,42 +127,43 @@ class Own:
     record: Record
     epoch: int
     tag: int
+    """The sender's identifier for the message in LIVE_REFUSED; 0 if it wants no notification."""
 
     @property
-    def over(self) -> int:
-        """The reading from which it is."""
+    def expires_at(self) -> int:
+        """The first clock reading at which the message has expired."""
         return self.id[0] + self.cast.delta + 1
 
 
-class LiveOwn(deque[Own]):
-    """All of them at one station, in the order of stamps."""
+class OwnQueue(deque[OwnMessage]):
+    """The live messages of this station's hosts that await local delivery, in timestamp order."""
 
-    def __init__(self, ledger: StationState) -> None:
+    def __init__(self, station: StationState) -> None:
         super().__init__()
-        self._ledger = ledger
+        self._station = station
 
-    def tell(self, own: Own, why: str) -> None:
-        """Its host is told why it was dropped here, if it was; not in another session than that in which it came."""
+    def report_drop(self, own: OwnMessage, reason: str) -> None:
+        """Send LIVE_REFUSED with the code `reason`, unless it is empty or the sender's session has ended."""
         record = own.record
         same = (
-            self._ledger.channels.get(own.channel) is record
+            self._station.channels.get(own.channel) is record
             and record.session_epoch == own.epoch
             and record.state == "open"
         )
-        if why and own.tag and same:
-            self._ledger.tell(own.channel, LiveRefused(why, DROPPED[why], own.tag))
+        if reason and own.tag and same:
+            self._station.send_to_host(own.channel, LiveRefused(reason, DROPPED[reason], own.tag))
 
     def overtake(self, stamp: int) -> int:
-        """A host that comes may have been given these elsewhere, up to `stamp`. Returns how many are dropped."""
+        """Drop the messages up to `stamp`, which an arriving host may have received elsewhere. Return their number."""
         return self._drop("overtaken", lambda own: own.id[0] <= stamp)
 
     def expire(self, reading: int) -> int:
-        """Drop what is over. Returns how many."""
-        return self._drop("behind", lambda own: own.over <= reading)
+        """Drop the messages that have expired at `reading`, and return their number."""
+        return self._drop("behind", lambda own: own.expires_at <= reading)
 
-    def _drop(self, why: str, ends: Callable[[Own], bool]) -> int:
+    def _drop(self, reason: str, ends: Callable[[OwnMessage], bool]) -> int:
         dropped = 0
         while self and ends(self[0]):
-            self.tell(self.popleft(), why)
+            self.report_drop(self.popleft(), reason)
             dropped += 1
         return dropped

@@ -1,13 +1,16 @@
-"""Live messages of hosts, in the one order or not at all: the desk of one station.
+"""The live service of a station: hosts' live messages are delivered in the common causal order, or not at all.
 
-A live message comes after the rows that its host may have seen (its floor) and after older live messages (the core of
-`delta_causal`). Here it waits for its floor first, then for these, and goes to those hosts only that have been sent all
-they are owed: it never overtakes a row. No row waits for it: a row has the live messages that it follows (its tag), and
-before it takes its place what of them is here goes out; what comes later is dropped. Tags are in memory only, until
-what they name is over; a station that does not know a tag any more says what is certain. Custody brings along what
-its host may have been given. So nothing is given twice, and nothing after what follows it, wherever the host goes.
+A live message follows the log entries that its sender may have seen (its *floor*) and older live messages. The rules:
 
-Source: one-order.md section 5; docs/internals/delta-causal.md, section 'In the one order', has the proof.
+- It waits first for its floor, then for the older live messages (`delta_causal`). It then goes only to hosts that have
+  been sent all their pending entries, so it never overtakes a log entry.
+- A log entry never waits for a live message. It carries the live messages that precede it (its *tag*). Those that have
+  arrived are delivered before the entry; those that arrive later are dropped.
+- Tags are kept in memory until they expire. A station that has lost a tag sends a conservative bound.
+- A handoff carries the live messages that the host may have received.
+
+So no host receives a live message twice or after one of its successors, wherever it moves.
+docs/internals/delta-causal.md has the proof.
 """
 
 from __future__ import annotations
@@ -24,9 +27,9 @@ from roamcast.middleware.delta_causal.messages import DropReason, LiveEffect, Li
 from roamcast.middleware.delta_causal.settings import LiveSettings
 from roamcast.middleware.delta_causal.station import LiveStation
 from roamcast.middleware.live.log import LiveLog
-from roamcast.middleware.live.pending import DROPPED, LiveFloors, LiveOwn, Own
-from roamcast.middleware.live.skew import LiveGate
-from roamcast.middleware.live.tags import LiveTagBook, newest_of, pack, unpack
+from roamcast.middleware.live.pending import DROPPED, FloorQueue, OwnMessage, OwnQueue
+from roamcast.middleware.live.skew import SkewCheck
+from roamcast.middleware.live.tags import TagTable, newest_of, pack, unpack
 from roamcast.middleware.model.effects import Broadcast, Channel, Deliver, Effect, Reject, SendLive, SendPeer
 from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX, LiveData, LiveMsg, LiveRefused
 from roamcast.middleware.model.live_past import NOTHING, Id, Lists
@@ -36,15 +39,18 @@ from roamcast.middleware.model.station_frames import DataBatch, LiveCast
 from roamcast.middleware.state.record import EVERYWHERE, Record
 from roamcast.middleware.state.station import StationState
 
-NEVER = frozenset({DropReason.AHEAD, DropReason.DELTA, DropReason.LATE})
-"""What is dropped for this does not wait for its floor."""
-EXT = "live"
-"""Extension of STATE: what the host may have been given. No part of the record."""
+DROP_AT_ONCE = frozenset({DropReason.AHEAD, DropReason.DELTA, DropReason.LATE})
+"""The reasons for which a received message is dropped without waiting for its floor."""
+EXTENSION = "live"
+"""The STATE extension with the live messages that the host may have received. It is not stored in the record."""
 KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
+"""The kinds that a live message may have."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Carried(LiveMessage):
+    """A `LiveCast` in the form that the delta-causal core orders."""
+
     cast: LiveCast
 
     @property
@@ -53,98 +59,103 @@ class _Carried(LiveMessage):
 
 
 class Live:
-    """What is live at one station. `start` comes first."""
+    """The live service of one station. `start` must be called in the first tick."""
 
-    def __init__(self, ledger: StationState, downlink: Downlink, subscriptions: Subscriptions) -> None:
-        self.ledger = ledger
+    def __init__(self, station: StationState, downlink: Downlink, subscriptions: Subscriptions) -> None:
+        self.station = station
         self.counts: Counter[str] = Counter()
-        """taken, given, and why others were not; for status."""
-        self.gate = LiveGate(ledger)
-        self._log = LiveLog(ledger)
+        """Status counters: accepted messages ('taken'), deliveries ('given'), and drops by cause."""
+        self.skew = SkewCheck(station)
+        self._log = LiveLog(station)
         self.core: LiveStation
+        """The delta-causal core, created by `start`."""
         self._downlink = downlink
         self._subscriptions = subscriptions
-        self._tags: LiveTagBook
+        self._tags: TagTable
         self._peers: tuple[int, ...] = ()
-        self._set: int | None = None
-        """The clock less the monotonic one, in the last tick."""
-        self._floors = LiveFloors(ledger)
-        self._own = LiveOwn(ledger)
+        self._clock_offset: int | None = None
+        """The wall clock minus the monotonic clock in the previous tick."""
+        self._floors = FloorQueue(station)
+        self._own = OwnQueue(station)
         self._early: list[Deliver | SendLive] = []
-        """Frames that were made before the end of this tick ..."""
-        self._stripped: set[Channel] = set()
-        """... and whose hosts have lost rights since."""
+        """The frames emitted before the end of this tick, which `flush` checks again."""
+        self._revoked: set[Channel] = set()
+        """The channels that have lost a permission since the first of those frames."""
         self._behind: dict[Channel, Record] = {}
-        """Hosts that may have been given more elsewhere than is here."""
+        """The hosts that may have received log entries elsewhere that have not been delivered here yet."""
 
     def start(self) -> None:
-        """The first tick of a life. The station is silent until all that an earlier one knew of is over."""
-        ledger = self.ledger
-        settings = _settings(ledger.settings)
-        self.core = LiveStation(ledger.own, ledger.fifo.peers, settings, ledger.wall)
-        self._tags = LiveTagBook(self.core, ledger.table.vector("stored"))
-        ledger.row_made = self._made
-        ledger.causal.before = self._before
+        """Start or restart the service. It pauses until all messages that an earlier run knew of have expired."""
+        station = self.station
+        settings = _settings(station.settings)
+        self.core = LiveStation(station.own, station.fifo.peers, settings, station.wall)
+        self._tags = TagTable(self.core, station.table.vector("stored"))
+        station.on_own_row = self._made
+        station.causal.before = self._before
 
     def configure(self) -> None:
-        """The settings of the ledger have changed. Before the first tick there is nothing to tell."""
-        if self.ledger.wall:
-            self._perform(self.core.configure(_settings(self.ledger.settings), self.ledger.wall))
+        """Apply changed settings. Before the first tick there is nothing to do, since `start` reads them."""
+        if self.station.wall:
+            self._perform(self.core.configure(_settings(self.station.settings), self.station.wall))
 
     def follow(self) -> None:
-        """Who belongs to the group now, and whether the clock was set: then what is live begins anew, as at a start.
+        """Follow changes of the membership and of the clock at the start of a tick.
 
-        Else all that waits would be late at once, or nothing until the clock is again where it was.
+        A step of the wall clock restarts the service. Otherwise all waiting messages would expire at once, or none
+        would until the clock had caught up.
         """
-        ledger, before = self.ledger, self._set
-        self._set = ledger.wall - ledger.now
-        step = abs(self._set - before) if before is not None else 0
-        if step > ledger.settings.live_skew:
-            ledger.notice("warning", "live-begins-anew", clock_set_by_ms=step // MS)
-            self._floors, self._own = LiveFloors(ledger), LiveOwn(ledger)
+        station = self.station
+        before = self._clock_offset
+        self._clock_offset = station.wall - station.now
+        step = abs(self._clock_offset - before) if before is not None else 0
+        if step > station.settings.live_skew:
+            station.notice("warning", "live-begins-anew", clock_set_by_ms=step // MS)
+            self._floors = FloorQueue(station)
+            self._own = OwnQueue(station)
             self.start()
-        if self._peers is not self.ledger.fifo.peers:
-            self._peers = self.ledger.fifo.peers
+        if self._peers is not self.station.fifo.peers:
+            self._peers = self.station.fifo.peers
             self.core.follow(self._peers)
 
     def pause(self) -> None:
-        """Custody comes from a station that cannot say what its hosts were given."""
-        self._perform(self.core.pause(self.ledger.wall))
+        """Pause the service, because custody arrives from a station that cannot report what its hosts received."""
+        self._perform(self.core.pause(self.station.wall))
         self._overtake(self.core.newest)
 
-    def refuses(self) -> str | None:
-        """Why nothing live is taken here now, for status; None: it is."""
-        wall = self.ledger.wall
+    def refusal_reason(self) -> str | None:
+        """Return the reason why live messages are refused at present, or None. For the status."""
+        wall = self.station.wall
         if not wall:
             return None  # no tick yet
-        if (closed := self.gate.closed()) is not None:
+        if (closed := self.skew.refusal()) is not None:
             return closed[1]
         left = self.core.quiet_until - self.core.read(wall)
-        return f"a start, or a change of live-delta: a pause of {left // MS + 1} ms more" if left >= 0 else None
+        return f"paused for another {left // MS + 1} ms after a start or a change of live-delta" if left >= 0 else None
 
     # ---- from a host ----
 
-    def take(self, channel: Channel, record: Record, frame: LiveData) -> None:
-        """A host has sent a live message: it goes to all stations at once, or nowhere."""
-        ledger = self.ledger
+    def accept(self, channel: Channel, record: Record, frame: LiveData) -> None:
+        """Handle a host's live message: send it to all stations at once, or refuse it."""
+        station = self.station
         if frame.number > record.last_number:
-            self.counts["unfounded"] += 1  # what it follows is not here, and may come by another station
+            # An earlier durable message is missing, and may arrive through another station.
+            self.counts["unfounded"] += 1
             if frame.tag:
-                ledger.tell(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
+                station.send_to_host(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
             return
         kind, addressee, refusal = self._audience(record, frame)
         if refusal is None:
-            refusal = self.gate.closed()
+            refusal = self.skew.refusal()
         if refusal is None:
             try:
-                message = self.core.send(None, b"", ledger.wall)
+                message = self.core.send(None, b"", station.wall)
             except NotSent as reason:
                 refusal = (reason.code, str(reason))
         if refusal is not None:
             self.counts["refused"] += 1
-            ledger.tell(channel, LiveRefused(*refusal, frame.tag))
+            station.send_to_host(channel, LiveRefused(*refusal, frame.tag))
             return
-        floor = ledger.view.void(merged(ledger.causal.sent, merged(record.base, record.send_floor)))
+        floor = station.view.void(merged(station.causal.sent, merged(record.base, record.send_floor)))
         cast = LiveCast(
             message.stamp,
             message.delta,
@@ -157,94 +168,99 @@ class Live:
             frame.body,
         )
         self.counts["taken"] += 1
-        self._log.taken(record, frame.number, cast)
-        ledger.out.append(Broadcast(cast))
-        self._own.append(Own(message.id, cast, channel, record, frame.epoch, frame.tag))
+        self._log.accepted(record, frame.number, cast)
+        station.out.append(Broadcast(cast))
+        self._own.append(OwnMessage(message.id, cast, channel, record, frame.epoch, frame.tag))
         self.pump()
 
     def _audience(self, record: Record, frame: LiveData) -> tuple[Kind, int, tuple[str, str] | None]:
-        """Whom it is for, or why it is refused: rights are looked at here, as for all else that hosts send."""
-        ledger, topics = self.ledger, self.ledger.topics
+        """Return the message's kind and addressee, and a (code, text) refusal or None. Permissions are checked here."""
+        station = self.station
+        topics = station.topics
         if len(frame.body) > LIVE_BYTES_MAX:
             return Kind.BROADCAST, 0, ("too-large", f"a live message has at most {LIVE_BYTES_MAX} bytes")
         if frame.to is None:
             return Kind.BROADCAST, 0, None
         if frame.is_topic:
-            number = topics.number(frame.to, ledger.numbers)
+            number = topics.number(frame.to, station.numbers)
             known = topics.exists(number) and topics.may_send(number, record.host_id[0])
-            return Kind.TOPIC, number, None if known else ("no-right", f"no topic {frame.to!r}, or no right to send")
-        number = ledger.numbers.get(frame.to, 0)
-        return Kind.MAIL, number, None if ledger.knows(number) else ("unknown", f"no member host {frame.to!r}")
+            refusal = None if known else ("no-right", f"no topic {frame.to!r}, or no right to send")
+            return Kind.TOPIC, number, refusal
+        number = station.numbers.get(frame.to, 0)
+        return Kind.MAIL, number, None if station.is_member(number) else ("unknown", f"no member host {frame.to!r}")
 
     # ---- from another station ----
 
     def receive(self, slot: int, cast: LiveCast) -> None:
-        """A live message came from the station that took it."""
+        """Handle a live message from its origin `slot`."""
         fault = self._fault(cast)
         if fault is not None:
-            self.ledger.out.append(Reject(slot, "live-cast", fault))
+            self.station.out.append(Reject(slot, "live-cast", fault))
             return
-        if self.gate.closed() is not None:
+        if self.skew.refusal() is not None:
             self.counts["refused"] += 1
             return
-        if cast.delta != (delta := self.ledger.settings.live_delta):  # for a moment when it is changed; else its fault
-            self.ledger.notice(
+        if cast.delta != (delta := self.station.settings.live_delta):  # normal only while the setting changes
+            self.station.notice(
                 "warning", "live-delta-differs", slot=slot, theirs_ms=cast.delta // MS, ours_ms=delta // MS
             )
         blocker = self._floors.blocker(cast)
         if blocker is None:
             self._enter((cast.stamp, slot), cast)
-        elif (why := self.core.refusal(_carried((cast.stamp, slot), cast), self.ledger.wall)) in NEVER:
+        elif (why := self.core.refusal(_carried((cast.stamp, slot), cast), self.station.wall)) in DROP_AT_ONCE:
             self.counts[why.value] += 1
             self._log.dropped(why.value, slot)
         elif not self._floors.hold((cast.stamp, slot), cast, blocker):
             self.counts["full"] += 1
 
     def _fault(self, cast: LiveCast) -> str | None:
+        """Return a description of an invalid message, or None if it is valid."""
         if cast.kind not in KINDS or not 0 <= cast.deadline <= cast.delta or len(cast.body) > LIVE_BYTES_MAX:
             return f"kind {cast.kind}, deadline {cast.deadline}, delta {cast.delta}, {len(cast.body)} bytes"
         return None
 
-    def _enter(self, name: Id, cast: LiveCast) -> None:
-        self._perform(self.core.receive(name[1], _carried(name, cast), self.ledger.wall))
+    def _enter(self, message_id: Id, cast: LiveCast) -> None:
+        """Pass a message whose floor has been delivered to the delta-causal core."""
+        self._perform(self.core.receive(message_id[1], _carried(message_id, cast), self.station.wall))
 
     def _perform(self, effects: Iterable[LiveEffect]) -> None:
+        """Carry out the effects of the delta-causal core."""
         for effect in effects:
             if isinstance(effect, Reject):
-                self.ledger.out.append(effect)
+                self.station.out.append(effect)
             elif not isinstance(effect, Arrived):
                 self.counts[effect.why.value] += 1
                 self._log.dropped(effect.why.value, effect.src)
             elif isinstance(effect.message, _Carried):
-                self._hand(effect.message.id, effect.message.cast)
+                self._deliver(effect.message.id, effect.message.cast)
 
     # ---- to hosts ----
 
     def pump(self) -> None:
-        """What has its floor here now goes on: behind the frames of all rows that have taken their places."""
+        """Release the messages whose floor has been delivered. They follow the frames of all delivered entries."""
         while self._own and self._floors.blocker(self._own[0].cast) is None:
             own = self._own.popleft()
-            self._own.tell(own, self._hand(own.id, own.cast))
+            self._own.report_drop(own, self._deliver(own.id, own.cast))
         if self._floors:
-            for name, cast in self._floors.freed():
-                self._enter(name, cast)
+            for message_id, cast in self._floors.freed():
+                self._enter(message_id, cast)
 
-    def _hand(self, name: Id, cast: LiveCast) -> str:
-        """To every host here that it is for and that has been sent all that it is owed; to the others never.
+    def _deliver(self, message_id: Id, cast: LiveCast) -> str:
+        """Send a message to the local recipients that have been sent all their pending entries. The others miss it.
 
-        Returns why it was dropped instead, or ''.
+        Return the cause if the whole message is dropped, or an empty string.
         """
-        ledger = self.ledger
-        at = self.core.read(ledger.wall)
+        station = self.station
+        at = self.core.read(station.wall)
         left = cast.stamp + cast.deadline - at
         if left < 0:
             self.counts["expired"] += 1
             return "expired"
         if cast.stamp + cast.delta < self.core.newest:
-            self.counts["overtaken"] += 1  # it may come before something that a station with a fast clock has sent
+            self.counts["overtaken"] += 1  # a station with a fast clock may already have sent a successor
             return "overtaken"
-        made = len(ledger.out)
-        self._note_stripped()
+        made = len(station.out)
+        self._collect_revoked()
         self._downlink.flush(early=True)
         groups: dict[int, list[Channel]] = {}
         for channel in self._channels(cast):
@@ -253,88 +269,93 @@ class Live:
                 groups.setdefault(end, []).append(channel)
             else:
                 self.counts["unready"] += 1
-                self._downlink.look_again(channel)
-        sender, topic = ledger.name_of(cast.host), ledger.topic_name(cast.addressee) if cast.kind is Kind.TOPIC else ""
+                self._downlink.recheck(channel)
+        sender = station.name_of(cast.host)
+        topic = station.topic_name(cast.addressee) if cast.kind is Kind.TOPIC else ""
         for last, channels in groups.items():
-            frame = LiveMsg(last, name, sender, cast.incarnation32, cast.kind, topic, left, at, cast.body)
+            frame = LiveMsg(last, message_id, sender, cast.incarnation32, cast.kind, topic, left, at, cast.body)
             self.counts["given"] += len(channels)
-            ledger.out.append(SendLive(channels, frame))
-        self._log.handed(name, self.core.clock, sum(map(len, groups.values())))
-        self._early += [effect for effect in ledger.out[made:] if isinstance(effect, Deliver | SendLive)]
+            station.out.append(SendLive(channels, frame))
+        self._log.delivered(message_id, self.core.clock, sum(map(len, groups.values())))
+        self._early += [effect for effect in station.out[made:] if isinstance(effect, Deliver | SendLive)]
         return ""
 
     def _channels(self, cast: LiveCast) -> list[Channel]:
-        """Whose hosts it is for: attached, not the sender, and not having been given more than is here."""
-        ledger = self.ledger
-        delivered = ledger.table.vector("delivered")
+        """Return the channels of the audience, without the sender and the hosts that are ahead of this log."""
+        station = self.station
+        delivered = station.table.vector("delivered")
         for channel, record in list(self._behind.items()):
-            if record.channel != channel or covers(delivered, ledger.view.void(record.send_floor)):
+            if record.channel != channel or covers(delivered, station.view.void(record.send_floor)):
                 del self._behind[channel]
         if cast.kind is Kind.MAIL:
             wanted: Iterable[Channel] = self._downlink.channels_of(cast.addressee)
         else:
             on_topic = cast.kind is Kind.TOPIC
-            wanted = self._subscriptions.subscribers(cast.addressee) if on_topic else ledger.channels
+            wanted = self._subscriptions.subscribers(cast.addressee) if on_topic else station.channels
         without = {*self._downlink.channels_of(cast.host), *self._behind}
         return [channel for channel in wanted if channel not in without]
 
     def opened(self, record: Record) -> None:
-        """A session was opened: nothing live goes to its host until all that it may have been given is here."""
+        """Withhold live messages from a new session until all that its host may have received is delivered here."""
         if record.prev == EVERYWHERE and record.session_epoch == record.arrival_epoch:
             self.pause()
         if record.channel is not None:
             self._behind[record.channel] = record
-            if len(self._behind) > 2 * len(self.ledger.channels) + 64:  # nothing is live, and hosts come and go
-                self._behind = {channel: one for channel, one in self._behind.items() if one.channel == channel}
+            # Prune, as sessions accumulate without live traffic.
+            if len(self._behind) > 2 * len(self.station.channels) + 64:
+                self._behind = {channel: other for channel, other in self._behind.items() if other.channel == channel}
 
     def flush(self) -> None:
-        """The frames of the tick, of rows. What was made early for a session that has ended since is taken back: its
-        rows may be dropped in this very tick. So is what its host may not receive any more: it attaches again."""
+        """Emit the tick's remaining MSG frames, and withdraw early frames that have become invalid.
+
+        An early frame is withdrawn if its session has ended, because its entries may be dropped in this tick, or if its
+        host has lost a permission; that host then attaches again.
+        """
         self._log.flush(self.counts)
-        self._note_stripped()
+        self._collect_revoked()
         self._downlink.flush()
         early, self._early = self._early, []
         for effect in early:
             effect.channels = [channel for channel in effect.channels if self._is_served(channel)]
-        self._stripped.clear()
+        self._revoked.clear()
         if any(not effect.channels for effect in early):
-            out = self.ledger.out
-            self.ledger.out = [one for one in out if not isinstance(one, Deliver | SendLive) or one.channels]
+            out = self.station.out
+            self.station.out = [other for other in out if not isinstance(other, Deliver | SendLive) or other.channels]
 
     def _is_served(self, channel: Channel) -> bool:
-        record = self.ledger.channels.get(channel)
-        return record is not None and record.state == "open" and channel not in self._stripped
+        record = self.station.channels.get(channel)
+        return record is not None and record.state == "open" and channel not in self._revoked
 
-    def _note_stripped(self) -> None:
+    def _collect_revoked(self) -> None:
         if self._early:
-            self._stripped |= self._subscriptions.stripped
+            self._revoked |= self._subscriptions.revoked_channels
 
-    # ---- beside rows ----
+    # ---- ordering against log entries ----
 
     def _made(self, row: Row) -> None:
-        """An own row was made: it comes after all that is live here."""
-        self._tags.keep(row.id, self.core.tail(self.ledger.wall))
+        """Tag a new entry of this station with all live messages known here."""
+        self._tags.keep(row.id, self.core.tail(self.station.wall))
 
     def _before(self, row: Row) -> None:
-        """`row` is about to take its place, and waits for nothing: what goes before it goes now or never."""
+        """Deliver the live messages that precede `row`, which is about to be delivered. Later arrivals are dropped."""
         if self._own or self._floors:
             self.pump()
         past = self._tags.of(row)
-        if past != NOTHING and row.slot != self.ledger.own:
-            self._perform(self.core.settle(past, self.ledger.wall))
+        if past != NOTHING and row.slot != self.station.own:
+            self._perform(self.core.settle(past, self.station.wall))
 
     def placed(self) -> None:
-        """A row has taken its place."""
+        """Release the messages that waited for the entry that has just been delivered."""
         if self._own or self._floors:
             self.pump()
 
     def learn(self, batch: DataBatch) -> None:
-        """What rows follow that come from another station."""
+        """Store the tags of a batch of entries from another station."""
         if batch.live:
             self._tags.learn(batch)
 
     def tagged(self, effects: Sequence[Effect]) -> list[Effect]:
-        """The frames with what their rows follow."""
+        """Return `effects` with the tags added to each batch of entries."""
         return [self._tagged(effect) for effect in effects]
 
     def _tagged(self, effect: Effect) -> Effect:
@@ -347,43 +368,47 @@ class Live:
     # ---- custody ----
 
     def extensions(self) -> dict[str, bytes]:
-        """For a STATE: what a host of this station may have been given."""
-        past = self.core.tail(self.ledger.wall)
-        return {} if past == NOTHING else {EXT: pack(past)}
+        """Return the STATE extension with the live messages that a host of this station may have received."""
+        past = self.core.tail(self.station.wall)
+        return {} if past == NOTHING else {EXTENSION: pack(past)}
 
     def inherit(self, extensions: Mapping[str, bytes]) -> dict[str, bytes]:
-        """Of a STATE: what comes from here follows it from now on. Returns the other extensions. Raises ValueError."""
-        past = unpack(extensions[EXT]) if EXT in extensions else NOTHING
+        """Add the live past in a STATE to this station's past, and return the other extensions.
+
+        Raises:
+            ValueError: The live extension is malformed.
+        """
+        past = unpack(extensions[EXTENSION]) if EXTENSION in extensions else NOTHING
         if past != NOTHING:
-            self._perform(self.core.inherit(past, self.ledger.wall))
+            self._perform(self.core.inherit(past, self.station.wall))
             self._overtake(newest_of(past))
-        return {name: value for name, value in extensions.items() if name != EXT}
+        return {name: value for name, value in extensions.items() if name != EXTENSION}
 
     def _overtake(self, stamp: int) -> None:
-        """A host that comes may have been given elsewhere what was taken here, and still waits here for its floor."""
+        """Drop the waiting local messages up to `stamp`, which an arriving host may have received elsewhere."""
         if dropped := self._own.overtake(stamp):
             self.counts["overtaken"] += dropped
 
     # ---- time ----
 
     def expire(self) -> None:
-        """What is over, and what waits no longer."""
-        self._perform(self.core.expire(self.ledger.wall))
+        """Drop expired messages, and deliver those whose wait is over."""
+        self._perform(self.core.expire(self.station.wall))
         self.pump()
         if behind := self._floors.forget(self.core.clock) + self._own.expire(self.core.clock):
             self.counts["behind"] += behind
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next, monotonic."""
-        if not self.ledger.wall:
+        """Return the monotonic time at which `expire` must run, or None."""
+        if not self.station.wall:
             return None  # no tick yet
-        own = self._own[0].over if self._own else None
+        own = self._own[0].expires_at if self._own else None
         due = [at for at in (own, self._floors.next_deadline(), self.core.next_deadline()) if at is not None]
-        return self.ledger.now + max(0, min(due) - self.core.clock) if due else None
+        return self.station.now + max(0, min(due) - self.core.clock) if due else None
 
 
-def _carried(name: Id, cast: LiveCast) -> _Carried:
-    stamp, slot = name
+def _carried(message_id: Id, cast: LiveCast) -> _Carried:
+    stamp, slot = message_id
     return _Carried(slot, stamp, cast.delta, None, Lists(cast.past), b"", cast)
 
 

@@ -1,4 +1,4 @@
-"""Whether this station's clock is good enough for live service. Nothing else depends on it."""
+"""The check that this station's clock is accurate enough for live messages. No other service depends on it."""
 
 from __future__ import annotations
 
@@ -8,68 +8,76 @@ from roamcast.middleware.model.settings import MS
 from roamcast.middleware.peer_link.clocks import INTERVAL
 from roamcast.middleware.state.station import StationState
 
-AWAITED = 4 * INTERVAL
-"""A peer that is linked has told how far it is ahead by then, also when the own clock has jumped."""
+SAMPLE_TIMEOUT = 4 * INTERVAL
+"""The time within which a linked peer reports its clock again, even after the local clock has jumped."""
 
 
-class _Found(NamedTuple):
-    """A peer's clock."""
+class _Sample(NamedTuple):
+    """One measurement of a peer's clock. Times are in microseconds."""
 
     ahead: int
-    """Of the own one, microseconds."""
+    """The peer's clock minus the local wall clock."""
     base: int
-    """The own one less the monotonic one, then."""
+    """The local wall clock minus the monotonic clock at the time of the measurement."""
     at: int
+    """The monotonic time of the measurement."""
 
 
-class LiveGate:
-    """What peers' clocks say of the own one: it is wrong if it differs too much from more than half of them."""
+class SkewCheck:
+    """The comparison with the peers' clocks. The local clock is wrong if it is too far from a majority of them."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self._ledger = ledger
-        self._found: dict[int, _Found] = {}
+    def __init__(self, station: StationState) -> None:
+        self._station = station
+        self._samples: dict[int, _Sample] = {}
         self._base = 0
-        """The own clock less the monotonic one, as it was when they were last compared."""
+        """The wall clock minus the monotonic clock at the last evaluation."""
         self._jumped = 0
-        """So far has the own clock jumped ahead, and most peers have not said yet what they think of it."""
+        """The size of a forward jump of the local clock, until most peers have been measured again; otherwise 0."""
         self._off = 0
-        """How far the own clock is off; 0: not too far."""
+        """The median of the peers' clocks minus the local one, if the local clock is wrong; otherwise 0."""
 
     def compare(self, peer: int, ahead: int) -> None:
-        """The clock of `peer` is `ahead` of the own one, as was just found."""
-        ledger = self._ledger
-        self._found[peer] = _Found(ahead, ledger.wall - ledger.now, ledger.now)
-        self._judge()
+        """Record that the clock of `peer` is `ahead` microseconds ahead of the local clock."""
+        station = self._station
+        self._samples[peer] = _Sample(ahead, station.wall - station.now, station.now)
+        self._evaluate()
 
-    def _judge(self) -> None:
-        """Where the own clock has lost on the monotonic one it was set. Where it has gained, that may have stood still:
-        a peer counts as it was found, but if it is more than clocks may differ by, it is to be found anew."""
-        ledger, before = self._ledger, self._off
-        most = ledger.settings.live_skew
-        self._base = ledger.wall - ledger.now
-        found = [one for slot, one in self._found.items() if slot in ledger.fifo.peers]
-        jumps = [self._base - one.base for one in found if ledger.now <= one.at + AWAITED]
-        jumps = [jump for jump in jumps if jump > most]
-        known = sorted(one.ahead - min(0, self._base - one.base) for one in found if self._base - one.base <= most)
+    def _evaluate(self) -> None:
+        """Decide whether the local clock is wrong, and report a change to the operator.
+
+        If the wall clock has fallen behind the monotonic clock, it was set back, and the samples are corrected. If it
+        has gained, the monotonic clock may have stopped during sleep. A sample then counts unchanged, unless the gain
+        exceeds `live-skew`, in which case the peer must be measured again.
+        """
+        station = self._station
+        before = self._off
+        limit = station.settings.live_skew
+        self._base = station.wall - station.now
+        samples = [sample for slot, sample in self._samples.items() if slot in station.fifo.peers]
+        jumps = [self._base - sample.base for sample in samples if station.now <= sample.at + SAMPLE_TIMEOUT]
+        jumps = [jump for jump in jumps if jump > limit]
+        known = sorted(
+            sample.ahead - min(0, self._base - sample.base) for sample in samples if self._base - sample.base <= limit
+        )
         self._jumped = max(jumps) if len(jumps) > len(known) else 0
         if self._jumped:
             return
-        far = [one for one in known if abs(one) > most]
+        far = [sample for sample in known if abs(sample) > limit]
         self._off = known[len(known) // 2] if 2 * len(far) > len(known) else 0
         if bool(self._off) != bool(before):
             level, event = ("alarm", "live-refused") if self._off else ("info", "live-resumed")
-            ledger.notice(level, event, clock_off_ms=-self._off // MS, limit_ms=most // MS)
+            station.notice(level, event, clock_off_ms=-self._off // MS, limit_ms=limit // MS)
 
-    def closed(self) -> tuple[str, str] | None:
-        """(code, text) why there is no live service; None: there is. A step of the own clock counts at once."""
-        if self._found and (self._jumped or abs(self._ledger.wall - self._ledger.now - self._base) > MS):
-            self._judge()
+    def refusal(self) -> tuple[str, str] | None:
+        """Return (code, text) if live messages must be refused, or None. A step of the local clock counts at once."""
+        if self._samples and (self._jumped or abs(self._station.wall - self._station.now - self._base) > MS):
+            self._evaluate()
         if self._jumped:
             text = f"the clock of this station has jumped ahead by {self._jumped // MS} ms, or the machine has slept"
-            return "clock", f"{text}: it is compared with the others first"
+            return "clock", f"{text}; live messages resume once the clock has been compared with the peers' clocks"
         if not self._off:
             return None
-        most = self._ledger.settings.live_skew // MS
+        limit = self._station.settings.live_skew // MS
         side = "behind" if self._off > 0 else "ahead of"
-        text = f"the clock of this station is {abs(self._off) // MS} ms {side} those of the others; at most {most} ms"
-        return "clock", f"{text} are allowed for live messages, all else goes on"
+        text = f"the clock of this station is {abs(self._off) // MS} ms {side} those of the others"
+        return "clock", f"{text}; live messages allow at most {limit} ms, and other messages are unaffected"

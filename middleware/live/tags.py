@@ -1,4 +1,7 @@
-"""Tags: the live messages that a row comes after. Kept in memory until all that they name is over everywhere."""
+"""Tags: for each log entry, the live messages that causally precede it.
+
+A tag is kept in memory only, until all messages that it names have expired everywhere.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,15 @@ from roamcast.middleware.model.station_frames import DataBatch, LiveTags
 _HORIZON = struct.Struct(">Q")
 _ENTRY = struct.Struct(">QI")
 ENTRIES_MAX = 64
+"""The limit on the entries of a packed past."""
 
 
-class LiveTagBook:
-    """Of one life of one station. `stored`: rows up to there are of an earlier one, and their tags are forgotten."""
+class TagTable:
+    """The tags of one run of a station.
+
+    `stored` is the vector of the entries that were stored before this run. Their tags are lost, so a conservative bound
+    is sent in their place.
+    """
 
     def __init__(self, core: LiveStation, stored: list[int]) -> None:
         self._core = core
@@ -24,10 +32,10 @@ class LiveTagBook:
         self._start = core.clock
         self._tags: dict[MessageId, Past] = {}
         self._ages: deque[tuple[int, MessageId]] = deque()
-        """(newest stamp, row) in the order of their coming, which is nearly that of stamps."""
+        """(newest timestamp, log entry) in order of arrival, which is nearly timestamp order."""
 
     def keep(self, row: MessageId, past: Past) -> None:
-        """The row comes after `past`."""
+        """Tag the entry `row` with `past`, and discard expired tags."""
         if past == NOTHING or row in self._tags:
             return
         self._tags[row] = past
@@ -36,12 +44,13 @@ class LiveTagBook:
             del self._tags[self._ages.popleft()[1]]
 
     def of(self, row: Row) -> Past:
-        """What the row comes after; NOTHING: of that all is over, or this life has been silent since."""
+        """Return the entry's tag. NOTHING means that it has expired, or that the pause after a start covers it."""
         return self._tags.get(row.id, NOTHING)
 
     def learn(self, batch: DataBatch) -> None:
-        """Keep what a frame says of its rows."""
-        live, at = batch.live, -1
+        """Store the tags that arrive with a batch. Each applies from its sequence number until the next tag."""
+        live = batch.live
+        at = -1
         for row in batch.rows:
             while at + 1 < len(live) and live[at + 1][0] <= row.n:
                 at += 1
@@ -49,19 +58,19 @@ class LiveTagBook:
                 self.keep(row.id, live[at][1])
 
     def of_batch(self, batch: DataBatch) -> LiveTags:
-        """What a frame has to say of its rows."""
+        """Return the tags to send with a batch, as (first sequence number, tag) for each run of equal tags."""
         if not self._tags and self._core.is_past(self._core.bound(self._start)):
             return ()
         found: list[tuple[int, Past]] = []
         before = NOTHING
         for row in batch.rows:
-            past = self._told(row)
+            past = self._tag_to_send(row)
             if past != before:
                 found.append((row.n, past))
                 before = past
         return tuple(found)
 
-    def _told(self, row: Row) -> Past:
+    def _tag_to_send(self, row: Row) -> Past:
         past = self._tags.get(row.id, NOTHING)
         if past == NOTHING and row.slot < len(self._stored) and row.n <= self._stored[row.slot]:
             past = Past((), self._core.bound(min(row.hlc, self._start)))
@@ -69,22 +78,22 @@ class LiveTagBook:
 
 
 def newest_of(past: Past) -> int:
-    """No stamp in it is larger."""
+    """Return an upper bound of the timestamps in `past`."""
     return past.entries[-1][0] if past.entries else past.horizon
 
 
 def pack(past: Past) -> bytes:
-    """8 bytes, and 12 an entry."""
+    """Encode `past` for a STATE extension: 8 bytes, plus 12 for each entry."""
     return _HORIZON.pack(past.horizon) + b"".join(_ENTRY.pack(*entry) for entry in past.entries)
 
 
 def unpack(data: bytes) -> Past:
-    """What `pack` was given. Raises ValueError: it is nothing that a station has made."""
+    """Decode the result of `pack`. Raise ValueError if `data` is malformed."""
     try:
         (horizon,) = _HORIZON.unpack_from(data)
         entries = tuple(_ENTRY.iter_unpack(data[_HORIZON.size :]))
     except struct.error as error:
-        raise ValueError(f"a live past that nobody has made: {error}") from error
+        raise ValueError(f"malformed live extension: {error}") from error
     if list(entries) != sorted(set(entries)) or len(entries) > ENTRIES_MAX:
-        raise ValueError("a live past out of order")
+        raise ValueError(f"malformed live extension: its entries are out of order or more than {ENTRIES_MAX}")
     return Past(tuple((stamp, sender) for stamp, sender in entries), horizon)

@@ -1,1 +1,1 @@
-"""Who belongs to the group of stations: one added, one retired, one lost (composition.md sections 6 and 7)."""
+"""Adding, retiring and losing stations (docs/internals/membership.md)."""

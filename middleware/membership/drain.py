@@ -1,11 +1,11 @@
-"""A station is retired in order: its hosts move, and for those that sleep an heir takes its place.
+"""Orderly retirement: a station drains its hosts, and a successor takes over the rest (docs/internals/membership.md).
 
-While it drains, attached hosts are told MOVE and go by ordinary handoffs. What is left then (open records, spooled to
-the end of the log; moved ones whose successor has said SPOOLED; tombs) is handed to the heir as it stands: the heir
-holds the records until the end of the retired station is final, then it is the one that every `last`, `prev` and
-`moved_to` of the retired station means. While it hands over, R stays where it is, so that nothing is dropped that the
-heir still has to spool. Sources: the product decisions of lan-update.md ('Orderly retirement'); its reasons are told in
-docs/internals/membership.md.
+1. *Draining.* Attached hosts receive MOVE and leave by ordinary handoffs. The records that remain are open ones, which
+are spooled to the end of the log, moved ones whose new station has sent SPOOLED, and tombstones.
+2. *Handing over.* These records go to the successor unchanged (ADOPT), as do the bodies that only this station may have
+(KEEP). The GC watermark is frozen, so that nothing is dropped that the successor still has to spool.
+3. *Succession.* The successor holds the records until the removal is final. From then on, every reference to the
+retired station (a host's `last`, a record's `prev` or `moved_to`) means the successor.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
 from roamcast.middleware.custody.retention import Retention
-from roamcast.middleware.custody.retries import Asking
+from roamcast.middleware.custody.retries import Retries
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.delivery.bodies import NUMBERS_MAX, Bodies
 from roamcast.middleware.delivery.presence import Presence
@@ -24,215 +24,231 @@ from roamcast.middleware.model.rows import HostId, Kind, SpoolItem, entry, merge
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart, Keep
 from roamcast.middleware.model.writes import DropHeld, PutHeld, PutRecord, RecordKey, Write
-from roamcast.middleware.state import record as extras
+from roamcast.middleware.state.extensions import unpack_extensions
 from roamcast.middleware.state.record import EVERYWHERE, Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import advance, first_owed
+from roamcast.middleware.state.stream import advance, first_pending
 
 RETRY = SECOND
 PARTS_AT_ONCE = 8
+"""The number of spool parts that accompany one ADOPT."""
 RECORDS_AT_ONCE = 64
-"""Records that are offered together, and so many may be on their way here."""
+"""The number of records that are offered in one round, and that a successor assembles at a time."""
 BYTES_AT_ONCE = 64 * MIB
+"""The spool bytes that are offered in one round."""
 
 
 def _unready(record: Record) -> bool:
-    """Whether its former station still guards for it, and will know nothing of an heir."""
+    """Return whether the record still depends on its former station, which would not know of the successor."""
     return record.link and record.confirmed and not record.ready
 
 
 @dataclass(slots=True)
 class _Arriving:
-    """A record on its way to this heir."""
+    """A record whose spool parts this successor is still receiving."""
 
     frame: Adopt
     parts: dict[int, tuple[tuple[int, SpoolItem], ...]] = field(default_factory=dict)
 
 
-class Heir:
-    """Both ends of an orderly retirement at one station."""
+class Drain:
+    """Both sides of an orderly retirement at one station: the retiring station and the successor."""
 
     def __init__(
         self,
-        ledger: StationState,
+        station: StationState,
         sessions: Sessions,
-        asking: Asking,
+        retries: Retries,
         retention: Retention,
         presence: Presence,
         bodies: Bodies,
     ) -> None:
-        self.ledger = ledger
+        self.station = station
         self._bodies = bodies
-        bodies.heir_has = self._go_on
+        bodies.on_kept = self._wake
         self.presence = presence
         self.sessions = sessions
-        self.asking = asking
+        self.retries = retries
         self.retention = retention
-        self._had = ledger.table.vector("stored")
-        """What was stored here a while ago; when the handing over began, once it has."""
+        self._stored_before = station.table.vector("stored")
+        """The vector of stored entries one round ago. It is frozen when the handover begins."""
         self._due = 0
-        self._elsewhere: tuple[str, ...] = ()
-        self._said = False
+        self._driver_obstacles: tuple[str, ...] = ()
+        self._announced = False
+        """True once `HandedOver` has been emitted."""
         self._keep_at = 0
         self._adopted: set[RecordKey] = set()
+        """The records that the successor has acknowledged."""
         self._sent_parts: dict[RecordKey, int] = {}
+        """The index of the next spool part to send, by record."""
         self._offer_at: dict[RecordKey, int] = {}
-        """When a record is offered again, unless the heir has acknowledged it."""
+        """The time at which each unacknowledged record is offered again."""
         self._arriving: dict[RecordKey, _Arriving] = {}
 
     # ---- the retiring station ----
 
-    def retire(self, heir: int) -> None:
-        """This station is to be retired; `heir` is to take its place."""
-        ledger = self.ledger
-        if not self._said and ledger.view.retiring != heir and heir in ledger.fifo.peers:
+    def retire(self, successor: int) -> None:
+        """Begin to retire this station in favour of `successor`, or change the successor."""
+        station = self.station
+        if not self._announced and station.view.retiring != successor and successor in station.fifo.peers:
             self._adopted.clear()
             self._bodies.kept.clear()
             self._keep_at = 0
             self._offer_at.clear()
-            ledger.follow(replace(ledger.view, retiring=heir))
-            ledger.notice("warning", "retiring", heir=heir)
-            self._due = ledger.now
+            station.set_view(replace(station.view, retiring=successor))
+            station.notice("warning", "retiring", heir=successor)
+            self._due = station.now
 
-    def set_elsewhere(self, obstacles: tuple[str, ...]) -> None:
-        """What the driver still waits for before this station may end: nothing is handed over before there is none."""
-        if self._elsewhere and not obstacles:
-            self._due = self.ledger.now
-        self._elsewhere = obstacles
+    def set_driver_obstacles(self, obstacles: tuple[str, ...]) -> None:
+        """Set the driver's own reasons to delay the retirement. The handover begins only when there are none."""
+        if self._driver_obstacles and not obstacles:
+            self._due = self.station.now
+        self._driver_obstacles = obstacles
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next."""
-        return self._due if self.ledger.view.retiring else None
+        """Return the monotonic time at which `expire` must run, or None."""
+        return self._due if self.station.view.retiring else None
 
     def expire(self) -> None:
-        """Send the hosts away; hand over what is left."""
-        ledger = self.ledger
-        if not ledger.view.retiring or ledger.now < self._due:
+        """Run one round of draining or handing over, if it is due."""
+        station = self.station
+        if not station.view.retiring or station.now < self._due:
             return
-        self._due = ledger.now + RETRY
-        if not ledger.view.handing:
+        self._due = station.now + RETRY
+        if not station.view.handing:
             self._drain()
-        if ledger.view.handing:
+        if station.view.handing:
             self._hand_over()
 
     def _drain(self) -> None:
-        ledger = self.ledger
-        for channel in list(ledger.channels):
-            ledger.tell(channel, Move(ledger.stations))
+        """Send the attached hosts away, and begin the handover once all records can be spooled."""
+        station = self.station
+        for channel in list(station.channels):
+            station.send_to_host(channel, Move(station.stations))
             self.sessions.channel_lost(channel)
-            ledger.hang_up(channel, "this station is being retired")
-        if not self._hindrances() and all(self.retention.is_absent(record) for record in self._unspooled()):
+            station.close_channel(channel, "this station is being retired")
+        if not self._other_obstacles() and all(self.retention.is_absent(record) for record in self._unspooled()):
             for record in self._unspooled():
                 self.retention.spool(record)
             if not self._unspooled():
-                self.presence.farewell()
+                self.presence.publish_all_offline()
                 self._checkpoint()
-                ledger.follow(replace(ledger.view, handing=True, serving=False))
-                ledger.notice("info", "handing-over", records=len(list(ledger.all_records())))
-        self._had = ledger.table.vector("stored")
+                station.set_view(replace(station.view, handing=True, serving=False))
+                station.notice("info", "handing-over", records=len(list(station.all_records())))
+        self._stored_before = station.table.vector("stored")
 
     def _checkpoint(self) -> None:
-        """What hosts have acknowledged since the last collection must not come again from the heir; and what they send
-        next, anywhere, must follow all that they may have had from here.
+        """Persist the progress of every record before the handover.
+
+        The successor must not repeat what hosts have acknowledged since the last collection, and their next messages
+        must be ordered after everything that they may have received here.
         """
-        ledger = self.ledger
-        sent = tuple(ledger.causal.sent)
-        for record in ledger.all_records():
+        station = self.station
+        sent = tuple(station.causal.sent)
+        for record in station.all_records():
             record.send_floor = merged(record.send_floor, sent)
             trimmed: list[Write] = []
-            if record.live:
-                trimmed = ledger.spools.trim(record, record.acked_c)
-                advance(ledger, record, ledger.table.last_position)
-                record.base_cursor = record.acked_c
-            ledger.persist(*trimmed, PutRecord(record.image()))
+            if record.is_active:
+                trimmed = station.spools.trim(record, record.acked_cursor)
+                advance(station, record, station.table.last_position)
+                record.base_cursor = record.acked_cursor
+            station.persist(*trimmed, PutRecord(record.image()))
 
     def obstacles(self) -> list[str]:
-        """What still has to happen before this station can end, as far as it is known yet; empty: nothing."""
-        if self.ledger.view.handing:
-            missing, bodies = len(self._missing()), sum(map(len, self._unkept().values()))
+        """Return descriptions of the known conditions that the retirement still waits for."""
+        if self.station.view.handing:
+            missing = len(self._missing())
+            bodies = sum(map(len, self._unkept().values()))
             left = [f"hosts not handed over yet: {missing}"] if missing else []
-            return left + self._lacking() + ([f"bodies of mail not handed over yet: {bodies}"] if bodies else [])
-        names = [self.ledger.name_of(record.host_id[0]) for record in self._unspooled()]
-        return [*(f"{name} is not spooled yet" for name in names), *self._hindrances()]
+            return left + self._lacking() + ([f"message bodies not handed over yet: {bodies}"] if bodies else [])
+        names = [self.station.name_of(record.host_id[0]) for record in self._unspooled()]
+        return [*(f"{name} is not spooled yet" for name in names), *self._other_obstacles()]
 
     def _unspooled(self) -> list[Record]:
-        """Records that cannot be handed over as they stand."""
-        ledger, end = self.ledger, self.ledger.table.last_position
-        return [r for r in ledger.all_records() if r.live and (_unready(r) or first_owed(ledger, r) <= end)]
+        """Return the records that must be spooled before they can be handed over."""
+        station = self.station
+        end = station.table.last_position
+        return [r for r in station.all_records() if r.is_active and (_unready(r) or first_pending(station, r) <= end)]
 
-    def _hindrances(self) -> list[str]:
-        """What else has to happen before custody can be handed over."""
-        ledger = self.ledger
+    def _other_obstacles(self) -> list[str]:
+        """Return the obstacles to the handover other than unspooled records."""
+        station = self.station
         left = []
-        if ledger.channels or self.sessions.pending:
-            left.append(f"{len(ledger.channels) + len(self.sessions.pending)} hosts are attached or arrive")
-        for record in ledger.all_records():
+        if station.channels or self.sessions.pending:
+            left.append(f"{len(station.channels) + len(self.sessions.pending)} hosts are attached or attaching")
+        for record in station.all_records():
             if record.state == "moved" and not record.successor_spooled and record.moved_to is not None:
-                left.append(f"{ledger.name_of(record.host_id[0])} is on its way to station {record.moved_to[0]}")
-        for peer in ledger.fifo.peers:
-            view = ledger.fifo.words.views.get(peer)
+                left.append(f"{station.name_of(record.host_id[0])} is on its way to station {record.moved_to[0]}")
+        for peer in station.fifo.peers:
+            view = station.fifo.words.views.get(peer)
             if view is None or not view.serving:
-                left.append(f"station {peer} is not heard, or has not joined completely")
-        for origin in dict.fromkeys(origin for origin, _ in ledger.held.values()):
-            left.append(f"the end of station {origin}, whose heir this one is, is not settled")
-        return [*left, *self._elsewhere, *self._lacking()]
+                left.append(f"station {peer} has not reported its view, or has not joined completely")
+        for origin in dict.fromkeys(origin for origin, _ in station.held.values()):
+            left.append(f"this station is the successor of station {origin}, whose retirement is not final")
+        return [*left, *self._driver_obstacles, *self._lacking()]
 
     def _lacking(self) -> list[str]:
-        """Who claims a message from here on says that this station does not serve: its copy counts no more."""
-        stable, own = self.ledger.fifo.stable, self.ledger.own
-        here = enumerate(self._had)
-        if all(stable[slot] >= n for slot, n in here) and stable[own] >= self.ledger.table.origins[own].stored:
+        """Return an obstacle if a peer lacks entries stored here, since a station that does not serve is no replica."""
+        stable, own = self.station.fifo.stable, self.station.own
+        here = enumerate(self._stored_before)
+        if all(stable[slot] >= n for slot, n in here) and stable[own] >= self.station.table.origins[own].stored:
             return []
         return ["some station lacks messages that this one has"]
 
     def _missing(self) -> list[Record]:
-        """Records that the heir has not acknowledged."""
-        return [record for record in self.ledger.all_records() if record.key not in self._adopted]
+        """Return the records that the successor has not acknowledged."""
+        return [record for record in self.station.all_records() if record.key not in self._adopted]
 
     def _hand_over(self) -> None:
-        """Say ADOPT for what the heir has not acknowledged; when it has all, retirement may be told to everybody."""
-        ledger = self.ledger
+        """Offer the unacknowledged records and bodies, and emit `HandedOver` once the successor has everything."""
+        station = self.station
         missing = self._missing()
         room = BYTES_AT_ONCE
         for record in missing[:RECORDS_AT_ONCE]:
-            if room > 0 and self._offer_at.get(record.key, 0) <= ledger.now:
-                self._offer_at[record.key] = ledger.now + RETRY
+            if room > 0 and self._offer_at.get(record.key, 0) <= station.now:
+                self._offer_at[record.key] = station.now + RETRY
                 room -= self._offer(record)
         self._hand_over_bodies()
-        if not missing and not self._said and not self._lacking() and not self._unkept():
-            self._said = True
-            ledger.out.append(HandedOver(ledger.view.retiring))
+        if not missing and not self._announced and not self._lacking() and not self._unkept():
+            self._announced = True
+            station.out.append(HandedOver(station.view.retiring))
 
     def _unkept(self) -> dict[int, list[int]]:
-        """Numbers, by stream, of mail whose body is here, and perhaps nowhere else. What came later its origin has."""
-        table, view = self.ledger.table, self.ledger.view
+        """Return, by origin, the numbers of the direct messages whose body may exist only here.
+
+        Entries that arrived after the handover began are left out if their origin, which has the body, remains.
+        """
+        table = self.station.table
+        view = self.station.view
         left: dict[int, list[int]] = {}
-        for slot in self.ledger.fifo.origins:
-            upto = table.origins[slot].stored if slot in view.closed else entry(self._had, slot)
+        for slot in self.station.fifo.origins:
+            upto = table.origins[slot].stored if slot in view.closed else entry(self._stored_before, slot)
             for row in table.rows(slot, table.origins[slot].floor + 1, upto):
                 if row.kind is Kind.MAIL and not row.lean and row.id not in self._bodies.kept:
                     left.setdefault(slot, []).append(row.n)
         return left
 
     def _hand_over_bodies(self) -> None:
-        """Say KEEP for bodies that the heir is not known to have."""
-        ledger = self.ledger
-        if self._keep_at > ledger.now:
+        """Send KEEP for the bodies that the successor has not confirmed."""
+        station = self.station
+        if self._keep_at > station.now:
             return
-        self._keep_at = ledger.now + RETRY
+        self._keep_at = station.now + RETRY
         for slot, numbers in self._unkept().items():
             for first in range(0, len(numbers), NUMBERS_MAX):
-                ledger.ask(ledger.view.retiring, Keep(slot, tuple(numbers[first : first + NUMBERS_MAX])))
+                station.send_to_peer(station.view.retiring, Keep(slot, tuple(numbers[first : first + NUMBERS_MAX])))
 
     def _offer(self, record: Record) -> int:
-        """ADOPT, and the next parts of its spool; returns their bytes."""
-        ledger = self.ledger
+        """Send ADOPT and the next parts of the record's spool. Return the size of those parts in bytes."""
+        station = self.station
         parts = self._parts(record)
         image = record.image()
-        ledger.ask(ledger.view.retiring, Adopt(image, len(parts), ledger.table.last_position + 1, ledger.hlc))
+        station.send_to_peer(
+            station.view.retiring, Adopt(image, len(parts), station.table.last_position + 1, station.hlc)
+        )
         first = self._sent_parts.get(record.key, 0)
         for i in range(first, min(first + PARTS_AT_ONCE, len(parts))):
-            ledger.out.append(SendPeer(ledger.view.retiring, AdoptPart(record.key, i, len(parts), parts[i])))
+            station.out.append(SendPeer(station.view.retiring, AdoptPart(record.key, i, len(parts), parts[i])))
         self._sent_parts[record.key] = first + PARTS_AT_ONCE if first + PARTS_AT_ONCE < len(parts) else 0
         return sum(item.size for part in parts[first : first + PARTS_AT_ONCE] for _, item in part)
 
@@ -240,136 +256,140 @@ class Heir:
         parts: list[list[tuple[int, SpoolItem]]] = []
         size = 0
         for spooled in record.spool:
-            if not parts or size + spooled.item.size > self.ledger.settings.spool_part_bytes:
+            if not parts or size + spooled.item.size > self.station.settings.spool_part_bytes:
                 parts.append([])
                 size = 0
             parts[-1].append((spooled.position, spooled.item))
             size += spooled.item.size
         return [tuple(part) for part in parts]
 
-    def adopted(self, station: int, frame: Adopted) -> None:
-        """The heir holds a record."""
-        if self.ledger.view.handing and station == self.ledger.view.retiring:
+    def adopted(self, peer: int, frame: Adopted) -> None:
+        """Handle ADOPTED: the successor has stored a record."""
+        if self.station.view.handing and peer == self.station.view.retiring:
             self._adopted.add(frame.key)
-            self._go_on()
+            self._wake()
 
-    def _go_on(self) -> None:
-        self._due = self.ledger.now
+    def _wake(self) -> None:
+        self._due = self.station.now
 
-    # ---- the heir ----
+    # ---- the successor ----
 
     def holds(self, host_id: HostId) -> bool:
-        """Whether the answer to a question about this host must wait for the end of a retiring station."""
-        return any(number == host_id[0] for number, _, _ in self.ledger.held)
+        """Return whether a record of this host is held, so that requests about it must wait for the succession."""
+        return any(number == host_id[0] for number, _, _ in self.station.held)
 
-    def adopt(self, station: int, frame: Adopt) -> None:
-        """A record of a retiring station comes; its spool may follow."""
-        ledger, key = self.ledger, frame.image.key
-        if key in ledger.held or ledger.get(frame.image.host_id, frame.image.arrival_epoch) is not None:
-            ledger.ask(station, Adopted(key))
+    def adopt(self, peer: int, frame: Adopt) -> None:
+        """Handle ADOPT: begin to receive a record from the retiring station `peer`."""
+        station = self.station
+        key = frame.image.key
+        if key in station.held or station.get(frame.image.host_id, frame.image.arrival_epoch) is not None:
+            station.send_to_peer(peer, Adopted(key))
             return
-        if ledger.view.retiring:
-            return  # no heir: the retiring station is told of another one
+        if station.view.retiring:
+            return  # a retiring station cannot be a successor; the peer will choose another
         image = frame.image
-        if max(len(v) for v in (image.base, image.send_floor, image.arrival_vector)) > ledger.table.width:
-            ledger.out.append(Reject(station, "bad-adopt", "ADOPT has more slots than the configuration"))
+        if max(len(v) for v in (image.base, image.send_floor, image.arrival_vector)) > station.table.width:
+            station.out.append(Reject(peer, "bad-adopt", "ADOPT has more slots than the configuration"))
             return
         try:
-            extras.unpack(dict(image.extensions))
+            unpack_extensions(dict(image.extensions))
         except ValueError as error:
-            ledger.out.append(Reject(station, "bad-adopt", str(error)))
+            station.out.append(Reject(peer, "bad-adopt", str(error)))
             return
         arriving = self._arriving.get(key)
         if arriving is None or arriving.frame != frame:
             while len(self._arriving) >= RECORDS_AT_ONCE:
-                del self._arriving[next(iter(self._arriving))]  # it is offered again
+                del self._arriving[next(iter(self._arriving))]  # the peer offers it again
             arriving = self._arriving[key] = _Arriving(frame)
-        self._arrived(station, key, arriving)
+        self._arrived(peer, key, arriving)
 
-    def adopt_part(self, station: int, frame: AdoptPart) -> None:
-        """A part of such a spool."""
+    def adopt_part(self, peer: int, frame: AdoptPart) -> None:
+        """Handle ADOPT_PART: add a part to the spool of an arriving record."""
         arriving = self._arriving.get(frame.key)
         if arriving is not None and frame.count == arriving.frame.parts and 0 <= frame.index < frame.count:
             arriving.parts[frame.index] = frame.entries
-            self._arrived(station, frame.key, arriving)
+            self._arrived(peer, frame.key, arriving)
 
-    def _arrived(self, station: int, key: RecordKey, arriving: _Arriving) -> None:
-        """All is here: hold it, in one write, and say so."""
-        ledger, shift = self.ledger, arriving.frame.shift
+    def _arrived(self, peer: int, key: RecordKey, arriving: _Arriving) -> None:
+        """Store the record as held, atomically with its spool, and send ADOPTED, once everything has arrived."""
+        station = self.station
+        shift = arriving.frame.shift
         if len(arriving.parts) < arriving.frame.parts:
             return
         image = arriving.frame.image
         if image.state in ("open", "moved") and self._bodies.lacks(image.host_id[0], image.base):
-            return  # it is offered again
+            return  # bodies are being fetched; the peer offers the record again
         del self._arriving[key]
         spool = [entry for i in range(arriving.frame.parts) for entry in arriving.parts[i]]
         if any(a[0] >= b[0] for a, b in pairwise(spool)):
-            ledger.out.append(Reject(station, "bad-spool", "positions of an adopted spool do not ascend"))
+            station.out.append(Reject(peer, "bad-spool", "positions of an adopted spool do not ascend"))
             return
-        ledger.raise_join_order(arriving.frame.join_order)
+        station.raise_join_order(arriving.frame.join_order)
         record = Record.of(replace(image, base_cursor=image.base_cursor - shift, shift=image.shift + shift))
         entries = [(position - shift, item) for position, item in spool]
-        writes = ledger.spools.add(record, entries)
-        ledger.held[key] = (station, record)
-        ledger.persist(PutHeld(station, record.image()), *writes)
-        ledger.ask(station, Adopted(key))
+        writes = station.spools.add(record, entries)
+        station.held[key] = (peer, record)
+        station.persist(PutHeld(peer, record.image()), *writes)
+        station.send_to_peer(peer, Adopted(key))
 
-    # ---- its end is final ----
+    # ---- succession ----
 
-    def take_place(self, slot: int, heir: int) -> None:
-        """The retired station `slot` has ended: its heir is meant wherever it is named; here that may be this one."""
-        ledger = self.ledger
-        for key, (origin, record) in list(ledger.held.items()):
+    def apply_succession(self, slot: int, successor: int) -> None:
+        """Replace the retired `slot` by `successor` in all records, and activate or discard those held for it."""
+        station = self.station
+        for key, (origin, record) in list(station.held.items()):
             if origin == slot:
-                del ledger.held[key]
-                if heir == ledger.own:
+                del station.held[key]
+                if successor == station.own:
                     self._activate(record)
                 else:
-                    ledger.persist(DropHeld(key, False), *ledger.spools.trim(record, ledger.table.last_position))
-        for record in ledger.all_records():
+                    station.persist(DropHeld(key, False), *station.spools.trim(record, station.table.last_position))
+        for record in station.all_records():
             before = record.image()
             if record.moved_to is not None and record.moved_to[0] == slot:
-                record.moved_to = (heir, record.moved_to[1])
+                record.moved_to = (successor, record.moved_to[1])
             if record.prev == slot:
-                record.prev = heir
+                record.prev = successor
             if record.prev == EVERYWHERE:
-                record.noted.discard(heir)  # it may have got an older record of the host since
-                self.asking.schedule(record)
+                record.noted_by.discard(successor)  # it may have inherited an older record of the host
+                self.retries.schedule(record)
             if record.image() != before:
-                ledger.save(record)
-                self.asking.schedule(record)
+                station.save(record)
+                self.retries.schedule(record)
 
-    def forget(self, slot: int) -> None:
-        """The retiring station is lost before it had handed over all: its hosts are asked themselves."""
-        ledger = self.ledger
-        for key, (origin, record) in list(ledger.held.items()):
+    def discard_held(self, slot: int) -> None:
+        """Discard the records held for `slot`, which was lost while retiring. Its hosts will report their positions."""
+        station = self.station
+        for key, (origin, record) in list(station.held.items()):
             if origin == slot:
-                del ledger.held[key]
-                ledger.persist(DropHeld(key, False), *ledger.spools.trim(record, ledger.table.last_position))
+                del station.held[key]
+                station.persist(DropHeld(key, False), *station.spools.trim(record, station.table.last_position))
 
     def _activate(self, record: Record) -> None:
-        """A held record is ours: spooled on to the end of the log here, before R counts it."""
-        ledger = self.ledger
-        joined = record.join and ledger.bound(record.host_id) is not None  # elsewhere, since it was handed over
-        if joined or record.host_id[0] in ledger.revoked or ledger.gone(record.host_id[0]):
-            ledger.persist(DropHeld(record.key, False), *ledger.spools.trim(record, ledger.table.last_position))
+        """Take custody of a held record, and spool it to the end of this log before the GC watermark counts it."""
+        station = self.station
+        joined = record.join and station.bound_order(record.host_id) is not None  # the host has joined elsewhere since
+        if joined or record.host_id[0] in station.revoked or station.has_left(record.host_id[0]):
+            station.persist(DropHeld(record.key, False), *station.spools.trim(record, station.table.last_position))
             return
         writes: list[Write] = [DropHeld(record.key, True)]
-        if record.live or record.state == "moved":
-            waiting, end = self._bodies.ready(record, 0)
-            writes += ledger.spools.add(record, waiting)
-            advance(ledger, record, end)
-            record.arrival_vector, record.arrival_position = ledger.vector(), ledger.table.last_position
-        heir_of = ledger.view.heir_of  # of a lost one: as it stands, `Admission.lost` follows
+        if record.is_active or record.state == "moved":
+            waiting, end = self._bodies.spoolable(record, 0)
+            writes += station.spools.add(record, waiting)
+            advance(station, record, end)
+            record.arrival_vector, record.arrival_position = station.vector(), station.table.last_position
+        heir_of = station.view.heir_of  # a lost station's slot stays, for `Recovery.settle` to handle
         if record.moved_to is not None:
             record.moved_to = (heir_of(record.moved_to[0]) or record.moved_to[0], record.moved_to[1])
         if record.prev is not None:
             record.prev = heir_of(record.prev) or record.prev
         if record.state == "open" and record.prev == EVERYWHERE:
-            record.link = True  # a later claim went past the retiring station, and its claimant may be lost since
-        record.away_from, record.away_since = ledger.now, record.away_since or ledger.wall
-        ledger.add(record)
-        ledger.left.append(record)
-        ledger.causal.depend(record.send_floor)
-        ledger.persist(*writes, PutRecord(record.image()))
-        self.asking.schedule(record)
+            # Claim again: the retiring station ignored later claims, whose senders may be lost by now.
+            record.link = True
+        record.away_from = station.now
+        record.away_since = record.away_since or station.wall
+        station.add(record)
+        station.detached.append(record)
+        station.causal.depend(record.send_floor)
+        station.persist(*writes, PutRecord(record.image()))
+        self.retries.schedule(record)

@@ -1,10 +1,10 @@
-"""How one station's view of the group grows: members added, stations closed, their cut made final, guards given up.
+"""The rules by which a station's view of the group grows (docs/internals/membership.md).
 
-No coordinator and no vote: everything spreads by the view in CLAIMS. A station that has ended is first *closed* here
-(nothing of it is taken any more, its rows stay in all minima), then, once every living station has claimed how far it
-has its stream, *final*: what is beyond the highest claim exists nowhere, the same at every station.
-
-Sources: composition.md 6 (R1-R4, L9) and 7 (N2, N3); fifo-broadcast.md (f) 'Removal', 'Addition'.
+There is no coordinator and no vote: the view spreads in CLAIMS. A removed station is first *closed*. Nothing more is
+accepted from it, but its acknowledgements still count in all minima. The removal is *final* once every remaining
+station has reported how much of the removed stream it has. The highest report is the *cut*, which is the same at every
+station; no entry beyond it exists anywhere. A lost station leaves a *retention hold*, which keeps the log for its hosts
+until it is released.
 """
 
 from __future__ import annotations
@@ -18,158 +18,168 @@ from roamcast.middleware.model.station_frames import Claims
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.state.record import EVERYWHERE, Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import settled
+from roamcast.middleware.state.stream import is_past_arrival
 
 
 class Group:
-    """The rules by which `ledger.view` grows."""
+    """The membership protocol of one station. It maintains `StationState.view`."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self.ledger = ledger
+    def __init__(self, station: StationState) -> None:
+        self.station = station
         self._deliverable: list[int] = []
-        self._told: dict[int, int] = {}
-        """When a station that is not counted was last told the view."""
+        self._view_sent_at: dict[int, int] = {}
+        """The time at which the view was last sent to each non-member, by slot."""
 
     # ---- commands ----
 
     def add(self, slot: int) -> None:
-        """`slot` belongs to the group from now on; nothing is known of what it has. A retiring station adds nobody."""
-        if not self.ledger.view.retiring and slot not in self.ledger.view.members:
-            self._set(replace(self.ledger.view, members=tuple(sorted((*self.ledger.view.members, slot)))))
+        """Make `slot` a member, with nothing acknowledged yet. A retiring station adds no members."""
+        if not self.station.view.retiring and slot not in self.station.view.members:
+            self._set(replace(self.station.view, members=tuple(sorted((*self.station.view.members, slot)))))
 
-    def close(self, slot: int, heir: int) -> None:
-        """The station has ended: lost for good (heir 0), or retired in order, with an heir."""
-        self._set(self._closed(self.ledger.view, slot, heir, ()))
+    def close(self, slot: int, successor: int) -> None:
+        """Close the station `slot`. It has retired in favour of `successor`, or is lost if that is 0."""
+        self._set(self._closed(self.station.view, slot, successor, ()))
 
     def release(self, slot: int) -> None:
-        """The hosts of a lost station are not waited for any more."""
-        view = self.ledger.view
+        """Stop waiting for the hosts of the lost station `slot`."""
+        view = self.station.view
         if slot in view.closed and slot not in view.released:
             self._set(replace(view, released=view.released | {slot}))
 
-    # ---- what others say ----
+    # ---- views of other stations ----
 
-    def stranger(self, slot: int) -> None:
-        """A frame of a station that is not counted here, or not any more: nobody else tells it the view."""
-        ledger = self.ledger
-        if ledger.now - self._told.get(slot, -ledger.settings.heartbeat) >= ledger.settings.heartbeat:
-            self._told[slot] = ledger.now
-            ledger.out.append(SendPeer(slot, ledger.fifo.full_claims(ledger.hlc)))
+    def answer_non_member(self, slot: int) -> None:
+        """Send the view, at most once per heartbeat, to a non-member, which cannot learn it otherwise."""
+        station = self.station
+        if station.now - self._view_sent_at.get(slot, -station.settings.heartbeat) >= station.settings.heartbeat:
+            self._view_sent_at[slot] = station.now
+            station.out.append(SendPeer(slot, station.fifo.full_claims(station.hlc)))
 
     def learn(self, sender: int, claims: Claims) -> bool:
-        """Take over what a member says of the group, durably, before anything else in its CLAIMS is used.
+        """Merge and persist the view in a peer's CLAIMS. This must precede any other use of the frame.
 
-        False: nothing else in it may be used.
+        Return False if the rest of the frame must be ignored, because the sender or this station has been removed.
         """
-        told, view = claims.view, self.ledger.view
-        if told is None:
+        reported = claims.view
+        view = self.station.view
+        if reported is None:
             return True
-        if self._ended(told):
+        if self._ended(reported):
             return False
-        view = replace(view, members=tuple(sorted({*view.members, *told.members})))
-        for closing in told.closings:
-            if closing.slot != self.ledger.own:
+        view = replace(view, members=tuple(sorted({*view.members, *reported.members})))
+        for closing in reported.closings:
+            if closing.slot != self.station.own:
                 view = self._closed(view, closing.slot, closing.heir, closing.guard)
-        released = view.released | (set(told.released) & view.closed.keys())
+        released = view.released | (set(reported.released) & view.closed.keys())
         if released != view.released:
             view = replace(view, released=released)
         self._set(view)
-        return sender not in self.ledger.view.closed
+        return sender not in self.station.view.closed
 
-    def _ended(self, told: GroupView) -> bool:
-        """R4: whether this station is out of the group."""
-        ledger = self.ledger
-        if ledger.own in told.closed:
-            ledger.out.append(Halt("this station has been retired; its slot is never used again"))
+    def _ended(self, reported: GroupView) -> bool:
+        """Halt and return True if `reported` shows that this station has been removed."""
+        station = self.station
+        if station.own in reported.closed:
+            station.out.append(Halt("this station has been retired; its slot is never used again"))
             return True
         return False
 
-    def _closed(self, view: View, slot: int, heir: int, guard: tuple[int, ...]) -> View:
-        """`view` with `slot` closed; heirs and guards of all that claim a closing are merged."""
+    def _closed(self, view: View, slot: int, successor: int, hold: tuple[int, ...]) -> View:
+        """Return `view` with `slot` closed, merging the successor and retention hold with earlier reports."""
         if slot in view.final or slot not in view.members:
             return view
-        old_heir, old_guard = view.closed.get(slot, (0, tuple(self.ledger.fifo.reduce.claims.get(slot, ()))))
-        closed = (max(heir, old_heir), merged(old_guard, guard))
+        old_successor, old_hold = view.closed.get(slot, (0, tuple(self.station.fifo.reduce.claims.get(slot, ()))))
+        closed = (max(successor, old_successor), merged(old_hold, hold))
         if view.closed.get(slot) == closed:
             return view
         return replace(view, closed={**view.closed, slot: closed})
 
     def _set(self, view: View) -> None:
-        if view != self.ledger.view:
-            self._deliverable += self.ledger.follow(view)
+        if view != self.station.view:
+            self._deliverable += self.station.set_view(view)
 
     def take_deliverable(self) -> list[int]:
-        """Origins whose heads may have become deliverable since this was last asked."""
+        """Return the origins whose next entries may have become deliverable since the last call."""
         origins, self._deliverable = self._deliverable, []
         return origins
 
     # ---- progress ----
 
     def advance(self) -> list[int]:
-        """Whatever can be settled now. Returns the stations whose end has become final; `give_up` follows."""
-        fresh = [slot for slot in self.ledger.view.closed if slot not in self.ledger.view.final and self._settle(slot)]
+        """Finalise removals and begin to serve hosts, where possible. Return the slots that have become final.
+
+        The caller applies those removals to the records, and then calls `release_holds`.
+        """
+        fresh = [
+            slot for slot in self.station.view.closed if slot not in self.station.view.final and self._settle(slot)
+        ]
         self._serve()
         return fresh
 
     def _settle(self, slot: int) -> bool:
-        """R2: every living station has claimed how far it has the stream, and all of that is here."""
-        ledger, view = self.ledger, self.ledger.view
+        """Make the removal of `slot` final and return True, if all peers have reported and the cut is stored here."""
+        station = self.station
+        view = station.view
         claims: dict[int, Closing] = {}
-        for peer in ledger.fifo.peers:
-            told = ledger.fifo.words.views.get(peer)
-            closing = next((c for c in told.closings if c.slot == slot), None) if told is not None else None
+        for peer in station.fifo.peers:
+            reported = station.fifo.words.views.get(peer)
+            closing = next((c for c in reported.closings if c.slot == slot), None) if reported is not None else None
             if closing is None:
                 return False
             claims[peer] = closing
-        stored = ledger.table.origins[slot].stored
+        stored = station.table.origins[slot].stored
         cut = max([stored, *(closing.stored for closing in claims.values())])
         if stored < cut:
             return False
         cut = stored
-        floor = [0] * ledger.table.width
-        floor[ledger.own], floor[slot] = ledger.table.origins[ledger.own].stored, cut
+        floor = [0] * station.table.width
+        floor[station.own] = station.table.origins[station.own].stored
+        floor[slot] = cut
         for peer, closing in claims.items():
             floor[peer] = closing.given
-        heir = max([view.closed[slot][0], *(closing.heir for closing in claims.values())])
-        view = replace(view, final={**view.final, slot: Ending(heir, cut, tuple(floor))})
-        if heir:  # its hosts need no guard: the heir has their custody
+        successor = max([view.closed[slot][0], *(closing.heir for closing in claims.values())])
+        view = replace(view, final={**view.final, slot: Ending(successor, cut, tuple(floor))})
+        if successor:  # no retention hold is needed, since the successor has custody of the hosts
             view = replace(view, dropped=view.dropped | {slot})
-        ledger.log(CLOSED, slot, heir, cut)
+        station.log(CLOSED, slot, successor, cut)
         self._set(view)
         return True
 
     def _serve(self) -> None:
-        """N3: hosts are taken once every living station counts this one and all that it counts."""
-        ledger, view = self.ledger, self.ledger.view
+        """Begin to serve hosts once every remaining station knows all members of this view, this station included."""
+        station = self.station
+        view = station.view
         if view.serving or view.sponsor:
             return
-        views = [ledger.fifo.words.views.get(peer) for peer in ledger.fifo.peers]
-        if views and all(told is not None and ledger.own not in told.members for told in views):  # N4
-            ledger.out.append(Halt("the station that let this one in is lost, and no other knows of it: join again"))
+        views = [station.fifo.words.views.get(peer) for peer in station.fifo.peers]
+        if views and all(reported is not None and station.own not in reported.members for reported in views):
+            station.out.append(Halt("this station's sponsor is lost, and no other station knows of it: join again"))
             return
         known = set(view.members)
-        if all(told is not None and known <= set(told.members) for told in views):
+        if all(reported is not None and known <= set(reported.members) for reported in views):
             self._set(replace(view, serving=True))
 
-    def _needs_guard(self, record: Record) -> bool:
-        """Whether the record came from a lost station, and its host is not past what was announced here before."""
-        return record.state in ("open", "moved") and not record.ready and not settled(self.ledger, record)
+    def _needs_hold(self, record: Record) -> bool:
+        """Return whether a record that came from a lost station still depends on its retention hold."""
+        return record.state in ("open", "moved") and not record.ready and not is_past_arrival(self.station, record)
 
-    def give_up(self) -> None:
-        """L9: guards of lost stations go together, when every one is off at every living station.
+    def release_holds(self) -> None:
+        """End all retention holds together, once every remaining station reports that it needs none of them.
 
-        Only after all that the end of a station changes here: until then it does not show whose guard is needed.
+        Call this only after final removals have been applied to the records, which then show the holds that they need.
         """
-        ledger, view = self.ledger, self.ledger.view
+        station = self.station
+        view = station.view
         if not view.closed:
             return
-        guarded_for = any(r.prev == EVERYWHERE and r.link and self._needs_guard(r) for r in ledger.all_records())
-        off = () if guarded_for else tuple(sorted(slot for slot in view.released if slot in view.final))
-        if off != ledger.fifo.words.off:
-            ledger.fifo.words.off = off
-            ledger.fifo.changed()
-        guarded = set(view.guards())
+        hold_needed = any(r.prev == EVERYWHERE and r.link and self._needs_hold(r) for r in station.all_records())
+        off = () if hold_needed else tuple(sorted(slot for slot in view.released if slot in view.final))
+        if off != station.fifo.words.off:
+            station.fifo.words.off = off
+            station.fifo.changed()
+        holds = set(view.guards())
         waiting = (view.closed.keys() - view.dropped) - set(off)
-        views = [ledger.fifo.words.views.get(peer) for peer in ledger.fifo.peers]
-        if guarded and not waiting and all(told is not None and guarded <= set(told.off) for told in views):
-            self._set(replace(view, dropped=view.dropped | guarded))
+        views = [station.fifo.words.views.get(peer) for peer in station.fifo.peers]
+        if holds and not waiting and all(reported is not None and holds <= set(reported.off) for reported in views):
+            self._set(replace(view, dropped=view.dropped | holds))

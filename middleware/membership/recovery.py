@@ -1,17 +1,17 @@
-"""Hosts of a station that is lost for good: what it knew of them only they themselves can tell.
+"""Recovery of the hosts of a lost station, whose progress only they can report (docs/internals/membership.md).
 
-HELLO names the lost station; the host is asked (ASK) and says what it has (SEEN). It is owed what is in the log here
-and above that, as a spool, so that nobody has to guard for it any more; it is told of a gap if rows that it may not
-have were dropped already (they may have waited in the lost station's spool). Its own messages that no station has are
-named to it: those acknowledged are lost, the fate of the others is unknown. Then all are told (CLAIMED) that what is
-left of it elsewhere can go.
+A host whose HELLO names a lost station receives ASK, and answers with SEEN: what it has received and sent. Its pending
+entries in the local log become its spool, so it needs no retention hold afterwards. It is notified of a gap if entries
+that it may lack have been dropped; the lost station may have had them in a spool. WELCOME lists the host's own messages
+that no station has: the acknowledged ones are lost, and the fate of the others is unknown. Finally CLAIMED lets all
+stations delete older records of the host.
 
-Sources: composition.md section 6 (L1-L8, R3), with the spool of one-order.md 3.6; docs/internals/membership.md.
+Hosts that are attached elsewhere also receive ASK, and learn from FATES which of their messages were lost.
 """
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.retries import Asking
+from roamcast.middleware.custody.retries import Retries
 from roamcast.middleware.custody.sessions import Pending, Sessions
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.model.effects import Channel
@@ -19,51 +19,55 @@ from roamcast.middleware.model.host_frames import Ask, Fates, Replaced, Seen, Wa
 from roamcast.middleware.model.rows import PRESENCE, STATION_KINDS, HostId, Kind, Vector, covers, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Accept, Cancel, Claimed, GroupQuery, Noted
-from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.record import EVERYWHERE, LOST, Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import advance
 
 ASK_INTERVAL = SECOND
 OWN_NUMBERS_MAX = 7_000
-"""Own messages that a host may have under way; more are not believed (WELCOME could not name them all)."""
+"""The limit on a host's unacknowledged messages in SEEN. WELCOME could not list more."""
 
 
 def _covers(ranges: tuple[tuple[int, int], ...], number: int) -> bool:
     return any(first <= number <= last for first, last in ranges)
 
 
-class Admission:
-    """Everything that a lost station's end changes for hosts, at one of those that stay."""
+class Recovery:
+    """The consequences of a lost station for the hosts and records of one remaining station."""
 
-    def __init__(self, ledger: StationState, sessions: Sessions, asking: Asking, gate: Gate, bodies: Bodies) -> None:
-        self.ledger = ledger
+    def __init__(
+        self, station: StationState, sessions: Sessions, retries: Retries, backpressure: Backpressure, bodies: Bodies
+    ) -> None:
+        self.station = station
         self._bodies = bodies
-        self.gate = gate
+        self.backpressure = backpressure
         self.sessions = sessions
-        self.asking = asking
+        self.retries = retries
         self._ask_at: int | None = None
-        """When attached hosts are asked for what they have sent, unless they have told it."""
+        """The time of the next ASK to the attached hosts that have not answered; None if there are none."""
         self._unbound: set[HostId] = set()
-        """Hosts here that no row said to be bound when they came: it may have gone with the lost station."""
-        self._came: dict[HostId, Record] = {}
-        """Of hosts in `_claims` who came here since."""
-        self._tell_at: int | None = None
-        """When stations are told again that their claims of those are out of date."""
+        """The hosts in custody whose BIND or JOIN entry is missing, and may have been lost with a station."""
+        self._arrived: dict[HostId, Record] = {}
+        """The records of the hosts in `_claims` that have since attached here."""
+        self._correct_at: int | None = None
+        """The time at which the claims for those hosts are next corrected."""
         self._claims: dict[HostId, tuple[int, int]] = {}
-        """(station, arr) of a claim that this station has noted: a later custody may be on its way here."""
+        """(slot, arrival epoch) of each claim that this station has noted. The host may still move here later."""
         self._own_numbers: dict[HostId, set[int]] = {}
+        """An index of the hosts' sequence numbers in the message table, built on demand."""
         self._indexed: list[int] = []
+        """The last entry of each origin that `_own_numbers` includes."""
 
-    # ---- a station is final ----
+    # ---- after the loss is final ----
 
     def _lost(self, slot: int) -> None:
-        """R3: what was promised to the lost station is open again, what came from it is nobody's but everybody's."""
-        ledger = self.ledger
-        for record in ledger.all_records():
+        """Reopen the records promised to the lost station `slot`, and link those that came from it to `EVERYWHERE`."""
+        station = self.station
+        for record in station.all_records():
             before = record.image()
             if record.state == "done" and record.prev == slot:
-                ledger.drop(record)  # it only waited for the lost station's RELEASED
+                station.drop(record)  # it only waited for the lost station's RELEASED
                 continue
             if record.moved_to is not None and record.moved_to[0] == slot:
                 self._orphan(record)
@@ -71,74 +75,85 @@ class Admission:
                 record.prev = EVERYWHERE
                 if record.state == "tomb":
                     record.expiry_acked = True
-            record.base, record.arrival_vector = ledger.view.void(record.base), ledger.view.void(record.arrival_vector)
-            record.send_floor = ledger.view.void(record.send_floor)
+            record.base = station.view.void(record.base)
+            record.arrival_vector = station.view.void(record.arrival_vector)
+            record.send_floor = station.view.void(record.send_floor)
             if record.image() != before:
-                ledger.save(record)
-                self.asking.schedule(record)
+                station.save(record)
+                self.retries.schedule(record)
         self.expect_fates()
 
     def _orphan(self, record: Record) -> None:
-        """Custody that was promised to the lost station falls back, and is claimed: the host may be elsewhere since."""
-        record.moved_to, record.successor_spooled = None, False
+        """Take back custody that was promised to a lost station, and claim it: the host may have moved on."""
+        record.moved_to = None
+        record.successor_spooled = False
         if record.state == "moved":
             record.state = "open"
-            record.away_from, record.away_since = self.ledger.now, self.ledger.wall
+            record.away_from = self.station.now
+            record.away_since = self.station.wall
             record.ready = record.ready or not record.link
-            record.link, record.prev, record.noted = True, EVERYWHERE, set()
+            record.link = True
+            record.prev = EVERYWHERE
+            record.noted_by = set()
 
-    def vouch(self) -> None:
-        """Say again who is bound to what, with the place among the joins of its name that it has."""
-        ledger = self.ledger
-        if not self._unbound or self.gate.closed() is not None or not self._all_here(self._floor()):
+    def rebind_incarnations(self) -> None:
+        """Write a JOIN entry, with the original join order, for each incarnation whose binding entry was lost."""
+        station = self.station
+        if not self._unbound or self.backpressure.blocked_reason() is not None or not self._all_here(self._floor()):
             return
         for host_id in list(self._unbound):
-            stays = [r for r in ledger.records.get(host_id, {}).values() if r.state in ("open", "moved") and not r.join]
-            if not stays or ledger.bound(host_id) is not None or ledger.gone(host_id[0]):
+            stays = [
+                r for r in station.records.get(host_id, {}).values() if r.state in ("open", "moved") and not r.join
+            ]
+            if not stays or station.bound_order(host_id) is not None or station.has_left(host_id[0]):
                 self._unbound.discard(host_id)
-            elif newest := next((r for r in stays if r.live and r.confirmed), None):
-                ledger.write_row(Kind.JOIN, *host_id, number=newest.order)
+            elif newest := next((r for r in stays if r.is_active and r.confirmed), None):
+                station.write_row(Kind.JOIN, *host_id, number=newest.order)
 
     def expect_fates(self) -> None:
-        """Every session is asked once for the host's own messages: some may be lost."""
-        for record in self.ledger.all_records():
-            record.asked = False
-        self._ask_at = self.ledger.now
+        """Schedule an ASK to every session, since messages of any host may have been lost."""
+        for record in self.station.all_records():
+            record.fates_reported = False
+        self._ask_at = self.station.now
 
-    # ---- the host is asked ----
+    # ---- admitting the host of a lost station ----
 
     def request(self, pending: Pending) -> None:
-        """ASK, once all that may follow from the lost station's hosts is here (L1); one that is silent is given up."""
-        ledger = self.ledger
-        patience = 2 * pending.hello.ping_s * SECOND + ledger.settings.silence_slack
-        if pending.asked and ledger.now - pending.asked > patience:
+        """Send ASK once all entries that the host may depend on are stored here, or else WAIT. Drop a silent host."""
+        station = self.station
+        timeout = 2 * pending.hello.ping_s * SECOND + station.settings.silence_slack
+        if pending.asked_at and station.now - pending.asked_at > timeout:
             self.sessions.drop_pending(pending.host_id)
-            ledger.hang_up(pending.channel, "silent")
+            station.close_channel(pending.channel, "silent")
         elif self._all_here(self._floor()):
-            pending.asked = pending.asked or ledger.now
-            ledger.tell(pending.channel, Ask(pending.hello.epoch))
+            pending.asked_at = pending.asked_at or station.now
+            station.send_to_host(pending.channel, Ask(pending.hello.epoch))
         else:
-            ledger.tell(pending.channel, Wait("the station before is lost; its last messages are gathered", 0, 0))
+            reason = "the former station is lost; its last messages are being collected"
+            station.send_to_host(pending.channel, Wait(reason, 0, 0))
 
     def _floor(self) -> Vector:
-        """F of all lost stations: what a message of one of their hosts must follow."""
-        ledger = self.ledger
+        """Return the vector that new messages of the hosts of all lost stations must be ordered after."""
+        station = self.station
         floor: Vector = ()
-        for ending in ledger.view.final.values():
+        for ending in station.view.final.values():
             if not ending.heir:
                 floor = merged(floor, ending.floor)
-        return ledger.view.void(floor)
+        return station.view.void(floor)
 
     def _all_here(self, floor: Vector) -> bool:
-        origins = self.ledger.table.origins
+        """Return whether all entries up to `floor` are stored here."""
+        origins = self.station.table.origins
         return all(slot < len(origins) and origins[slot].stored >= n for slot, n in enumerate(floor) if n)
 
     def seen(self, channel: Channel, host: int, frame: Seen) -> None:
-        """The host's answer, in an attempt or in a session."""
-        ledger = self.ledger
-        record = ledger.channels.get(channel)
-        if frame.highest_sent - frame.ack > OWN_NUMBERS_MAX or any(not 0 < q <= frame.ack for q in frame.stored):
-            ledger.refuse(channel, "bad-seen", "own numbers out of range")
+        """Handle SEEN, the answer to ASK, in a pending attempt or in a session."""
+        station = self.station
+        record = station.channels.get(channel)
+        if frame.highest_sent - frame.ack > OWN_NUMBERS_MAX or any(
+            not 0 < number <= frame.ack for number in frame.stored
+        ):
+            station.refuse(channel, "bad-seen", "sequence numbers out of range")
         elif record is not None and record.host_id[0] == host and record.session_epoch == frame.epoch:
             self._fates(channel, record, frame)
         else:
@@ -148,85 +163,102 @@ class Admission:
                 self._admit(pending, frame)
 
     def _admit(self, pending: Pending, frame: Seen) -> None:
-        """L2-L6: a record of what the host has itself said, its spool and session in one write, then WELCOME."""
-        ledger, host_id, hello = self.ledger, pending.host_id, pending.hello
-        order = ledger.bound(host_id)  # None: the row that said it went with the lost station
-        if host_id in ledger.uncopied() or (order is None and self.gate.closed() is not None):
-            return  # asked again soon
-        seen, floor = self._told(frame), tuple(ledger.table.vector("floor"))
+        """Build a record from the host's report, write it atomically with its spool and session, and send WELCOME."""
+        station = self.station
+        host_id = pending.host_id
+        hello = pending.hello
+        order = station.bound_order(host_id)  # None if the binding entry was lost with the station
+        if host_id in station.unreplicated() or (order is None and self.backpressure.blocked_reason() is not None):
+            return  # ASK is repeated
+        seen = self._seen_vector(frame)
+        floor = tuple(station.table.vector("floor"))
         known = bool(frame.seen)
-        base = merged(seen, floor) if known else ledger.vector()
+        base = merged(seen, floor) if known else station.vector()
         if self._bodies.lacks(host_id[0], base):
-            pending.asked = 0
-            ledger.tell(pending.channel, Wait("bodies of messages for this host are gathered", 0, 0))
+            pending.asked_at = 0
+            station.send_to_host(pending.channel, Wait("fetching the bodies of messages for this host", 0, 0))
             return
         self.sessions.drop_pending(host_id)
-        if ledger.replaced(host_id):
-            ledger.tell(pending.channel, Replaced(0))
+        if station.is_replaced(host_id):
+            station.send_to_host(pending.channel, Replaced(0))
             return
-        if not self._believable(seen):
-            ledger.refuse(pending.channel, "bad-seen", "it names messages that do not exist")
+        if not self._is_plausible(seen):
+            station.refuse(pending.channel, "bad-seen", "SEEN names messages that do not exist")
             return
         gap = not known or not covers(seen, floor)
         highest, absent = self._own(host_id, frame)
         record = Record(
-            host_id, hello.epoch, prev=EVERYWHERE, link=True, arrival_vector=ledger.vector(), arrival_position=ledger.table.last_position,
-            last_epoch=hello.last_epoch, highest_epoch=hello.epoch, base=base, last_number=highest,
+            host_id,
+            hello.epoch,
+            prev=EVERYWHERE,
+            link=True,
+            arrival_vector=station.vector(),
+            arrival_position=station.table.last_position,
+            last_epoch=hello.last_epoch,
+            highest_epoch=hello.epoch,
+            base=base,
+            last_number=highest,
             send_floor=merged(self._floor(), seen),
-            gap=gap, ephemeral=hello.ephemeral,
-        )  # fmt: skip
-        ledger.causal.depend(record.send_floor)
+            gap=gap,
+            ephemeral=hello.ephemeral,
+        )
+        station.causal.depend(record.send_floor)
         self.sessions.subscriptions.end_all(record, hello.epoch)
-        waiting, end = self._bodies.ready(record, 0)
-        spooled = ledger.spools.add(record, [(i - len(waiting), holder) for i, (_, holder) in enumerate(waiting)])
-        advance(ledger, record, end)
-        record.set_order(ledger.next_join_order() if order is None else order)
-        told = ledger.last.get(PRESENCE | host_id[0])
-        if told is not None and told.order[0] == record.order and not told.order[2]:
-            record.set_shown((told.order[1], True))  # by the lost station; nobody else would take it back
+        waiting, end = self._bodies.spoolable(record, 0)
+        spooled = station.spools.add(record, [(i - len(waiting), holder) for i, (_, holder) in enumerate(waiting)])
+        advance(station, record, end)
+        record.set_order(station.next_join_order() if order is None else order)
+        presence = station.retained.get(PRESENCE | host_id[0])
+        if presence is not None and presence.order[0] == record.order and not presence.order[2]:
+            # The lost station published the host as online, and this record must be able to revoke that.
+            record.set_published_presence((presence.order[1], True))
         if order is None:
-            ledger.write_row(Kind.JOIN, *host_id, number=record.order)
-        ledger.notice("warning" if gap else "info", "host-of-lost-station", host=ledger.name_of(host_id[0]), gap=gap)
+            station.write_row(Kind.JOIN, *host_id, number=record.order)
+        station.notice("warning" if gap else "info", "host-of-lost-station", host=station.name_of(host_id[0]), gap=gap)
         self.sessions.open(record, pending.channel, hello, spooled, keep=True, absent=absent)
 
-    def _told(self, frame: Seen) -> Vector:
-        told = [0] * self.ledger.table.width
+    def _seen_vector(self, frame: Seen) -> Vector:
+        seen = [0] * self.station.table.width
         for slot, n in frame.seen:
-            if slot < len(told):
-                told[slot] = n
-        return self.ledger.view.void(told)
+            if slot < len(seen):
+                seen[slot] = n
+        return self.station.view.void(seen)
 
-    def _believable(self, seen: Vector) -> bool:
-        """Nothing is acknowledged that was never given to anybody: numbers beyond all that is known here."""
-        known = self.ledger.fifo.known
+    def _is_plausible(self, seen: Vector) -> bool:
+        """Return whether `seen` names only entries that are known to exist."""
+        known = self.station.fifo.known
         return all(n <= known[slot] for slot, n in enumerate(seen) if slot < len(known))
 
     # ---- the host's own messages ----
 
     def _own(self, host_id: HostId, frame: Seen) -> tuple[int, tuple[int, ...]]:
-        """(lastseq, absent): all that was on a link counts as sent, and what no station has is named (L3, L4)."""
+        """Return the host's last sequence number, and its numbers that no station has.
+
+        Every number that the host has ever transmitted counts as used, so none is sent again.
+        """
         here = self._own_rows(host_id)
-        taken = self._taken(host_id)
+        taken = self._dropped_numbers(host_id)
         highest = max([frame.ack, frame.highest_sent, *here, *(last for _, last in taken)])
         listed = [*frame.stored, *range(frame.ack + 1, highest + 1)]
-        return highest, tuple(q for q in listed if q not in here and not _covers(taken, q))
+        return highest, tuple(number for number in listed if number not in here and not _covers(taken, number))
 
     def _fates(self, channel: Channel, record: Record, frame: Seen) -> None:
-        """L8: an attached host learns which of its acknowledged messages went with the lost station."""
-        if self._all_here(self.ledger.view.void(record.send_floor)):
-            here, taken = self._own_rows(record.host_id), self._taken(record.host_id)
-            absent = tuple(q for q in frame.stored if q not in here and not _covers(taken, q))
-            record.asked = not absent  # asked once more, in case this answer is lost
-            self.ledger.tell(channel, Fates(frame.epoch, absent))
+        """Send FATES: the acknowledged messages of an attached host that were lost with a station."""
+        if self._all_here(self.station.view.void(record.send_floor)):
+            here = self._own_rows(record.host_id)
+            taken = self._dropped_numbers(record.host_id)
+            absent = tuple(number for number in frame.stored if number not in here and not _covers(taken, number))
+            record.fates_reported = not absent  # after a loss ASK is repeated, in case this frame does not arrive
+            self.station.send_to_host(channel, Fates(frame.epoch, absent))
 
-    def _taken(self, host_id: HostId) -> tuple[tuple[int, int], ...]:
-        """Own numbers of mh whose rows were here and were dropped."""
-        entry = self.ledger.hosts.get(host_id[0])
+    def _dropped_numbers(self, host_id: HostId) -> tuple[tuple[int, int], ...]:
+        """Return the ranges of the host's sequence numbers whose entries have been garbage-collected here."""
+        entry = self.station.hosts.get(host_id[0])
         return entry.taken if entry is not None and entry.incarnation in (0, host_id[1]) else ()
 
     def _own_rows(self, host_id: HostId) -> set[int]:
-        """Own numbers of mh in the table (and some that have left it since)."""
-        table = self.ledger.table
+        """Return the host's sequence numbers in the message table, plus some that were dropped after indexing."""
+        table = self.station.table
         self._indexed += [0] * (table.width - len(self._indexed))
         for slot, origin in enumerate(table.origins):
             for row in table.rows(slot, self._indexed[slot] + 1, origin.stored):
@@ -235,136 +267,146 @@ class Admission:
             self._indexed[slot] = origin.stored
         return self._own_numbers.get(host_id, set())
 
-    # ---- the rest of the group ----
+    # ---- claims between stations ----
 
-    def receive(self, station: int, frame: Claimed | Noted | GroupQuery) -> None:
-        """What the stations say to each other of hosts of lost ones."""
-        ledger = self.ledger
+    def receive(self, peer: int, frame: Claimed | Noted | GroupQuery) -> None:
+        """Handle CLAIMED, NOTED or GROUP_QUERY from `peer`."""
+        station = self.station
         match frame:
-            case Claimed(host_id, e):
-                self._claimed(station, host_id, e)
-            case Noted(host_id, e):
-                if host_id in self._came and self._claims[host_id][0] == station and self._claims[host_id][1] < e:
-                    del self._came[host_id], self._claims[host_id]
-                record = ledger.get(host_id, e)
+            case Claimed(host_id, epoch):
+                self._claimed(peer, host_id, epoch)
+            case Noted(host_id, epoch):
+                if host_id in self._arrived and self._claims[host_id][0] == peer and self._claims[host_id][1] < epoch:
+                    del self._arrived[host_id], self._claims[host_id]
+                record = station.get(host_id, epoch)
                 if record is not None and record.link and record.prev == EVERYWHERE and record.ready:
-                    record.noted.add(station)
+                    record.noted_by.add(peer)
                     self._settle(record)
-            case GroupQuery(host_id, e):
-                highest = ledger.highest_epoch(host_id)
-                if highest > e:
-                    ledger.ask(station, Cancel(host_id, e, highest))
+            case GroupQuery(host_id, epoch):
+                highest = station.highest_epoch(host_id)
+                if highest > epoch:
+                    station.send_to_peer(peer, Cancel(host_id, epoch, highest))
 
-    def _claimed(self, station: int, host_id: HostId, e: int) -> None:
-        """Of two that claim a host the later attempt has it, also while it is promised to another station."""
-        ledger = self.ledger
-        stays = [r for r in ledger.records.get(host_id, {}).values() if r.state in ("open", "moved") and not r.join]
-        newer = [r for r in stays if r.confirmed and r.arrival_epoch > e]
+    def _claimed(self, peer: int, host_id: HostId, epoch: int) -> None:
+        """Resolve a claim against the local records. The later attempt wins, even if it is promised elsewhere."""
+        station = self.station
+        stays = [r for r in station.records.get(host_id, {}).values() if r.state in ("open", "moved") and not r.join]
+        newer = [r for r in stays if r.confirmed and r.arrival_epoch > epoch]
         if newer:
             newest = max(newer, key=lambda record: record.arrival_epoch)
-            if (newest.ready or not newest.link) and self._let_go(host_id, newest.arrival_epoch):
-                ledger.ask(station, Claimed(host_id, newest.arrival_epoch))
-        elif self._let_go(host_id, e):
-            self._claims[host_id] = (station, e)
-            ledger.ask(station, Noted(host_id, e))
+            if (newest.ready or not newest.link) and self._release_older(host_id, newest.arrival_epoch):
+                station.send_to_peer(peer, Claimed(host_id, newest.arrival_epoch))
+        elif self._release_older(host_id, epoch):
+            self._claims[host_id] = (peer, epoch)
+            station.send_to_peer(peer, Noted(host_id, epoch))
 
     def settle(self) -> None:
-        """A station has ended. Its heir may hold records that a lost one was to have, or had; and of those that have to
-        note whose custody is here none may be left.
+        """Apply all final losses to the records, after any removal has become final.
+
+        Earlier losses are applied again, because a successor may have inherited records that refer to a lost station.
+        The removed station may also have been the last one from which a claim awaited NOTED.
         """
-        ledger = self.ledger
-        lost = [slot for slot in ledger.view.final if not ledger.view.heir_of(slot)]
+        station = self.station
+        lost = [slot for slot in station.view.final if not station.view.heir_of(slot)]
         for slot in lost:
             self._lost(slot)
         if lost:
             self._unbound |= {
                 r.host_id
-                for r in ledger.all_records()
-                if r.host_id[1] and not r.join and ledger.bound(r.host_id) is None
+                for r in station.all_records()
+                if r.host_id[1] and not r.join and station.bound_order(r.host_id) is None
             }
-        for record in list(ledger.all_records()):
+        for record in list(station.all_records()):
             if record.link and record.prev == EVERYWHERE and record.ready:
                 self._settle(record)
 
     def _settle(self, record: Record) -> None:
-        if not record.noted >= set(self.ledger.view.living):
+        """Complete the record's claim if all remaining stations have noted it."""
+        if not record.noted_by >= set(self.station.view.living):
             return
         record.link = False
         if record.state == "done":
-            self.ledger.drop(record)
+            self.station.drop(record)
         else:
-            self.ledger.save(record)
+            self.station.save(record)
 
-    def _let_go(self, host_id: HostId, e: int) -> bool:
-        """L6: older records of the host end. False: one still points to a station whose end is not settled."""
-        ledger = self.ledger
+    def _release_older(self, host_id: HostId, epoch: int) -> bool:
+        """End the host's records older than `epoch`. Return False if one refers to a removal that is not final."""
+        station = self.station
         old = [
             record
-            for record in ledger.records.get(host_id, {}).values()
-            if record.arrival_epoch < e and record.highest_epoch <= e
+            for record in station.records.get(host_id, {}).values()
+            if record.arrival_epoch < epoch and record.highest_epoch <= epoch
         ]
-        closing = ledger.view.closed.keys() - ledger.view.final.keys()
+        closing = station.view.closed.keys() - station.view.final.keys()
         if any((r.moved_to is not None and r.moved_to[0] in closing) or r.prev in closing for r in old):
             return False
         pending = self.sessions.pending.get(host_id)
-        if pending is not None and pending.hello.epoch < e:
+        if pending is not None and pending.hello.epoch < epoch:
             self.sessions.drop_pending(host_id)
-            ledger.hang_up(pending.channel, "the host is at another station")
+            station.close_channel(pending.channel, "the host is at another station")
         for record in old:
             self.sessions.end_session(record)
             if record.link and record.prev is not None and record.prev != EVERYWHERE:
                 if record.state != "done":
-                    record.state, record.ready, record.moved_to = "done", True, None
-                    ledger.save(record, *ledger.spools.trim(record, ledger.table.last_position))
-                    ledger.ask(record.prev, Accept(host_id, record.arrival_epoch))
-                    self.asking.schedule(record)
+                    record.state = "done"
+                    record.ready = True
+                    record.moved_to = None
+                    station.save(record, *station.spools.trim(record, station.table.last_position))
+                    station.send_to_peer(record.prev, Accept(host_id, record.arrival_epoch))
+                    self.retries.schedule(record)
             else:
-                ledger.drop(record)
+                station.drop(record)
         return True
 
     # ---- time ----
 
     def expire(self) -> None:
-        """Ask attached hosts that have not told it yet; tell stations whose claim of a host is out of date."""
-        ledger = self.ledger
-        if self._came and (self._tell_at is None or self._tell_at <= ledger.now):
-            self._tell()
-        if self._ask_at is None or ledger.now < self._ask_at:
+        """Send ASK to the attached hosts that have not answered, and correct outdated claims."""
+        station = self.station
+        if self._arrived and (self._correct_at is None or self._correct_at <= station.now):
+            self._correct_claims()
+        if self._ask_at is None or station.now < self._ask_at:
             return
-        left = [(c, r) for c, r in ledger.channels.items() if not r.asked and r.state == "open" and not r.join]
+        left = [
+            (cursor, r)
+            for cursor, r in station.channels.items()
+            if not r.fates_reported and r.state == "open" and not r.join
+        ]
         for channel, record in left:
-            ledger.tell(channel, Ask(record.session_epoch))
-        self._ask_at = ledger.now + ASK_INTERVAL if left else None
+            station.send_to_host(channel, Ask(record.session_epoch))
+        self._ask_at = station.now + ASK_INTERVAL if left else None
         if self._ask_at is None:
             self._own_numbers.clear()
             self._indexed.clear()
 
-    def _tell(self) -> None:
-        """Say to those whose claim of a host is out of date where it is, until they have noted it."""
-        ledger = self.ledger
-        told = False
-        for host_id, record in list(self._came.items()):
-            station, e = self._claims[host_id]
-            if record.state != "open" or ledger.get(host_id, record.arrival_epoch) is not record:
-                del self._came[host_id]
-            elif record.last_epoch > e and (record.ready or not record.link):  # before, the other one may guard for it
-                if station == ledger.own or station not in ledger.view.living:
-                    del self._came[host_id], self._claims[host_id]
+    def _correct_claims(self) -> None:
+        """Send CLAIMED to the stations whose claim of a host is outdated, until they answer with NOTED."""
+        station = self.station
+        sent = False
+        for host_id, record in list(self._arrived.items()):
+            peer, epoch = self._claims[host_id]
+            if record.state != "open" or station.get(host_id, record.arrival_epoch) is not record:
+                del self._arrived[host_id]
+            elif record.last_epoch > epoch and (record.ready or not record.link):
+                # Only now: until the record is ready, the claimant may be retaining the log for the host.
+                if peer == station.own or peer not in station.view.living:
+                    del self._arrived[host_id], self._claims[host_id]
                 else:
-                    told = True
-                    ledger.ask(station, Claimed(host_id, record.last_epoch))
-        self._tell_at = ledger.now + ASK_INTERVAL if told else None
+                    sent = True
+                    station.send_to_peer(peer, Claimed(host_id, record.last_epoch))
+        self._correct_at = station.now + ASK_INTERVAL if sent else None
 
     def opened(self, record: Record) -> None:
-        """A session was opened: its host is asked too, as long as there are lost stations."""
+        """Note a new session. If any station is lost, its host also receives an ASK."""
         if record.host_id in self._claims:
-            self._came[record.host_id] = record
-        if self.ledger.view.lost:
-            if not record.join and self.ledger.bound(record.host_id) is None:
+            self._arrived[record.host_id] = record
+        if self.station.view.lost:
+            if not record.join and self.station.bound_order(record.host_id) is None:
                 self._unbound.add(record.host_id)
-            self._ask_at = self.ledger.now if self._ask_at is None else min(self._ask_at, self.ledger.now)
+            self._ask_at = self.station.now if self._ask_at is None else min(self._ask_at, self.station.now)
 
     def next_deadline(self) -> int | None:
-        """When `expire` has something to do next."""
-        tell_at = self._tell_at if self._came else None
+        """Return the monotonic time at which `expire` must run, or None."""
+        tell_at = self._correct_at if self._arrived else None
         return min((at for at in (self._ask_at, tell_at) if at is not None), default=None)

@@ -1,8 +1,10 @@
-"""A newcomer takes the sponsor's table: rows with their positions, counters, members, hosts, last values, in parts.
+"""The snapshot with which a joining station starts (docs/internals/membership.md).
 
-The sponsor keeps no state of it: once it counts the newcomer nothing that the newcomer may need is dropped, so every
-part can be made anew from its store, after any crash on either side. The last part holds the counters of the same
-instant as its rows. Source: composition.md section 7 (N1, N4).
+The joining station requests its sponsor's store in parts: log entries with their positions, hosts, then retained
+messages. The last part has the stream counters and the view of the same instant as its entries.
+
+The sponsor keeps no state for the transfer. Once the joining station is a member, nothing that it needs is dropped, so
+any part can be built again after a crash on either side.
 """
 
 from __future__ import annotations
@@ -28,23 +30,30 @@ from roamcast.middleware.model.writes import (
 from roamcast.middleware.state.station import StationState
 
 PART_BYTES = MIB
+"""The approximate size limit of a part."""
 PART_ROWS = 4_000
 PART_HOSTS = 4_000
-ROW_BYTES, STAMP_BYTES, HOST_BYTES = 100, 12, 600
-"""What a row has beside its item at most, and for each entry of its stamp; and a host with all that is kept of it."""
+"""The limit on the hosts, and on the retained messages, in one part."""
+ROW_BYTES = 100
+"""An upper bound of the encoded size of a log entry, without payload and vector timestamp."""
+STAMP_BYTES = 12
+"""An upper bound of the encoded size of one component of a vector timestamp."""
+HOST_BYTES = 600
+"""An upper bound of the encoded size of a `HostEntry`."""
 RETRY = SECOND
 
 
 class Sponsor:
-    """Answers a newcomer's requests."""
+    """The sending side of a snapshot."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self.ledger = ledger
+    def __init__(self, station: StationState) -> None:
+        self.station = station
 
     def receive(self, sender: int, request: SnapshotReq) -> None:
-        """One part: rows behind position `after`; once there are none left, hosts behind number `host`."""
-        ledger, table = self.ledger, self.ledger.table
-        if ledger.view.sponsor:
+        """Send the next part: entries after `request.after`, then hosts and retained messages as space allows."""
+        station = self.station
+        table = station.table
+        if station.view.sponsor:
             return
         rows: list[tuple[int, Row]] = []
         size = 0
@@ -60,22 +69,22 @@ class Sponsor:
         complete = reached >= table.last_position
         hosts: list[HostEntry] = []
         if complete:
-            for number in sorted(number for number in ledger.hosts if number > request.host):
+            for number in sorted(number for number in station.hosts if number > request.host):
                 if size > PART_BYTES or len(hosts) >= PART_HOSTS:
                     complete = False
                     break
-                hosts.append(ledger.hosts[number])
+                hosts.append(station.hosts[number])
                 size += HOST_BYTES
         values: list[tuple[LastValue, SpoolItem]] = []
-        for value, kept in ledger.last.all(request.topic) if complete else ():
+        for value, kept in station.retained.all(request.topic) if complete else ():
             if size > PART_BYTES or len(values) >= PART_HOSTS:
                 complete = False
                 break
             values.append((value, kept))
             size += kept.size + HOST_BYTES
-        counters = [(k, table.origins[k].delivered, table.origins[k].floor) for k in ledger.fifo.origins]
-        view = replace(ledger.view, serving=False, retiring=0, handing=False)
-        ledger.out.append(
+        counters = [(k, table.origins[k].delivered, table.origins[k].floor) for k in station.fifo.origins]
+        view = replace(station.view, serving=False, retiring=0, handing=False)
+        station.out.append(
             SendPeer(
                 sender,
                 Snapshot(
@@ -88,65 +97,67 @@ class Sponsor:
                     complete,
                     tuple(counters),
                     table.last_position,
-                    ledger.hlc,
+                    station.hlc,
                     view,
                 ),
             )
         )
 
 
-class Newcomer:
-    """Asks its sponsor until it has all; `done` then makes a station of what the store holds."""
+class JoiningStation:
+    """The receiving side of a snapshot. After the last part, `Renew` makes the driver rebuild the core."""
 
-    def __init__(self, ledger: StationState, after: int, rows: int) -> None:
-        """`after`: the last position that came in an earlier life; `rows`: how many did."""
-        self.ledger = ledger
+    def __init__(self, station: StationState, after: int, rows: int) -> None:
+        """Resume after position `after`, with `rows` entries stored before a restart."""
+        self.station = station
         self.rows = rows
-        """Taken so far."""
+        """The number of log entries received so far."""
         self.ended: set[int] = set()
-        """Stations that have ended, as far as the configuration says so here."""
+        """The slots of the stations that the configuration shows as removed."""
         self._due = 0
         self._after = after
-        self._host = max(ledger.hosts, default=0)
+        self._host = max(station.hosts, default=0)
         self._topic = 0
 
     def next_deadline(self) -> int:
-        """When `expire` asks again."""
+        """Return the monotonic time at which `expire` must run."""
         return self._due
 
     def expire(self) -> None:
-        """Ask for the next part, if none came lately."""
-        ledger = self.ledger
-        if ledger.view.sponsor in self.ended:
-            others = [slot for _, slot, _, _ in ledger.stations if slot not in (ledger.own, *self.ended)]
+        """Request the next part if that is due, from another station if the sponsor has been removed."""
+        station = self.station
+        if station.view.sponsor in self.ended:
+            others = [slot for _, slot, _, _ in station.stations if slot not in (station.own, *self.ended)]
             if others:
-                self._turn_to(others[0])
-        if ledger.now >= self._due:
-            self._due = ledger.now + RETRY
-            ledger.out.append(SendPeer(ledger.view.sponsor, SnapshotReq(self._after, self._host, self._topic)))
+                self._switch_sponsor(others[0])
+        if station.now >= self._due:
+            self._due = station.now + RETRY
+            station.out.append(SendPeer(station.view.sponsor, SnapshotReq(self._after, self._host, self._topic)))
 
-    def _turn_to(self, sponsor: int) -> None:
-        """The sponsor has ended: another station is asked, from the beginning."""
-        ledger = self.ledger
+    def _switch_sponsor(self, sponsor: int) -> None:
+        """Discard the partial snapshot and start again with a new sponsor."""
+        station = self.station
         self._after = self._host = self._topic = self.rows = 0
-        self._due = ledger.now
-        ledger.view = replace(ledger.view, sponsor=sponsor)
-        ledger.persist(DropSnapshot(), PutView(ledger.view))
+        self._due = station.now
+        station.view = replace(station.view, sponsor=sponsor)
+        station.persist(DropSnapshot(), PutView(station.view))
 
-    def told(self, claims: Claims) -> None:
-        """The sponsor answers that it does not count this station: whoever let it in is lost, and nobody else knows."""
-        view, own = claims.view, self.ledger.own
+    def receive_claims(self, claims: Claims) -> None:
+        """Halt if the sponsor's view lacks this station, as when its first sponsor was lost before announcing it."""
+        view = claims.view
+        own = self.station.own
         if view is not None and (own not in view.members or own in view.closed):
-            text = "this station is no member (any more), and never took hosts: join again, in a new directory"
-            self.ledger.out.append(Halt(text))
+            text = "this station is not a member and has never served hosts: join again, in a new directory"
+            self.station.out.append(Halt(text))
 
     def receive(self, sender: int, part: Snapshot) -> None:
-        """Take a part, in one write; the last one makes this a member with a store of its own."""
-        ledger, own = self.ledger, self.ledger.own
-        if sender != ledger.view.sponsor or own not in part.view.members:
+        """Store one part atomically. The last part completes the store and ends the join."""
+        station = self.station
+        own = station.own
+        if sender != station.view.sponsor or own not in part.view.members:
             return
         if (part.after, part.host, part.topic) != (self._after, self._host, self._topic):
-            return  # a late copy
+            return  # a late duplicate
         writes: list[Write] = [PutRow(row, position) for position, row in part.rows]
         writes += [PutHost(entry) for entry in part.hosts]
         self.rows += len(part.rows)
@@ -158,7 +169,7 @@ class Newcomer:
         if part.complete:
             streams = tuple((k, delivered, delivered, floor) for k, delivered, floor in part.streams if k != own)
             writes += [PutStreams(streams, part.last_position, part.hlc), PutView(replace(part.view, sponsor=0))]
-        ledger.persist(*writes)
-        self._due = ledger.now
+        station.persist(*writes)
+        self._due = station.now
         if part.complete:
-            ledger.out.append(Renew())
+            station.out.append(Renew())

@@ -1,7 +1,8 @@
-"""Whether hosts' messages are taken now, and what hosts are told while they are not.
+"""Backpressure: whether the station may create log entries, and the WAIT that hosts receive while it may not.
 
-Closed after a start until a peer has answered (a store that went back must not give numbers twice), when the disk or
-the log is full, or when the driver says so. Source: overview sections 7, 8, 10.
+Hosts are blocked while the station joins or retires, while the log is full, and when the driver requests it (for
+example because the disk is full). They are also blocked after a start until a peer has answered: a store that has
+rolled back must not assign a sequence number twice.
 """
 
 from __future__ import annotations
@@ -11,25 +12,26 @@ from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.state.station import StationState
 
 
-class Gate:
-    """The state of the uplinks of one station."""
+class Backpressure:
+    """The admission state of one station for new log entries."""
 
-    def __init__(self, ledger: StationState) -> None:
-        self.ledger = ledger
+    def __init__(self, station: StationState) -> None:
+        self.station = station
         self.linked = False
-        """A configured peer has answered LINK since the start: new numbers may be given."""
+        """True once a configured peer has answered LINK since the start."""
         self.reason: str | None = None
-        self.by = 0
-        """Slot of the station that is the reason; 0 = none."""
+        """The reason for blocking that comes from the driver or from a full log; None if there is none."""
+        self.blocking_slot = 0
+        """The slot of the station that causes `reason`; 0 if none does."""
 
-    def closed(self) -> str | None:
-        """Why nothing is taken; None if it is."""
-        if self.ledger.view.sponsor:
+    def blocked_reason(self) -> str | None:
+        """Return the reason why new log entries are blocked, or None if they are accepted."""
+        if self.station.view.sponsor:
             return "this station is still joining the group"
-        if self.ledger.view.retiring:
+        if self.station.view.retiring:
             return "this station is being retired"
         return self.reason if self.linked else "no peer station has answered since the start"
 
-    def say(self, channel: Channel) -> None:
-        """Tell a host to wait, and for what."""
-        self.ledger.tell(channel, Wait(self.closed() or "", self.by, 0))
+    def send_wait(self, channel: Channel) -> None:
+        """Send WAIT with the reason to the host on `channel`."""
+        self.station.send_to_host(channel, Wait(self.blocked_reason() or "", self.blocking_slot, 0))

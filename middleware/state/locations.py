@@ -1,7 +1,8 @@
-"""Where hosts probably are: the stations to which the body of a mail goes at once. Whoever else needs it pulls it.
+"""Estimates of where hosts are, used to place the bodies of large direct messages.
 
-Known from the custody records here; else from the rows, by the station at which the host has last spoken; and from who
-has pulled a body of its mail. Nothing of it is durable. Source: one-order.md 3.7.
+The body goes to the addressee's probable station; any other station that needs it pulls it. The estimate comes from the
+local custody records, otherwise from the station at which the host last sent a message, and from the stations that have
+pulled a body for it. Nothing here is durable.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.view import View
 from roamcast.middleware.state.record import Record
 
-ELSEWHERE = frozenset({Kind.BIND, Kind.LEAVE, Kind.EXPIRE})
-"""Rows about a host by stations that do not have it, or not any more."""
+REMOTE_KINDS = frozenset({Kind.BIND, Kind.LEAVE, Kind.EXPIRE})
+"""The kinds of log entry whose origin need not have custody of the host that they concern."""
 
 Placement = Callable[[Row, View], frozenset[int] | None]
 """A placement policy: the peers that receive the body of a large direct message with its log entry; None for all.
@@ -24,8 +25,12 @@ The choice affects only cost, because a station that lacks a body pulls it.
 """
 
 
-class Whereabouts:
-    """Of one station. It reads the log when it is asked, and before rows go: a group without lean mail pays nothing."""
+class HostLocations:
+    """The probable station of each host.
+
+    The log is scanned only on demand and before entries are dropped, so a group without header-only entries pays
+    nothing.
+    """
 
     def __init__(
         self,
@@ -34,35 +39,35 @@ class Whereabouts:
         records: Callable[[int], Iterable[Record]],
         placement: Placement | None = None,
     ) -> None:
-        """`records`: those of a host here. `placement`: replaces the default policy."""
+        """`records` returns the local records of a host number. `placement` replaces the default policy."""
         self._own = own
         self._placement = placement or self._probable_stations
         self._table = table
         self._records = records
-        self._at: dict[int, tuple[int, int]] = {}
-        """Host -> (hybrid clock, slot) of the last sign of it."""
-        self._read_to = 0
+        self._last_seen: dict[int, tuple[int, int]] = {}
+        """(hybrid clock, slot) of the latest evidence of each host's location, by host number."""
+        self._scanned_to = 0
 
-    def read(self) -> None:
-        """Take in what has been delivered since."""
+    def scan_log(self) -> None:
+        """Update the estimates from the entries delivered since the last scan."""
         table = self._table
-        for position in range(max(self._read_to + 1, table.first_logged), table.last_position + 1):
+        for position in range(max(self._scanned_to + 1, table.first_logged), table.last_position + 1):
             row = table.row_at(position)
-            if row is not None and row.kind not in ELSEWHERE:
-                self.note(row.host, row.slot, row.hlc)
-        self._read_to = table.last_position
+            if row is not None and row.kind not in REMOTE_KINDS:
+                self._observe(row.host, row.slot, row.hlc)
+        self._scanned_to = table.last_position
 
-    def note(self, host: int, slot: int, hlc: int) -> None:
-        """The host was at that station then."""
-        if self._at.get(host, (0, 0))[0] <= hlc:
-            self._at[host] = (hlc, slot)
+    def _observe(self, host: int, slot: int, hlc: int) -> None:
+        """Record that `host` was at station `slot` at time `hlc`, unless later evidence exists."""
+        if self._last_seen.get(host, (0, 0))[0] <= hlc:
+            self._last_seen[host] = (hlc, slot)
 
-    def found(self, host: int, slot: int, hlc: int) -> None:
-        """The host is at that station now, whatever clocks say."""
-        self._at[host] = (max(hlc, self._at.get(host, (0, 0))[0]), slot)
+    def confirm(self, host: int, slot: int, hlc: int) -> None:
+        """Record that `host` is at station `slot` now, even if earlier evidence has a higher clock."""
+        self._last_seen[host] = (max(hlc, self._last_seen.get(host, (0, 0))[0]), slot)
 
     def targets(self, row: Row, settings: Settings, view: View) -> frozenset[int] | None:
-        """Peers that get the body of an own row with the row; None: all do."""
+        """Return the peers that receive the body together with the new entry `row`, or None for all peers."""
         if row.kind is not Kind.MAIL or row.size < settings.lean_bytes or settings.copies > 1:
             return None
         return self._placement(row, view)
@@ -74,7 +79,7 @@ class Whereabouts:
             return frozenset()
         slots = {record.moved_to[0] for record in stays if record.moved_to is not None}
         if not slots:
-            self.read()
-            slots = {self._at.get(row.addressee, (0, self._own))[1]}
-        there = frozenset(view.heir_of(slot) for slot in slots)
-        return None if 0 in there or self._own in there else there
+            self.scan_log()
+            slots = {self._last_seen.get(row.addressee, (0, self._own))[1]}
+        stations = frozenset(view.heir_of(slot) for slot in slots)
+        return None if 0 in stations or self._own in stations else stations

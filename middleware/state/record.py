@@ -1,227 +1,213 @@
-"""A custody record: what a station keeps of one mobile host in one stay.
+"""The custody record: a station's state for one stay of one mobile host (docs/internals/custody.md).
 
-Source: causal-broadcast.md (b) 'Station state', one-order.md 3.1. Durable fields are those of RecordImage; the rest is
-rebuilt: after a start `acked_c` is `base_cursor`, there is no channel, and nothing is sent.
-
-What a custody record carries of topics, packed into its extensions: it goes wherever the record goes.
+The fields of `RecordImage` are durable. The others are rebuilt after a restart: the acknowledged cursor falls back to
+`base_cursor`, and there is no channel.
 """
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.rows import HostId, MessageId, SpoolItem, Vector
 from roamcast.middleware.model.writes import RecordImage, RecordKey
-
-SUBS, DEAD, SHOWN = "subs", "dead", "shown"
-"""Names of the extensions."""
-
-Subs = dict[int, MessageId]
-"""Topic -> the SUB by which it is subscribed."""
-Dead = dict[MessageId, tuple[str, bool]]
-"""SUB that was ended by others than the host -> (topic, whether the host is known to know); (0, 0): every SUB."""
-Shown = tuple[int, bool]
-"""(attempt, attached): what was last said of the host's presence."""
-
-_SUB = struct.Struct(">QIQ")
-_DEAD = struct.Struct(">IQ?B")
-_SHOWN = struct.Struct(">Q?")
-
-
-def pack_subs(subs: Subs) -> bytes:
-    """20 bytes a subscription."""
-    return b"".join(_SUB.pack(topic, slot, n) for topic, (slot, n) in sorted(subs.items()))
-
-
-def pack_dead(dead: Dead) -> bytes:
-    """14 bytes and the name for each."""
-    parts = []
-    for (slot, n), (topic, told) in sorted(dead.items()):
-        name = topic.encode()[:255]
-        parts += [_DEAD.pack(slot, n, told, len(name)), name]
-    return b"".join(parts)
-
-
-def pack_shown(shown: Shown | None) -> bytes:
-    """9 bytes, or none."""
-    return b"" if shown is None else _SHOWN.pack(*shown)
-
-
-def unpack(extensions: Mapping[str, bytes]) -> tuple[Subs, Dead, Shown | None]:
-    """What the extensions say. Raises ValueError: they are not what `pack_...` has made."""
-    try:
-        subs = {topic: (slot, n) for topic, slot, n in _SUB.iter_unpack(extensions.get(SUBS, b""))}
-        dead = dict(_dead(extensions.get(DEAD, b"")))
-        shown = _SHOWN.unpack(extensions[SHOWN]) if SHOWN in extensions else None
-    except (struct.error, ValueError) as error:
-        raise ValueError(f"extensions of a custody record that nobody has made: {error}") from error
-    return subs, dead, shown and (shown[0], shown[1])
-
-
-def _dead(data: bytes) -> Iterator[tuple[MessageId, tuple[str, bool]]]:
-    at = 0
-    while at < len(data):
-        slot, n, told, size = _DEAD.unpack_from(data, at)
-        at += _DEAD.size + size
-        name = data[at - size : at]
-        if len(name) < size:
-            raise ValueError("a name is cut off")
-        yield (slot, n), (name.decode(), told)
-
-
-def replaced(extensions: Iterable[tuple[str, bytes]], name: str, value: bytes) -> tuple[tuple[str, bytes], ...]:
-    """The extensions with this one; without it if it is empty."""
-    others = [pair for pair in extensions if pair[0] != name]
-    return tuple(sorted([*others, (name, value)] if value else others))
-
-
-ORDER = "order"
-"""Extension that goes with a record wherever it goes: the place of its incarnation among the joins of its name."""
+from roamcast.middleware.state.extensions import (
+    ENDED_SUBS,
+    JOIN_ORDER,
+    PUBLISHED_PRESENCE,
+    SUBS,
+    EndedSubs,
+    PublishedPresence,
+    Subs,
+    pack_ended_subs,
+    pack_presence,
+    pack_subs,
+    unpack_extensions,
+    with_extension,
+)
 
 LOST = 0
-"""As the station that is asked for custody: it is lost for good, the host itself is asked."""
+"""In place of the slot to request custody from: that station is lost, so the host must report its own position."""
 
 EVERYWHERE = -1
-"""As the former station of a record: that one is lost for good, and any living station may still hold something."""
+"""In place of `Record.prev`: the former station is lost, and any remaining station may have an older record."""
 
-ANYTHING: Final = 1 << 62
-"""As the last position that was sent: a former life of the station may have sent it."""
+UNKNOWN_POSITION: Final = 1 << 62
+"""In place of `Record.sent_before` after a restart: any entry may have been sent before the crash."""
 
 
 @dataclass(slots=True)
 class SpoolEntry:
-    """One message in a spool, at a position of the present session (negative: from before it)."""
+    """One message in a spool."""
 
     position: int
+    """The position in the current session. It is negative if the entry was spooled before the session opened."""
     item: SpoolItem
 
 
 @dataclass(slots=True, eq=False)
 class Record:
-    """State open: serves the host. moved: promised to `moved_to`. done: waits for RELEASED. tomb: expired."""
+    """The state of one *stay* of a host: the time from the arrival of custody at this station until its release.
 
+    The setters change memory only; the caller saves the record.
+
+    Raises:
+        ValueError: `extensions` is malformed.
+    """
+
+    # ---- durable ----
     host_id: HostId
+    """(host number, incarnation). The incarnation is 0 from enrolment until the host's first HELLO."""
     arrival_epoch: int
+    """The epoch of the attempt that brought custody here; 0 for the record created by enrolment."""
     state: str = "open"
+    """'open', 'moved', 'done' or 'tomb'; `custody.handoff` explains the transitions."""
     prev: int | None = None
+    """The slot of the station that custody came from, or `EVERYWHERE`; None if custody began here."""
     link: bool = False
+    """True while station `prev` has not released its record, and so still retains the log for the host."""
     arrival_vector: Vector = ()
+    """This station's DELIV vector when custody arrived."""
     arrival_position: int = 0
+    """The end of this station's log when custody arrived."""
     ready: bool = False
+    """True once the host has passed `arrival_position`, so that this station can serve it without `prev`."""
     last_epoch: int = 0
+    """The epoch of the last session whose WELCOME the host is known to have received."""
     session_epoch: int = 0
+    """The epoch of the newest session that this station has opened for the record."""
     highest_epoch: int = 0
+    """The highest epoch of any attempt that this record has accepted."""
     base: Vector = ()
+    """The messages that the host has received, or that are in its spool, as of `base_cursor`."""
     base_cursor: int = 0
+    """The position in session `session_epoch` that `base` corresponds to."""
     closed: bool = False
+    """True once the host's final cursor for session `last_epoch` has been applied to `base`."""
     last_number: int = 0
+    """The host's highest durable sequence number. It identifies retransmissions."""
     last_id: MessageId = (0, 0)
+    """The id of the message `last_number`."""
     send_floor: Vector = ()
+    """The causal past that the host brought with it. Its next messages are ordered after this vector."""
     moved_to: tuple[int, int] | None = None
+    """(slot, epoch) of the attempt that custody is promised to, or None."""
     successor_spooled: bool = False
+    """True once the station in `moved_to` has sent SPOOLED."""
     join: int = 0
-    """Order of a join that is not confirmed yet; 0 = none."""
+    """The join order of a new incarnation that the host has not confirmed yet; otherwise 0."""
     gap: bool = False
+    """True if messages for the host were discarded and the host has not confirmed the notification."""
     expiry_acked: bool = False
+    """True once station `prev` has acknowledged EXPIRE."""
     ephemeral: bool = False
+    """True if the agent keeps no state, so that its custody expires soon after it disconnects."""
     away_since: int = 0
+    """The UTC time at which the channel was lost, in microseconds; 0 while attached."""
     extensions: tuple[tuple[str, bytes], ...] = ()
+    """(name, packed state) pairs that travel with custody; see `state.extensions`."""
     shift: int = 0
-    """Positions of session `sess` were given by a retired station: less this they are positions here."""
-    # what the extensions say of topics
+    """The offset to subtract from positions of session `session_epoch`, if a retired station assigned them."""
+
+    # ---- unpacked from `extensions` ----
     subs: Subs = field(init=False)
-    """As of `base`."""
-    dead: Dead = field(init=False)
-    shown: Shown | None = field(init=False)
-    # volatile
-    listed: frozenset[MessageId] = frozenset()
-    """Of `dead`, what the WELCOME of the session has told."""
-    noted: set[int] = field(default_factory=set)
-    """Stations that know that the host of a lost one is here now."""
-    asked: bool = False
-    """The host has been told the fate of its own messages after the last loss."""
+    """The subscriptions as of `base`."""
+    ended_subs: EndedSubs = field(init=False)
+    """The subscriptions that a station has ended, because of a revoked permission or a gap."""
+    published_presence: PublishedPresence | None = field(init=False)
+    """The presence that was last published for the host, or None."""
+
+    # ---- volatile ----
+    reported_subs: frozenset[MessageId] = frozenset()
+    """The keys of `ended_subs` that the last WELCOME or UNSUBSCRIBED listed and the host has not confirmed."""
+    noted_by: set[int] = field(default_factory=set)
+    """If `prev` is `EVERYWHERE`: the stations that have answered this record's CLAIMED with NOTED."""
+    fates_reported: bool = False
+    """True once the host has learned, since the last loss of a station, that none of its messages is missing."""
     channel: Channel | None = None
-    acked_c: int = 0
+    """The connection of the current session, or None if the host is away."""
+    acked_cursor: int = 0
+    """The highest position that the host has acknowledged in the current session."""
     sent: int = 0
-    """Position of the last frame (while the host stands at the front, the front's position counts instead)."""
+    """The last position sent. It is stale while the host is at the front; use `Downlink.sent_to`."""
     sent_before: int = 0
-    """The last position of the log that was sent in earlier sessions of this stay."""
+    """The highest log position sent in earlier sessions of this stay."""
     spool: list[SpoolEntry] = field(default_factory=list)
+    """The spooled messages, by ascending position. Their payloads stay in the store."""
     spool_bytes: int = 0
-    trimmed: bool = False
-    """Spool entries went in memory that the store still has."""
+    """The total payload size of `spool`."""
     served_bytes: int = 0
-    """Bytes sent in this session in frames of the host's own."""
+    """The bytes sent in this session in frames for this host alone."""
     unanswered_acks: int = 0
-    """ACKs since the last PING or PROGRESS."""
+    """The number of ACKs since the last PING or PROGRESS."""
     extended: bool = False
-    """The session uses host link 1.2."""
+    """True if the session uses host link 1.2."""
     ping_us: int = 0
-    heard: int = 0
-    told_wait: int = 0
-    """When the host was last told that its messages are not taken."""
+    """The host's ping interval, in microseconds."""
+    last_received_at: int = 0
+    """The monotonic time of the host's last frame."""
+    wait_sent_at: int = 0
+    """The monotonic time at which the host was last sent WAIT because of backpressure; 0 if it is not waiting."""
     away_from: int = 0
-    """Monotonic time since which there is no channel."""
+    """The monotonic time at which the channel was lost."""
     retry_at: int = 0
+    """The monotonic time of the next retransmission by `Retries`."""
     retry_delay: int = 0
+    """The current retransmission interval, in microseconds."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError: the extensions are not what a station has made."""
-        self.subs, self.dead, self.shown = unpack(dict(self.extensions))
+        self.subs, self.ended_subs, self.published_presence = unpack_extensions(dict(self.extensions))
 
     @property
     def key(self) -> RecordKey:
-        """Its key in the store."""
+        """The record's key in the store."""
         return (*self.host_id, self.arrival_epoch)
 
     @property
     def confirmed(self) -> bool:
-        """The host is known to have been welcomed in this stay (the record of an enrolment is from the start)."""
+        """Whether the host is known to have received a WELCOME in this stay. Always true for an enrolment's record."""
         return self.last_epoch >= self.arrival_epoch
 
     @property
-    def live(self) -> bool:
-        """Open and counted in R: not a join that nobody has confirmed."""
+    def is_active(self) -> bool:
+        """Whether the record is open and not an unconfirmed join. Such a record holds back the GC watermark."""
         return self.state == "open" and not self.join
 
     @property
     def order(self) -> int:
-        """The place of this incarnation among the joins of its name; 0: it was the first."""
-        return self.join or int.from_bytes(dict(self.extensions).get(ORDER, b"")[:8], "big")
+        """The join order of this incarnation; 0 for the first incarnation of a name."""
+        return self.join or int.from_bytes(dict(self.extensions).get(JOIN_ORDER, b"")[:8], "big")
 
     def set_order(self, order: int) -> None:
-        """The incarnation is bound with this place. The caller saves the record."""
-        self.extensions = replaced(self.extensions, ORDER, order.to_bytes(8, "big"))
+        """Set the join order with which the incarnation is bound."""
+        self.extensions = with_extension(self.extensions, JOIN_ORDER, order.to_bytes(8, "big"))
 
     def set_subs(self, subs: Subs) -> None:
-        """Its subscriptions, as of `base`. The caller saves the record; so for the next two."""
+        """Set the subscriptions as of `base`."""
         if subs != self.subs:
             self.subs = subs
-            self.extensions = replaced(self.extensions, SUBS, pack_subs(subs))
+            self.extensions = with_extension(self.extensions, SUBS, pack_subs(subs))
 
-    def set_dead(self, dead: Dead) -> None:
-        """SUBs that others than the host have ended."""
-        self.dead = dead
-        self.extensions = replaced(self.extensions, DEAD, pack_dead(dead))
+    def set_ended_subs(self, ended: EndedSubs) -> None:
+        """Set the subscriptions that a station has ended."""
+        self.ended_subs = ended
+        self.extensions = with_extension(self.extensions, ENDED_SUBS, pack_ended_subs(ended))
 
-    def set_shown(self, shown: Shown | None) -> None:
-        """What was last said of its host's presence."""
-        self.shown = shown
-        self.extensions = replaced(self.extensions, SHOWN, pack_shown(shown))
+    def set_published_presence(self, presence: PublishedPresence | None) -> None:
+        """Set the presence that was last published for the host."""
+        self.published_presence = presence
+        self.extensions = with_extension(self.extensions, PUBLISHED_PRESENCE, pack_presence(presence))
 
     def image(self) -> RecordImage:
-        """The durable part, as it is now."""
+        """Return a snapshot of the durable fields."""
         return RecordImage(*(getattr(self, name) for name in RecordImage.__slots__))
 
     @classmethod
     def of(cls, image: RecordImage) -> Record:
-        """The record as a start finds it."""
+        """Rebuild a record from its durable fields."""
         record = cls(**{name: getattr(image, name) for name in RecordImage.__slots__})
-        record.acked_c = image.base_cursor
+        record.acked_cursor = image.base_cursor
         record.sent = image.base_cursor
-        record.sent_before = ANYTHING
+        record.sent_before = UNKNOWN_POSITION
         return record

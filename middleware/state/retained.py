@@ -1,8 +1,8 @@
-"""Last values: of every topic the newest retained message, and of every host its presence.
+"""Retained messages: the newest retained message of each topic, and the presence of each host.
 
-The row itself serves until it is collected; then its item is kept beside the spools. Source: one-order.md 4.3. The
-order is (hybrid clock, slot) where the design has (sum of S, slot): both extend causality and are total, but rows carry
-the clock, nobody needs to know the whole S of a row, and the newest is the one that people would call so.
+A retained message is served from its log entry until that entry is garbage-collected. Its payload is then kept in the
+item store that the spools use. Messages are compared by (hybrid clock, slot). This order is total, extends causality,
+needs no complete vector timestamp, and matches what people mean by "newest".
 """
 
 from __future__ import annotations
@@ -15,25 +15,31 @@ from roamcast.middleware.model.writes import DropLast, DurableState, LastValue, 
 from roamcast.middleware.state.spools import Spools
 
 SETTING_KINDS = VALUE_KINDS | {Kind.CLEAR}
-"""What sets the last value of a topic, or takes it away."""
+"""The kinds of log entry that set or clear a topic's retained message."""
 
 
 def order_of(row: Row) -> tuple[int, int, int]:
-    """Which of two values of one topic is the newer: the larger one."""
+    """Return the sort key among the retained messages of one topic; the largest is the newest.
+
+    Presence is compared by (join order, attach epoch, offline), so a late report about an old session loses.
+    """
     if row.kind in PRESENCE_KINDS:
         return (row.taken[0], row.number, int(row.kind is Kind.OFFLINE))
     return (row.hlc, row.slot, 0)
 
 
-class LastValues:
-    """Of one station: they depend on what is delivered here, and on nothing else."""
+class RetainedMessages:
+    """The retained messages of one station, which depend only on the entries delivered there.
+
+    Methods that change them return the writes that the caller must persist.
+    """
 
     def __init__(self, table: MessageTable, spools: Spools, image: DurableState) -> None:
         self._table = table
         self._spools = spools
         self._values = dict(image.last)
         self._kept: dict[int, SpoolItem] = {}
-        """By topic: the item, where the row has gone."""
+        """The payload references, by topic, of retained messages whose log entry has been dropped."""
         for topic, value in self._values.items():
             if not value.cleared and table.origins[value.slot].get(value.n) is None:
                 self._spools.use(value.slot, value.n)
@@ -41,7 +47,7 @@ class LastValues:
                 self._kept[topic] = SpoolItem(value.slot, value.n, None, size)
 
     def catch_up(self) -> list[Write]:
-        """At a start: what the rows say that the table of values does not (a snapshot was taken over some time)."""
+        """Apply all logged entries again at a start, because the parts of a snapshot are not from one instant."""
         writes: list[Write] = []
         for position in range(self._table.first_logged, self._table.last_position + 1):
             row = self._table.row_at(position)
@@ -50,7 +56,7 @@ class LastValues:
         return writes
 
     def placed(self, row: Row) -> list[Write]:
-        """A row that may be one has taken its position."""
+        """Apply a delivered entry of one of the `SETTING_KINDS`, if it is newer than the topic's retained message."""
         topic, order = row.addressee, order_of(row)
         before = self._values.get(topic)
         if before is not None and order <= before.order:
@@ -64,44 +70,45 @@ class LastValues:
         return [] if kept is None else self._spools.free(kept.slot, kept.n)
 
     def dropping(self, rows: Sequence[Row]) -> list[Write]:
-        """These rows are about to go: what is a last value of them is kept."""
+        """Preserve the payloads of the retained messages among `rows`, which are about to be garbage-collected."""
         fresh = []
         for row in rows:
             if row.kind not in SETTING_KINDS:
                 continue
             value = self._values.get(row.addressee)
             if value is not None and (value.slot, value.n) == row.id and not value.cleared:
-                self._kept[row.addressee] = SpoolItem(row.slot, row.n, None, row.size)  # memory does not hold its bytes
+                self._kept[row.addressee] = SpoolItem(row.slot, row.n, None, row.size)  # the payload stays on disk
                 if self._spools.use(row.slot, row.n):
                     fresh.append(SpoolItem(row.slot, row.n, row.item, row.size))
         return [PutItems(tuple(fresh))] if fresh else []
 
     def remove(self, topics: Sequence[int]) -> list[Write]:
-        """These topics are no more."""
+        """Delete the retained messages of removed topics."""
         gone = [topic for topic in topics if self._values.pop(topic, None) is not None]
         freed = [write for topic in gone for write in self._forget(topic)]
         return [DropLast(tuple(gone)), *freed] if gone else []
 
     def topics(self) -> list[int]:
-        """Topics that have one, ascending."""
+        """Return the topics that have a retained message or a record of its clearing, in ascending order."""
         return sorted(self._values)
 
     def get(self, topic: int) -> LastValue | None:
-        """The value of a topic."""
+        """Return the newest value of `topic`, which may be a clearing, or None."""
         return self._values.get(topic)
 
     def holder(self, topic: int) -> Row | SpoolItem | None:
-        """What has the bytes of the topic's value; None: it has none, or was cleared."""
+        """Return the log entry or item with the payload of the topic's retained message; None if absent or cleared."""
         value = self._values.get(topic)
         if value is None or value.cleared:
             return None
         return self._kept.get(topic) or self._table.origins[value.slot].get(value.n)
 
-    def given_with(self, topic: int, position: int | None, base: Vector) -> Row | SpoolItem | None:
-        """What goes with the SUB that a stream passes at `position` of the log, or from a spool (None).
+    def for_subscription(self, topic: int, position: int | None, base: Vector) -> Row | SpoolItem | None:
+        """Return the retained message to deliver with a SUB, or None if there is none or it follows in the stream.
 
-        None: nothing, or it still follows in the stream: unless it stands before the SUB in the log, or is covered by
-        `base` (at an earlier station it stood so and was passed; what a spool holds, its owner has to look at).
+        `position` is the SUB's log position, or None if the SUB is spooled; the caller must then check the rest of the
+        spool itself. The message accompanies the SUB if it precedes the SUB in the log, or if `base` covers it, which
+        means that the host skipped it at an earlier station.
         """
         value = self._values.get(topic)
         if value is None:
@@ -111,7 +118,10 @@ class LastValues:
         return self.holder(topic) if before or passed else None
 
     def all(self, after: int) -> Iterator[tuple[LastValue, SpoolItem]]:
-        """Values of topics above `after`, ascending, with their items as far as no row has them."""
+        """Yield the values of the topics above `after` in ascending order, each with its preserved item.
+
+        The item is empty if the value is cleared or its log entry still exists.
+        """
         for topic in sorted(topic for topic in self._values if topic > after):
             value = self._values[topic]
             kept = self._kept.get(topic) or SpoolItem(value.slot, value.n, b"", 0)

@@ -1,4 +1,8 @@
-"""Spools: what is kept for absent hosts, entry by entry, and the items that entries and last values share."""
+"""Spools: the stored backlogs of absent hosts.
+
+A spool is a list of references to *items*, the encoded payloads. Each item is stored once and is reference-counted
+across all spools and retained messages.
+"""
 
 from __future__ import annotations
 
@@ -18,17 +22,17 @@ from roamcast.middleware.state.record import Record, SpoolEntry
 
 
 class Spools:
-    """The spools of all records of a station. Every method returns the writes that make the change durable."""
+    """The spools of all records at one station. Methods that change a spool return the writes to persist."""
 
     def __init__(self) -> None:
         self._uses: dict[MessageId, int] = {}
-        """How many entries and last values need the item."""
+        """The reference count of each item."""
 
     def __len__(self) -> int:
         return len(self._uses)
 
     def load(self, record: Record, image: DurableState) -> None:
-        """What the store holds for a record."""
+        """Load the spool of `record` from the store's contents."""
         for position, slot, n, topic, sub in image.spools.get(record.key, ()):
             item = image.items[slot, n]
             record.spool.append(SpoolEntry(position, SpoolItem(slot, n, None, item.size, topic, sub)))
@@ -36,13 +40,13 @@ class Spools:
             self.use(slot, n)
 
     def use(self, slot: int, n: int) -> bool:
-        """The item is needed once more. True: it was not needed before, and has to be written."""
+        """Add a reference to an item. Return True if it is the first, in which case the caller must store the item."""
         uses = self._uses.get((slot, n), 0)
         self._uses[slot, n] = uses + 1
         return not uses
 
     def free(self, slot: int, n: int) -> list[Write]:
-        """The item is needed once less."""
+        """Remove a reference to an item, and delete the item if it was the last."""
         self._uses[slot, n] -= 1
         if self._uses[slot, n]:
             return []
@@ -50,10 +54,11 @@ class Spools:
         return [DropSpoolItems(((slot, n),))]
 
     def add(self, record: Record, entries: Sequence[tuple[int, Row | SpoolItem]]) -> list[Write]:
-        """Append entries."""
+        """Append (position, message) pairs to the spool of `record`."""
         if not entries:
             return []
-        fresh, lines = [], []
+        fresh = []
+        references = []
         for position, holder in entries:
             slot, n, size = holder.slot, holder.n, holder.size
             if self.use(slot, n):
@@ -61,37 +66,38 @@ class Spools:
             topic, sub = (holder.topic, holder.sub) if isinstance(holder, SpoolItem) else (0, (0, 0))
             record.spool.append(SpoolEntry(position, SpoolItem(slot, n, None, size, topic, sub)))
             record.spool_bytes += size
-            lines.append((position, slot, n, topic, sub))
-        return [SpoolAdd(record.key, tuple(lines), tuple(fresh))]
+            references.append((position, slot, n, topic, sub))
+        return [SpoolAdd(record.key, tuple(references), tuple(fresh))]
 
     def renumber(self, record: Record) -> list[Write]:
-        """A session begins: what waits stands at positions -L .. -1."""
+        """Renumber the spool for a new session, so that its positions end at -1."""
         for i, entry in enumerate(record.spool):
             entry.position = i - len(record.spool)
         return [SpoolRenumber(record.key)] if record.spool else []
 
     def trim(self, record: Record, upto: int) -> list[Write]:
-        """Entries with position <= upto are taken."""
-        taken = [entry for entry in record.spool if entry.position <= upto]
-        if not taken:
+        """Remove the entries with positions up to and including `upto`."""
+        acknowledged = [entry for entry in record.spool if entry.position <= upto]
+        if not acknowledged:
             return []
-        record.spool = record.spool[len(taken) :]
-        return [SpoolTrim(record.key, upto), *self._released(record, taken)]
+        record.spool = record.spool[len(acknowledged) :]
+        return [SpoolTrim(record.key, upto), *self._released(record, acknowledged)]
 
     def drop(self, record: Record, unwanted: Callable[[SpoolItem], bool]) -> list[Write]:
-        """Some entries, which the host is not owed any more, go."""
-        gone = [entry for entry in record.spool if unwanted(entry.item)]
-        if not gone:
+        """Remove the entries for which `unwanted` returns True."""
+        dropped = [entry for entry in record.spool if unwanted(entry.item)]
+        if not dropped:
             return []
         record.spool = [entry for entry in record.spool if not unwanted(entry.item)]
-        return [SpoolDrop(record.key, tuple(entry.position for entry in gone)), *self._released(record, gone)]
+        return [SpoolDrop(record.key, tuple(entry.position for entry in dropped)), *self._released(record, dropped)]
 
     def clear(self, record: Record) -> list[Write]:
-        """All of it goes, with its record."""
-        gone, record.spool = record.spool, []
-        return self._released(record, gone)
+        """Release all items of a record that is being deleted."""
+        dropped, record.spool = record.spool, []
+        return self._released(record, dropped)
 
     def _released(self, record: Record, entries: Sequence[SpoolEntry]) -> list[Write]:
+        """Remove the references of `entries`, and delete the items that are then unused."""
         freed: list[MessageId] = []
         for entry in entries:
             ident = (entry.item.slot, entry.item.n)

@@ -1,6 +1,10 @@
-"""The books of a station: custody records, spools, members, and the own stream; every durable change goes through here.
+"""`StationState`: the state that the parts of a station core share, and the effects of the current tick.
 
-The parts of custody (sessions, handoff, downlink, retention) share this one object; it holds no rule of theirs.
+It holds the message table, the custody records and their spools, the host registry and the membership view. All durable
+changes are emitted through it. The protocol rules are in the parts, which call this object `station`.
+
+A host name can have several *incarnations*: an agent that loses its state starts a new one. Each incarnation has a
+*join order*, its rank among the incarnations of the name. The first has order 0, and the highest order wins.
 """
 
 from __future__ import annotations
@@ -43,20 +47,30 @@ from roamcast.middleware.model.writes import (
     RecordKey,
     Write,
 )
-from roamcast.middleware.state.locations import Placement, Whereabouts
+from roamcast.middleware.state.locations import HostLocations, Placement
 from roamcast.middleware.state.record import Record
-from roamcast.middleware.state.retained import LastValues
+from roamcast.middleware.state.retained import RetainedMessages
 from roamcast.middleware.state.spools import Spools
 
 HLC_LIMIT = 1 << 53
-"""Microseconds; a hybrid clock beyond it is no clock, and would overflow every store that followed it."""
+"""The exclusive upper bound of a hybrid clock, in microseconds. Larger values are corrupt and would overflow stores."""
 
 REPLACED_KEPT = 16
-"""Older incarnations of a name that are remembered as replaced."""
+"""The number of replaced incarnations that are remembered for each host name."""
 
 
 class StationState:
-    """State shared by the custody rules of one station, and the effects of the present tick."""
+    """The shared state of one station core. Times are in microseconds.
+
+    Args:
+        own: This station's slot.
+        founders: The slots of the members, used if `image` has no membership view.
+        settings: The initial settings.
+        image: The contents of the store.
+        encode_item: The encoder of a message into the payload that hosts receive.
+        layout: The initial cluster layout.
+        placement: A policy that replaces the default placement of the bodies of large direct messages.
+    """
 
     def __init__(
         self,
@@ -72,88 +86,98 @@ class StationState:
         self.settings = settings
         self.encode_item = encode_item
         self.now = 0
+        """The monotonic time of the current tick."""
         self.wall = 0
+        """The UTC time of the current tick; 0 before the first tick."""
         self.clock_jumped_at = 0
-        """Monotonic time of the last wall clock jump over 5 minutes (or of the start)."""
+        """The monotonic time of the last wall clock jump of more than 5 minutes, or of the first tick."""
         self.out: list[Effect] = []
+        """The effects of the current tick, in order."""
         self.hlc = image.hlc if image.hlc < HLC_LIMIT else 0
+        """The hybrid clock."""
         self.hosts = dict(sorted(image.hosts.items()))
+        """The membership of each host, by host number, as derived from delivered log entries."""
         self.names: dict[int, str] = {}
+        """The host names by number, from the configuration. `numbers` is the inverse."""
         self.numbers: dict[str, int] = {}
         self.revoked: set[int] = set()
+        """The numbers of the hosts that an operator has revoked."""
         self.records: dict[HostId, dict[int, Record]] = {}
+        """The custody records, by host incarnation and arrival epoch."""
         self._incarnations: dict[int, list[int]] = {}
-        """Incarnations of which there are records, by host number."""
+        """The incarnations that have records, by host number."""
         self.channels: dict[Channel, Record] = {}
-        self.left: list[Record] = []
-        """Lost their channels in this tick."""
+        """The records that have a session, by channel."""
+        self.detached: list[Record] = []
+        """The records that have lost their channel since `Presence.expire` last ran."""
         self.topics = Topics()
         self.configured = False
-        """The topics are known: before, nothing can be called denied."""
+        """True once the topics have been configured. Until then no subscription counts as denied."""
         self.spools = Spools()
         self.trim_wanted = False
-        """Some spool has entries that were acknowledged: the next collection trims it."""
+        """True if a spool contains acknowledged entries, which the next collection trims."""
         for _, record_image in sorted(image.records.items()):
             record = Record.of(record_image)
             self.add(record)
         self.stations: tuple[tuple[str, int, str, bytes], ...] = ()
-        """What WELCOME says of the stations that serve hosts."""
+        """(id, slot, endpoint, key) of the stations that serve hosts, for WELCOME and MOVE."""
         self.held: dict[RecordKey, tuple[int, Record]] = {}
-        """(retiring station, record): ours once that station has ended."""
+        """(retiring station, record) for each record that becomes this station's when that retirement is final."""
         for key, (origin, held_image) in sorted(image.held.items()):
             self.held[key] = (origin, Record.of(held_image))
         for record in [*self.all_records(), *(record for _, record in self.held.values())]:
             self.spools.load(record, image)
         self.view = image.view or View(tuple(sorted(founders)))
-        self.to_own: list[CustodyFrame | GroupFrame] = []
-        """What this station asks of itself: it has taken the place of one that it was linked with."""
-        joining = bool(self.view.sponsor)  # the rows of an unfinished snapshot mean nothing yet
+        """The membership view."""
+        self.loopback: list[CustodyFrame | GroupFrame] = []
+        """Frames addressed to this station itself, as happens when it has succeeded the other party of a handoff."""
+        joining = bool(self.view.sponsor)  # the entries of an incomplete snapshot are not usable yet
         self.table = MessageTable(self.view.members, DurableState() if joining else image)
-        self.last = LastValues(self.table, self.spools, DurableState() if joining else image)
+        self.retained = RetainedMessages(self.table, self.spools, DurableState() if joining else image)
         self.fifo = FifoEntity(own, self.view, settings, self.table, layout)
-        self.whereabouts = Whereabouts(own, self.table, self.of_host, placement)
-        self.fifo.body_to = lambda row: self.whereabouts.targets(row, self.settings, self.view)
-        self.given_up: set[MessageId] = set()
-        """Mail in the log whose body no living station has: nobody is owed it any more."""
+        self.locations = HostLocations(own, self.table, self.records_of, placement)
+        self.fifo.body_to = lambda row: self.locations.targets(row, self.settings, self.view)
+        self.lost_bodies: set[MessageId] = set()
+        """The direct messages in the log whose body no remaining station has. Streams skip them."""
         floors = [r.send_floor for r in self.all_records()]
         self.causal = CausalDelivery(own, self.view, self.table, floors)
-        self.row_made: Callable[[Row], None] = lambda row: None
-        """Called with every own row."""
+        self.on_own_row: Callable[[Row], None] = lambda row: None
+        """A callback for every log entry that this station originates."""
 
     # ---- effects ----
 
     def persist(self, *writes: Write) -> None:
-        """One atomic, durable step."""
+        """Emit `writes` as one atomic, durable step."""
         self.out.append(Persist(writes))
 
     def log(self, event: str, *values: Any) -> None:
-        """An event of the delivery log, durable with the next `Persist`."""
+        """Emit a delivery log event. It becomes durable with the next `Persist`."""
         self.out.append(Logged(event, values))
 
-    def tell(self, channel: Channel, frame: DownFrame) -> None:
-        """A frame to one host."""
+    def send_to_host(self, channel: Channel, frame: DownFrame) -> None:
+        """Send `frame` to the host on `channel`."""
         self.out.append(SendHost(channel, frame))
 
-    def ask(self, slot: int, frame: CustodyFrame | GroupFrame | BodyFrame) -> None:
-        """A custody frame to one station; to none if that has ended."""
+    def send_to_peer(self, slot: int, frame: CustodyFrame | GroupFrame | BodyFrame) -> None:
+        """Send `frame` to the station `slot`, which may be this one. Frames for removed stations are dropped."""
         if slot == self.own and not isinstance(frame, BodyFrame):
-            self.to_own.append(frame)
+            self.loopback.append(frame)
         elif slot in self.fifo.peers:
             self.out.append(SendPeer(slot, frame))
 
     def notice(self, level: str, event: str, **fields: object) -> None:
-        """A fact for the operator."""
+        """Emit an event for the operator's log."""
         self.out.append(Notice(level, event, fields))
 
     def refuse(self, channel: Channel, code: str, text: str) -> None:
-        """A host's frame is refused: told, counted, nothing changed."""
-        self.tell(channel, Refused(code, text))
+        """Reject a host's frame: send REFUSED and report the rejection to the driver. No state changes."""
+        self.send_to_host(channel, Refused(code, text))
         self.out.append(Reject(channel, code, text))
 
-    # ---- the group ----
+    # ---- membership view ----
 
-    def follow(self, view: View) -> list[int]:
-        """The group has changed, durably. Returns the origins whose heads may be deliverable now."""
+    def set_view(self, view: View) -> list[int]:
+        """Persist and adopt a new view. Return the origins whose next entries may have become deliverable."""
         self.persist(PutView(view))
         self.view = view
         self.table.widen(max(view.members) + 1)
@@ -163,22 +187,22 @@ class StationState:
     # ---- records ----
 
     def all_records(self) -> Iterable[Record]:
-        """Every custody record, in order of creation."""
+        """Return all custody records, grouped by incarnation in order of creation."""
         return [record for stays in self.records.values() for record in stays.values()]
 
-    def of_host(self, number: int) -> list[Record]:
-        """All records of a host, whatever its incarnation."""
+    def records_of(self, number: int) -> list[Record]:
+        """Return the records of all incarnations of the host `number`."""
         return [r for i in self._incarnations.get(number, ()) for r in self.records[number, i].values()]
 
     def add(self, record: Record) -> None:
-        """The record is in the books from here."""
+        """Register `record` in memory."""
         if record.host_id not in self.records:
             self.records[record.host_id] = {}
             self._incarnations.setdefault(record.host_id[0], []).append(record.host_id[1])
         self.records[record.host_id][record.arrival_epoch] = record
 
     def remove(self, record: Record) -> None:
-        """The record is out of the books."""
+        """Unregister `record` in memory."""
         stays = self.records[record.host_id]
         del stays[record.arrival_epoch]
         if not stays:
@@ -189,13 +213,14 @@ class StationState:
                 del self._incarnations[record.host_id[0]]
 
     def get(self, host_id: HostId, arrival_epoch: int) -> Record | None:
-        """The record of one stay."""
+        """Return the record of the stay that began with `arrival_epoch`, or None."""
         return self.records.get(host_id, {}).get(arrival_epoch)
 
     def find(self, host_id: HostId, last_epoch: int) -> Record | None:
-        """The record that knows session `le` of mh as its present or its last one (newest stay first).
+        """Return the record whose current or previous session is `last_epoch`, preferring the newest stay.
 
-        An unconfirmed stay knows it by hearsay only: what counts is the record that custody came from, if it is here.
+        An unconfirmed record has merely copied its `last_epoch` from a HELLO, so it does not match by that field. The
+        record that custody came from is authoritative, if it is here.
         """
         stays = sorted(self.records.get(host_id, {}).values(), key=lambda record: -record.arrival_epoch)
         for record in stays:
@@ -204,90 +229,96 @@ class StationState:
         known = (r for r in stays if r.last_epoch == last_epoch and r.confirmed and r.state != "done")
         return next(known, None)
 
-    def promised(self, host_id: HostId, to: tuple[int, int]) -> Record | None:
-        """The record of mh that was promised to (station, epoch), or to an ended one that it may stand for."""
+    def find_promised(self, host_id: HostId, to: tuple[int, int]) -> Record | None:
+        """Return the record that is promised to the attempt `to`, a (slot, epoch) pair, or None.
+
+        A promise to a removed station matches any slot, because the sender may be that station's successor.
+        """
         for record in self.records.get(host_id, {}).values():
-            station, epoch = record.moved_to or (0, 0)
-            if epoch == to[1] and (station == to[0] or station in self.view.closed):
+            slot, epoch = record.moved_to or (0, 0)
+            if epoch == to[1] and (slot == to[0] or slot in self.view.closed):
                 return record
         return None
 
     def highest_epoch(self, host_id: HostId) -> int:
-        """The highest attempt of mh that is known here; 0 if none."""
+        """Return the highest attach epoch of `host_id` that any record here has accepted, or 0."""
         return max((record.highest_epoch for record in self.records.get(host_id, {}).values()), default=0)
 
     def save(self, record: Record, *more: Write) -> None:
-        """Make the record durable, in one write with `more`."""
+        """Register `record` and persist it atomically with `more`."""
         self.add(record)
         self.persist(PutRecord(record.image()), *more)
 
     def drop(self, record: Record, *more: Write) -> None:
-        """The record and its spool go."""
+        """Delete `record` and its spool, atomically with `more`."""
         self.remove(record)
         self.unbind(record)
         freed = self.spools.clear(record)
         self.persist(DropRecord(record.key), *freed, *more)
 
     def unbind(self, record: Record) -> Channel | None:
-        """The record loses its channel. Returns the channel it had."""
+        """Detach `record` from its channel and mark the host as away. Return the channel, if there was one."""
         channel, record.channel = record.channel, None
         if channel is not None:
             self.channels.pop(channel, None)
-            self.left.append(record)
+            self.detached.append(record)
             record.away_from = self.now
             record.away_since = self.wall
         return channel
 
-    def hang_up(self, channel: Channel, reason: str) -> None:
-        """Drop the channel after what was said to it."""
+    def close_channel(self, channel: Channel, reason: str) -> None:
+        """Close `channel` after the frames that have already been emitted for it."""
         self.out.append(CloseChannel(channel, reason))
 
-    # ---- members ----
+    # ---- hosts ----
 
     def name_of(self, number: int) -> str:
-        """The host's name for people; its number where the directory does not know it."""
+        """Return the host's name, or its number as text if the configuration does not name it yet."""
         return self.names.get(number, str(number))
 
     def topic_name(self, number: int) -> str:
-        """The topic's name for people."""
+        """Return the display name of the topic `number`, which may be a presence topic."""
         if number >= PRESENCE:
             return f"{PRESENCE_PREFIX}{self.name_of(number - PRESENCE)}"
         return self.topics.name(number)
 
-    def gone(self, number: int) -> bool:
-        """Whether the host has left or was revoked, as far as is known here."""
+    def has_left(self, number: int) -> bool:
+        """Return whether the host is known to have left or to have been revoked."""
         entry = self.hosts.get(number)
         return entry is not None and entry.gone
 
-    def knows(self, number: int) -> bool:
-        """Whether `number` names a member host that may be sent to."""
-        return number in self.names and number not in self.revoked and not self.gone(number)
+    def is_member(self, number: int) -> bool:
+        """Return whether `number` is a current member, and so a valid addressee."""
+        return number in self.names and number not in self.revoked and not self.has_left(number)
 
-    def replaced(self, host_id: HostId) -> bool:
-        """Whether a newer incarnation of the name has taken over."""
+    def is_replaced(self, host_id: HostId) -> bool:
+        """Return whether `host_id` is listed as replaced by a newer incarnation of its name."""
         entry = self.hosts.get(host_id[0])
         return entry is not None and host_id[1] in entry.replaced
 
-    def outlived(self, record: Record) -> bool:
-        """Whether a newer incarnation of the name is known; the row that bound the record's own may be lost."""
+    def is_superseded(self, record: Record) -> bool:
+        """Return whether a newer incarnation than the record's is known.
+
+        Unlike `is_replaced`, this also works if the log entry that bound the record's incarnation was lost.
+        """
         entry = self.hosts.get(record.host_id[0])
         other = entry is not None and entry.incarnation not in (0, record.host_id[1]) and not record.join
-        return self.replaced(record.host_id) or (other and entry is not None and record.order < entry.stamp[0])
+        return self.is_replaced(record.host_id) or (other and entry is not None and record.order < entry.stamp[0])
 
-    def bound(self, host_id: HostId) -> int | None:
-        """The place of this incarnation among the joins of its name, if a row that is here says that it has one.
+    def bound_order(self, host_id: HostId) -> int | None:
+        """Return the join order of `host_id`, or None if no stored BIND or JOIN entry binds that incarnation.
 
-        The row may wait for its delivery; of one that was replaced long ago the place is not known any more (0).
+        Entries that await delivery count. For a replaced incarnation the order is not kept, and the result is 0.
         """
         entry = self.hosts.get(host_id[0])
         if entry is not None and entry.incarnation == host_id[1]:
             return entry.stamp[0]
         binding = (row for row in self.table.waiting() if row.kind is Kind.BIND or row.kind is Kind.JOIN)
         orders = (row.number for row in binding if (row.host, row.incarnation) == host_id)
-        return next(orders, 0 if self.replaced(host_id) else None)
+        return next(orders, 0 if self.is_replaced(host_id) else None)
 
     def bind_row(self, row: Row) -> tuple[HostEntry, int]:
-        """What a delivered BIND or JOIN row makes of its host; and the incarnation that lost (0 = none)."""
+        """Return the host's membership after a BIND or JOIN entry, and the displaced incarnation (0 if none)."""
         old = self.hosts.get(row.host) or HostEntry(row.host, 0, (0, 0, 0), False)
         stamp = (row.number, row.slot, row.n)
         if row.incarnation == old.incarnation:
@@ -302,32 +333,37 @@ class StationState:
             return HostEntry(row.host, row.incarnation, stamp, old.gone, kept, taken), loser
         return replace(old, replaced=kept), loser
 
-    # ---- own stream ----
+    # ---- join orders and this station's stream ----
 
     def next_join_order(self) -> int:
-        """The place of the next join of a name that this station orders: it alone gives these numbers now.
+        """Assign the next join order. For each host name, only one station at a time assigns them.
 
-        Who orders in the place of a station that has ended does not know how far the clock of that one was: every end
-        that is settled begins a generation of its own, above all orders of those before.
+        An order is a hybrid clock value within a *generation*, the number of final removals. A station that stands in
+        for a removed one does not know how far that station's clock had advanced; the new generation places its orders
+        above all earlier ones.
         """
         self.hlc = max(self.wall, self.hlc) + 1
         self.persist(PutClock(self.hlc))
         generation = len(self.view.final)
         return generation * HLC_LIMIT + min(self.hlc, HLC_LIMIT - 1)
 
-    def orders(self, host: int) -> bool:
-        """Whether this station can tell how many ends came before, as it must in the place of another one."""
+    def can_order_joins(self, host: int) -> bool:
+        """Return whether this station may assign a join order for `host` now.
+
+        The enrolling station (the upper 32 bits of the host number) always may. A substitute needs a settled
+        generation, so it must wait until all removals are final.
+        """
         return host >> 32 == self.own or self.view.closed.keys() == self.view.final.keys()
 
     def raise_join_order(self, order: int) -> None:
-        """Joins are ordered above this from now on: another station, which may have ended, has ordered up to here."""
+        """Make future join orders exceed `order`, which another station, possibly a removed one, has assigned."""
         clock = order % HLC_LIMIT
         if self.hlc < clock:
             self.hlc = clock
             self.persist(PutClock(clock))
 
     def merge_clock(self, hlc: int) -> None:
-        """The hybrid clock of something delivered or handed over here; one that cannot be a clock is not followed."""
+        """Advance the hybrid clock to the received value `hlc`, unless that value is out of range."""
         if hlc < HLC_LIMIT:
             self.hlc = max(self.hlc, hlc)
 
@@ -343,26 +379,32 @@ class StationState:
         body: bytes = b"",
         topic: str = "",
     ) -> Row:
-        """Enter a message under the next own number: one write of the row and `more`. Delivery follows separately."""
+        """Append a log entry to this station's stream and persist it atomically with `more`.
+
+        The caller triggers delivery separately. `topic` is the topic's name, for the payload; the other arguments are
+        fields of `Row`.
+        """
         stamp = self.causal.stamp()
         n = self.causal.sent[self.own]
-        ensure(n == self.table.origins[self.own].stored + 1, f"own number {n} is not the next")
+        ensure(
+            n == self.table.origins[self.own].stored + 1, f"sequence number {n} does not follow the last stored entry"
+        )
         self.hlc = max(self.wall, self.hlc + 1)
         item = b""
         if kind not in CONTROL_KINDS:
             name = self.names[host]
-            told = (topic, self.hlc) if topic else ("", 0)
-            item = self.encode_item(Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *told))
+            on_topic = (topic, self.hlc) if topic else ("", 0)
+            item = self.encode_item(Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic))
         row = Row(
             self.own, n, stamp, self.hlc, kind, host, incarnation, number, taken, addressee, item, len(item), None
         )
         self.persist(PutRow(row), *more)
         self.fifo.accept_own(row, self.now)
-        self.row_made(row)
+        self.on_own_row(row)
         return row
 
-    def uncopied(self) -> dict[HostId, Row]:
-        """By host: its first message here that too few stations have."""
+    def unreplicated(self) -> dict[HostId, Row]:
+        """Return, for each host, its first message in this station's stream that has fewer than `copies` copies."""
         copied, stored = self.fifo.copied, self.table.origins[self.own].stored
         if copied >= stored:
             return {}
@@ -373,5 +415,5 @@ class StationState:
         return firsts
 
     def vector(self) -> Vector:
-        """DELIV of this station."""
+        """Return this station's DELIV vector: the last delivered entry of each stream."""
         return self.table.vector_at(self.table.last_position)

@@ -17,7 +17,7 @@ from typing import Any
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.handoff import Handoff
 from roamcast.middleware.custody.retention import Retention
-from roamcast.middleware.custody.retries import Asking
+from roamcast.middleware.custody.retries import Retries
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.uplink import Uplink
 from roamcast.middleware.delivery.bodies import Bodies
@@ -26,11 +26,11 @@ from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.live.service import Live
-from roamcast.middleware.membership.drain import Heir
+from roamcast.middleware.membership.drain import Drain
 from roamcast.middleware.membership.group import Group
-from roamcast.middleware.membership.recovery import Admission
+from roamcast.middleware.membership.recovery import Recovery
 from roamcast.middleware.membership.reservation import Reservation
-from roamcast.middleware.membership.snapshot import Newcomer, Sponsor
+from roamcast.middleware.membership.snapshot import JoiningStation, Sponsor
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.effects import Channel, Effect, Halt
@@ -41,7 +41,7 @@ from roamcast.middleware.model.station_frames import LiveCast
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Write
-from roamcast.middleware.state.backpressure import Gate
+from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.record import Record
@@ -82,31 +82,31 @@ class StationCore:
         layout: Layout = FLAT,
         placement: Placement | None = None,
     ) -> None:
-        self.ledger = StationState(slot, founders, settings, image, encode_item, layout, placement)
-        self.asking = Asking(self.ledger)
-        self.subscriptions = Subscriptions(self.ledger)
-        self.bodies = Bodies(self.ledger)
-        self.downlink = Downlink(self.ledger, self.subscriptions, self.bodies)
-        self.live = Live(self.ledger, self.downlink, self.subscriptions)
-        self.gate = Gate(self.ledger)
-        shared = self.ledger, self.downlink, self.asking
-        self.expiry = Expiry(*shared, self.gate, self.subscriptions)
-        self.sessions = Sessions(*shared, self.expiry, self.gate, self.subscriptions)
-        self.presence = Presence(self.ledger, self.gate)
-        self.uplink = Uplink(*shared, self.expiry, self.gate, self.sessions, self.subscriptions, self.presence)
-        self.handoff = Handoff(self.ledger, self.sessions, self.asking, self.expiry, self.gate)
+        self.station = StationState(slot, founders, settings, image, encode_item, layout, placement)
+        self.retries = Retries(self.station)
+        self.subscriptions = Subscriptions(self.station)
+        self.bodies = Bodies(self.station)
+        self.downlink = Downlink(self.station, self.subscriptions, self.bodies)
+        self.live = Live(self.station, self.downlink, self.subscriptions)
+        self.backpressure = Backpressure(self.station)
+        shared = self.station, self.downlink, self.retries
+        self.expiry = Expiry(*shared, self.backpressure, self.subscriptions)
+        self.sessions = Sessions(*shared, self.expiry, self.backpressure, self.subscriptions)
+        self.presence = Presence(self.station, self.backpressure)
+        self.uplink = Uplink(*shared, self.expiry, self.backpressure, self.sessions, self.subscriptions, self.presence)
+        self.handoff = Handoff(self.station, self.sessions, self.retries, self.expiry, self.backpressure)
         self.retention = Retention(*shared, self.expiry, self.bodies)
-        self.admission = Admission(self.ledger, self.sessions, self.asking, self.gate, self.bodies)
-        self.sessions.ask_host = self.admission.request
-        self.sessions.opened = self.admission.opened
+        self.recovery = Recovery(self.station, self.sessions, self.retries, self.backpressure, self.bodies)
+        self.sessions.query_host = self.recovery.request
+        self.sessions.opened = self.recovery.opened
         self.sessions.live = self.live
-        self.heir = Heir(self.ledger, self.sessions, self.asking, self.retention, self.presence, self.bodies)
-        self.group = Group(self.ledger)
-        self._delivery = Delivery(self.ledger, self.expiry, self.downlink, self.subscriptions, self.live)
-        self.reservation = Reservation(self.ledger, dict(image.reserved))
-        self.sponsor = Sponsor(self.ledger)
-        sponsored = self.ledger.view.sponsor
-        self.newcomer = Newcomer(self.ledger, image.last_position, len(image.rows)) if sponsored else None
+        self.drain = Drain(self.station, self.sessions, self.retries, self.retention, self.presence, self.bodies)
+        self.group = Group(self.station)
+        self._delivery = Delivery(self.station, self.expiry, self.downlink, self.subscriptions, self.live)
+        self.reservation = Reservation(self.station, dict(image.reserved))
+        self.sponsor = Sponsor(self.station)
+        sponsored = self.station.view.sponsor
+        self.joining_station = JoiningStation(self.station, image.last_position, len(image.rows)) if sponsored else None
         self._closed_by_driver: str | None = None
         self._started = False
 
@@ -114,92 +114,92 @@ class StationCore:
 
     def begin(self, now: int, wall: int) -> None:
         """Open a tick at the monotonic time `now` and the UTC time `wall`."""
-        ledger = self.ledger
+        station = self.station
         if not self._started:
             self._start(now, wall)
-        elif abs((wall - now) - (ledger.wall - ledger.now)) > WALL_JUMP:
-            ledger.clock_jumped_at = now
-        ledger.now = now
-        ledger.wall = wall
+        elif abs((wall - now) - (station.wall - station.now)) > WALL_JUMP:
+            station.clock_jumped_at = now
+        station.now = now
+        station.wall = wall
         self.live.follow()
 
     def _start(self, now: int, wall: int) -> None:
         """Recover in the first tick: mark every host as absent, and finish the work that the store shows as begun."""
-        ledger = self.ledger
+        station = self.station
         self._started = True
-        ledger.now = now
-        ledger.wall = wall
-        ledger.clock_jumped_at = now
+        station.now = now
+        station.wall = wall
+        station.clock_jumped_at = now
         self.live.start()
-        for record in ledger.all_records():
+        for record in station.all_records():
             record.away_from = now
             record.away_since = record.away_since or wall
-            self.asking.schedule(record)
-        if self.newcomer is not None:
+            self.retries.schedule(record)
+        if self.joining_station is not None:
             return
         self.presence.start()
-        if writes := ledger.last.catch_up():
-            ledger.persist(*writes)
-        for slot in ledger.view.final:
+        if writes := station.retained.catch_up():
+            station.persist(*writes)
+        for slot in station.view.final:
             self._ended(slot)  # a crash may have interrupted this
-        for slot in ledger.fifo.origins:
+        for slot in station.fifo.origins:
             self._delivery.run(slot)
 
     def flush(self) -> list[Effect]:
         """Close the tick, and return its effects in order."""
-        ledger = self.ledger
-        if self.newcomer is None:
+        station = self.station
+        if self.joining_station is None:
             self._advance_group()
-            self._delivery.run(ledger.own)
-            ledger.out += self.live.tagged(ledger.fifo.pump(ledger.now))
+            self._delivery.run(station.own)
+            station.out += self.live.tagged(station.fifo.pump(station.now))
             self.uplink.flush()
             self.live.flush()
-            self.bodies.expire(giving_up=False)
-            ledger.out += ledger.fifo.tick(ledger.now, ledger.hlc)
-        out, ledger.out = ledger.out, []
+            self.bodies.expire(declare_lost=False)
+            station.out += station.fifo.tick(station.now, station.hlc)
+        out, station.out = station.out, []
         return out
 
     # ---- inputs ----
 
     def receive_host(self, channel: Channel, host: int, frame: UpFrame) -> None:
         """Handle a frame from a host. `host` is the number of the host that the driver has authenticated."""
-        if self.newcomer is not None or self.ledger.view.handing:
-            self.ledger.tell(channel, Move(self.ledger.stations))
+        if self.joining_station is not None or self.station.view.handing:
+            self.station.send_to_host(channel, Move(self.station.stations))
             return
         if isinstance(frame, Seen):
-            self.admission.seen(channel, host, frame)
+            self.recovery.seen(channel, host, frame)
             return
         self.uplink.receive(channel, host, frame)
-        self._delivery.run(self.ledger.own)
+        self._delivery.run(self.station.own)
 
     def receive_peer(self, slot: int, frame: sf.PeerFrame) -> None:
         """Handle a frame from the linked station `slot`."""
-        ledger = self.ledger
-        if self.newcomer is not None:
+        station = self.station
+        if self.joining_station is not None:
             if isinstance(frame, sf.Snapshot):
-                self.newcomer.receive(slot, frame)
-            elif isinstance(frame, sf.Claims) and slot == ledger.view.sponsor:
-                self.newcomer.told(frame)
+                self.joining_station.receive(slot, frame)
+            elif isinstance(frame, sf.Claims) and slot == station.view.sponsor:
+                self.joining_station.receive_claims(frame)
             return
-        if slot not in ledger.fifo.peers:
-            self.group.stranger(slot)
+        if slot not in station.fifo.peers:
+            self.group.answer_non_member(slot)
             return
         self._hear(slot)
         if isinstance(frame, LiveCast):
             self.live.receive(slot, frame)
         elif isinstance(frame, sf.DataBatch):
             self.live.learn(frame)
-            rows, effects = ledger.fifo.receive_data(slot, frame, ledger.now)
+            rows, effects = station.fifo.receive_data(slot, frame, station.now)
             for row in rows:
-                ledger.persist(PutRow(row))
-            ledger.out += effects
+                station.persist(PutRow(row))
+            station.out += effects
             if rows:
                 self._delivery.run(frame.origin)
         elif isinstance(frame, sf.Claims):
             if self.group.learn(slot, frame):
-                ledger.out += ledger.fifo.receive_claims(slot, frame, ledger.now)
+                station.out += station.fifo.receive_claims(slot, frame, station.now)
         elif isinstance(frame, sf.Nack):
-            ledger.out += self.live.tagged(ledger.fifo.receive_nack(slot, frame))
+            station.out += self.live.tagged(station.fifo.receive_nack(slot, frame))
         elif isinstance(frame, sf.BodyFrame):
             self.bodies.receive(slot, frame)
         elif not isinstance(frame, LanFrame):
@@ -207,29 +207,29 @@ class StationCore:
 
     def peer_transferring(self, slot: int) -> None:
         """Note that bulk data is arriving from `slot`: it is alive, although its heartbeats may be queued."""
-        fifo = self.ledger.fifo
-        if self.newcomer is None and slot in fifo.peers:
-            fifo.timing.transfer_at[slot] = self.ledger.now
+        fifo = self.station.fifo
+        if self.joining_station is None and slot in fifo.peers:
+            fifo.timing.transfer_at[slot] = self.station.now
             self._hear(slot)
 
     def set_round_trips(self, round_trips: Mapping[int, int]) -> None:
         """Set the measured round trips to linked peers, by slot, in microseconds."""
-        self.ledger.fifo.timing.round_trips = round_trips
+        self.station.fifo.timing.round_trips = round_trips
 
     def _hear(self, slot: int) -> None:
-        if self.ledger.fifo.hear(slot, self.ledger.now):
-            self.asking.peer_is_back(slot)
+        if self.station.fifo.hear(slot, self.station.now):
+            self.retries.peer_is_back(slot)
             self.handoff.peer_is_back(slot)
 
     def _receive_group(self, slot: int, frame: sf.CustodyFrame | sf.GroupFrame) -> None:
         """Route a frame about custody or membership."""
         match frame:
             case sf.Adopt():
-                self.heir.adopt(slot, frame)
+                self.drain.adopt(slot, frame)
             case sf.AdoptPart():
-                self.heir.adopt_part(slot, frame)
+                self.drain.adopt_part(slot, frame)
             case sf.Adopted():
-                self.heir.adopted(slot, frame)
+                self.drain.adopted(slot, frame)
             case sf.Reserve():
                 self.reservation.reserve(slot, frame)
             case sf.Reserved():
@@ -238,13 +238,13 @@ class StationCore:
                 self.sponsor.receive(slot, frame)
             case sf.Snapshot():
                 return  # a late duplicate: the snapshot is complete
-            case _ if self.ledger.view.handing or self.heir.holds(frame.host_id):
+            case _ if self.station.view.handing or self.drain.holds(frame.host_id):
                 return  # the successor answers, once the station that had custody has ended
             case sf.Claimed() | sf.Noted() | sf.GroupQuery():
-                self.admission.receive(slot, frame)
+                self.recovery.receive(slot, frame)
             case _:
                 self.handoff.receive(slot, frame)
-        self._delivery.run(self.ledger.own)
+        self._delivery.run(self.station.own)
 
     def channel_lost(self, channel: Channel) -> None:
         """Handle the end of a host's connection."""
@@ -260,61 +260,61 @@ class StationCore:
 
     def channel_writable(self, channel: Channel) -> None:
         """Resume delivery to a channel whose send queue may have drained."""
-        if (record := self.ledger.channels.get(channel)) is not None:
+        if (record := self.station.channels.get(channel)) is not None:
             self.downlink.window_opened(record)
 
     def learn_host(self, number: int, name: str) -> None:
         """Record the name of a host in the configuration."""
-        self.ledger.names[number] = name
-        self.ledger.numbers[name] = number
+        self.station.names[number] = name
+        self.station.numbers[name] = number
 
     def enrol(self, number: int, name: str) -> None:
         """Enrol a host here. Its custody record, without an incarnation yet, and its ENROL entry are one write."""
         self.learn_host(number, name)
-        ledger = self.ledger
-        if self.newcomer is not None or ledger.view.retiring or not ledger.view.serving:
+        station = self.station
+        if self.joining_station is not None or station.view.retiring or not station.view.serving:
             return  # drivers check this first, and refuse the command
-        base = ledger.vector()
-        record = Record((number, 0), 0, base=base, arrival_vector=base, away_since=ledger.wall, away_from=ledger.now)
-        ledger.add(record)
-        log_enrolled(ledger, record)
-        ledger.write_row(Kind.ENROL, number, 0, PutRecord(record.image()))
-        self._delivery.run(ledger.own)
+        base = station.vector()
+        record = Record((number, 0), 0, base=base, arrival_vector=base, away_since=station.wall, away_from=station.now)
+        station.add(record)
+        log_enrolled(station, record)
+        station.write_row(Kind.ENROL, number, 0, PutRecord(record.image()))
+        self._delivery.run(station.own)
 
     def revoke(self, number: int) -> None:
         """Revoke a host, and end its custody if this station has it."""
-        if self.newcomer is None and not self.ledger.view.handing:
+        if self.joining_station is None and not self.station.view.handing:
             self.expiry.revoke(number)
-        self.ledger.revoked.add(number)  # the successor ends a record that is being handed over
-        self._delivery.run(self.ledger.own)
+        self.station.revoked.add(number)  # the successor ends a record that is being handed over
+        self._delivery.run(self.station.own)
 
     def set_topics(self, topics: Topics) -> None:
         """Replace the topics and their permissions. Also call this before the first frame from a host."""
-        if self.newcomer is None and not self.ledger.view.handing:
+        if self.joining_station is None and not self.station.view.handing:
             self.subscriptions.configure(topics)
             self.presence.configured()
-            self._delivery.run(self.ledger.own)
+            self._delivery.run(self.station.own)
 
     def configure(self, settings: Settings) -> None:
         """Replace the settings."""
-        self.ledger.settings = self.ledger.fifo.settings = settings
+        self.station.settings = self.station.fifo.settings = settings
         self.live.configure()
 
     def set_layout(self, layout: Layout) -> None:
         """Replace the cluster layout. The caller has validated `layout`."""
-        self.ledger.fifo.set_layout(layout)
+        self.station.fifo.set_layout(layout)
 
     def peer_clock(self, slot: int, ahead: int) -> None:
         """Record a measurement: the clock of station `slot` is `ahead` microseconds ahead of the local one."""
-        self.live.gate.compare(slot, ahead)
+        self.live.skew.compare(slot, ahead)
 
     def persist(self, *writes: Write) -> None:
         """Add the driver's own writes, such as invitations, to the effects of this tick."""
-        self.ledger.persist(*writes)
+        self.station.persist(*writes)
 
     def begin_log(self) -> None:
         """Emit the first events of a new delivery log: the entries ordered so far and each host's position."""
-        begin_log(self.ledger)
+        begin_log(self.station)
 
     # ---- membership commands ----
 
@@ -328,20 +328,20 @@ class StationCore:
 
     def retire(self, heir: int) -> None:
         """Start retiring this station. Attached hosts move; the successor in slot `heir` adopts absent ones."""
-        self.heir.retire(heir)
+        self.drain.retire(heir)
 
     def set_external_obstacles(self, obstacles: tuple[str, ...]) -> None:
         """Set the driver's own reasons to delay a retirement. The handover starts only when there are none."""
-        self.heir.set_elsewhere(obstacles)
+        self.drain.set_driver_obstacles(obstacles)
 
     def close_station(self, slot: int, heir: int) -> None:
         """End the membership of `slot`. `heir` is its successor's slot, or 0 if the station is lost."""
-        ledger = self.ledger
-        if slot == ledger.own:
-            ledger.out.append(Halt("this station has been retired; its slot is never used again"))
-        elif self.newcomer is not None:
-            self.newcomer.ended.add(slot)
-        elif slot in self.ledger.view.members:
+        station = self.station
+        if slot == station.own:
+            station.out.append(Halt("this station has been retired; its slot is never used again"))
+        elif self.joining_station is not None:
+            self.joining_station.ended.add(slot)
+        elif slot in self.station.view.members:
             self.group.close(slot, heir)
 
     def release_station(self, slot: int) -> None:
@@ -350,42 +350,42 @@ class StationCore:
 
     def _advance_group(self) -> None:
         """Finalize the ended stations that can be finalized, and handle the frames that this station sent itself."""
-        ledger, group = self.ledger, self.group
-        if len(ledger.view.members) > 1:
+        station, group = self.station, self.group
+        if len(station.view.members) > 1:
             for slot in group.advance():
-                ending = ledger.view.final[slot]
+                ending = station.view.final[slot]
                 self._ended(slot)
-                ledger.notice("warning", "station-ended", slot=slot, heir=ending.heir, cut=ending.cut)
-            group.give_up()
+                station.notice("warning", "station-ended", slot=slot, heir=ending.heir, cut=ending.cut)
+            group.release_holds()
             for origin in group.take_deliverable():
                 self._delivery.run(origin)
-            self.admission.vouch()
-        while ledger.to_own:
-            frames, ledger.to_own = ledger.to_own, []
+            self.recovery.rebind_incarnations()
+        while station.loopback:
+            frames, station.loopback = station.loopback, []
             for frame in frames:
-                self._receive_group(ledger.own, frame)
+                self._receive_group(station.own, frame)
 
     def _ended(self, slot: int) -> None:
         """Apply the end of a station to the hosts that this station holds or is waiting for."""
-        if heir := self.ledger.view.heir_of(slot):
-            self.heir.take_place(slot, heir)
-            if heir == self.ledger.own:
+        if heir := self.station.view.heir_of(slot):
+            self.drain.apply_succession(slot, heir)
+            if heir == self.station.own:
                 self.live.pause()
         else:
-            self.heir.forget(slot)
+            self.drain.discard_held(slot)
         self.presence.ended(slot)
-        self.admission.settle()
-        self.sessions.call_again(slot)
+        self.recovery.settle()
+        self.sessions.redirect_attempts(slot)
 
     # ---- admission of messages ----
 
     def set_stations(self, stations: tuple[tuple[str, int, str, bytes], ...]) -> None:
         """Set the stations that WELCOME advertises to hosts, as (id, slot, endpoint, key)."""
-        self.ledger.stations = stations
+        self.station.stations = stations
 
     def set_linked(self) -> None:
         """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""
-        self.gate.linked = True
+        self.backpressure.linked = True
         self._release()
 
     def set_uplinks(self, reason: str | None) -> None:
@@ -399,61 +399,61 @@ class StationCore:
         if reason is None and self.retention.full():
             by = self.retention.holder()
             reason = "the log is full; a station holds back its collection"
-        self.gate.reason = reason
-        self.gate.by = by
+        self.backpressure.reason = reason
+        self.backpressure.blocking_slot = by
         if reason is None:
             self._release()
 
     def _release(self) -> None:
         """Resume the waiting hosts, unless another cause of backpressure remains."""
-        if self.gate.closed() is None:
+        if self.backpressure.blocked_reason() is None:
             self.sessions.release_held()
-            self.uplink.gate_opened()
+            self.uplink.resume()
 
     # ---- timers ----
 
     def expire(self) -> None:
         """Run every timer that is due."""
-        ledger = self.ledger
-        if self.newcomer is not None:
-            self.newcomer.expire()
+        station = self.station
+        if self.joining_station is not None:
+            self.joining_station.expire()
             return
         self.reservation.expire()
         self.live.expire()
-        self.heir.expire()
-        self.admission.expire()
-        if not ledger.view.handing:
-            self.asking.expire()
+        self.drain.expire()
+        self.recovery.expire()
+        if not station.view.handing:
+            self.retries.expire()
             self.handoff.expire()
             self.presence.expire()
             self.bodies.expire()
         due = self.retention.due()
-        if due is not None and due <= ledger.now and not ledger.view.handing:
+        if due is not None and due <= station.now and not station.view.handing:
             self.retention.collect()
             self._check_uplinks()
-        self.uplink.hang_up_silent()
+        self.uplink.close_silent()
         self.sessions.remind_held()
-        self._delivery.run(ledger.own)
+        self._delivery.run(station.own)
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `expire` has work next, or None."""
-        ledger = self.ledger
-        if self.newcomer is not None:
-            return self.newcomer.next_deadline()
+        station = self.station
+        if self.joining_station is not None:
+            return self.joining_station.next_deadline()
         candidates = [
             self.reservation.next_deadline(),
             self.live.next_deadline(),
-            self.heir.next_deadline(),
-            self.admission.next_deadline(),
-            *([] if ledger.view.handing else self._custody_deadlines()),
-            ledger.fifo.next_deadline(ledger.now),
-            self.uplink.silence_at if ledger.channels else None,
+            self.drain.next_deadline(),
+            self.recovery.next_deadline(),
+            *([] if station.view.handing else self._custody_deadlines()),
+            station.fifo.next_deadline(station.now),
+            self.uplink.silence_at if station.channels else None,
             min((wait_at for _, _, wait_at in self.sessions.held.values()), default=None),
         ]
         return min((due for due in candidates if due is not None), default=None)
 
     def _custody_deadlines(self) -> list[int | None]:
-        parts = self.asking, self.handoff, self.presence, self.bodies
+        parts = self.retries, self.handoff, self.presence, self.bodies
         return [*(part.next_deadline() for part in parts), self.retention.due()]
 
     # ---- queries: membership ----
@@ -461,32 +461,32 @@ class StationCore:
     @property
     def view(self) -> View:
         """This station's membership view. It is immutable, and replaced on every change."""
-        return self.ledger.view
+        return self.station.view
 
     @property
     def peer_slots(self) -> Sequence[int]:
         """The slots of the other members that have not ended."""
-        return self.ledger.fifo.peers
+        return self.station.fifo.peers
 
     @property
     def peer_views(self) -> Mapping[int, GroupView]:
         """The latest view received from each peer, by slot."""
-        return self.ledger.fifo.words.views
+        return self.station.fifo.words.views
 
     @property
     def advertised_stations(self) -> tuple[tuple[str, int, str, bytes], ...]:
         """The stations last passed to `set_stations`."""
-        return self.ledger.stations
+        return self.station.stations
 
     @property
     def is_joining(self) -> bool:
         """Whether this core is fetching its sponsor's snapshot. It stays true until the core is rebuilt."""
-        return self.newcomer is not None
+        return self.joining_station is not None
 
     @property
     def snapshot_rows(self) -> int:
         """The number of log entries that a joining station has fetched; 0 for a member."""
-        return 0 if self.newcomer is None else self.newcomer.rows
+        return 0 if self.joining_station is None else self.joining_station.rows
 
     @property
     def reserved_slots(self) -> Mapping[int, int]:
@@ -499,54 +499,54 @@ class StationCore:
 
     def retirement_obstacles(self) -> list[str]:
         """Return descriptions of everything known to delay this station's retirement."""
-        return self.heir.obstacles()
+        return self.drain.obstacles()
 
     def held_record_origins(self) -> list[int]:
         """Return, for each custody record received as a successor and not yet in force, its retiring station's slot."""
-        return [origin for origin, _ in self.ledger.held.values()]
+        return [origin for origin, _ in self.station.held.values()]
 
     def topology(self, now: int) -> Topology:
         """Return the clusters, and the liveness and lag of the members at the monotonic time `now`."""
-        return Topology(self.ledger.fifo, now)
+        return Topology(self.station.fifo, now)
 
     # ---- queries: hosts and messages ----
 
     @property
     def attached_channels(self) -> Collection[Channel]:
         """The channels that have a session."""
-        return self.ledger.channels.keys()
+        return self.station.channels.keys()
 
     def host_name(self, number: int) -> str | None:
         """Return the name of a host, or None if it is unknown."""
-        return self.ledger.names.get(number)
+        return self.station.names.get(number)
 
     def host_numbers(self) -> list[int]:
         """Return every host number that this station knows to be in use, possibly with duplicates."""
-        ledger = self.ledger
-        return [*ledger.hosts, *ledger.names, *(number for number, _ in ledger.records)]
+        station = self.station
+        return [*station.hosts, *station.names, *(number for number, _ in station.records)]
 
     def backpressure_reason(self) -> str | None:
         """Return why messages from hosts are not accepted, or None if they are."""
-        return self.gate.closed()
+        return self.backpressure.blocked_reason()
 
     def highest_known(self, slot: int) -> int:
         """Return the highest number known to exist in the stream of station `slot`."""
-        known = self.ledger.fifo.known
+        known = self.station.fifo.known
         return known[slot] if slot < len(known) else 0
 
     @property
     def stored_bytes(self) -> int:
         """The total payload size of the message table."""
-        return self.ledger.table.bytes_total
+        return self.station.table.bytes_total
 
     @property
     def clock_jumped_at(self) -> int:
         """The monotonic time of the last jump of the UTC clock, or of the first tick."""
-        return self.ledger.clock_jumped_at
+        return self.station.clock_jumped_at
 
     def retained_at(self, topic: int) -> int | None:
         """Return the UTC timestamp of a topic's retained message, or None if it has none."""
-        value = self.ledger.last.get(topic)
+        value = self.station.retained.get(topic)
         return None if value is None or value.cleared else value.order[0]
 
     def subscriber_count(self, topic: int) -> int:
@@ -555,18 +555,18 @@ class StationCore:
 
     def topic_totals(self) -> dict[str, int]:
         """Return the `topics` section of the station status."""
-        ledger = self.ledger
+        station = self.station
         return {
-            "topics": len(ledger.topics),
-            "last_values": len(ledger.last.topics()),
-            "subscriptions": sum(map(self.subscriptions.count, ledger.channels)),
-            "presence": ledger.topics.presence,
+            "topics": len(station.topics),
+            "last_values": len(station.retained.topics()),
+            "subscriptions": sum(map(self.subscriptions.count, station.channels)),
+            "presence": station.topics.presence,
         }
 
     def status(self) -> dict[str, Any]:
         """Return the core's part of the station status as plain data."""
         return core_status(
-            self.ledger,
+            self.station,
             backpressure_reason=self.backpressure_reason(),
             sessions=self.sessions,
             downlink=self.downlink,
@@ -574,3 +574,35 @@ class StationCore:
             retention=self.retention,
             live=self.live,
         )
+
+    # ---- attribute names of earlier releases ----
+
+    @property
+    def ledger(self) -> StationState:  # released name
+        """Alias of `station`."""
+        return self.station
+
+    @property
+    def asking(self) -> Retries:  # released name
+        """Alias of `retries`."""
+        return self.retries
+
+    @property
+    def gate(self) -> Backpressure:  # released name
+        """Alias of `backpressure`."""
+        return self.backpressure
+
+    @property
+    def admission(self) -> Recovery:  # released name
+        """Alias of `recovery`."""
+        return self.recovery
+
+    @property
+    def heir(self) -> Drain:  # released name
+        """Alias of `drain`."""
+        return self.drain
+
+    @property
+    def newcomer(self) -> JoiningStation | None:  # released name
+        """Alias of `joining_station`."""
+        return self.joining_station

@@ -17,9 +17,9 @@ class Delivery:
     """The step that takes causally ready entries from the message table and applies them to the other parts."""
 
     def __init__(
-        self, ledger: StationState, expiry: Expiry, downlink: Downlink, subscriptions: Subscriptions, live: Live
+        self, station: StationState, expiry: Expiry, downlink: Downlink, subscriptions: Subscriptions, live: Live
     ) -> None:
-        self.ledger = ledger
+        self.station = station
         self._expiry = expiry
         self._downlink = downlink
         self._subscriptions = subscriptions
@@ -27,21 +27,21 @@ class Delivery:
 
     def run(self, origin: int) -> None:
         """Deliver the next entries of the stream `origin` that are ready, and all entries that they unblock."""
-        ledger = self.ledger
-        if ledger.table.origins[origin].delivered == ledger.table.origins[origin].stored:
+        station = self.station
+        if station.table.origins[origin].delivered == station.table.origins[origin].stored:
             return
-        for row in ledger.causal.deliver(origin, ledger.fifo.copied):
-            ledger.merge_clock(row.hlc)
-            log_order(ledger, row)
+        for row in station.causal.deliver(origin, station.fifo.copied):
+            station.merge_clock(row.hlc)
+            log_order(station, row)
             place = PlaceRow(row.slot, row.n, row.position or 0, row.hlc)
             if row.kind is Kind.BROADCAST:
-                ledger.persist(place)
+                station.persist(place)
             elif row.kind in CONTROL_KINDS:
-                ledger.persist(place, *self._expiry.membership(row))
+                station.persist(place, *self._expiry.membership(row))
                 self._expiry.after(row)
             else:
-                is_setting = row.kind in SETTING_KINDS and not ledger.topics.was_removed(row.addressee)
-                ledger.persist(place, *(ledger.last.placed(row) if is_setting else ()))
+                is_setting = row.kind in SETTING_KINDS and not station.topics.was_removed(row.addressee)
+                station.persist(place, *(station.retained.placed(row) if is_setting else ()))
                 self._downlink.placed(row)
                 if row.kind in SUBSCRIPTION_KINDS:
                     self._subscriptions.placed(row)

@@ -14,7 +14,7 @@ from roamcast.middleware.state.station import StationState
 
 
 def core_status(
-    ledger: StationState,
+    station: StationState,
     *,
     backpressure_reason: str | None,
     sessions: Sessions,
@@ -24,36 +24,36 @@ def core_status(
     live: Live,
 ) -> dict[str, Any]:
     """Return the state of hosts, custody records, streams, garbage collection and live messages."""
-    table, fifo = ledger.table, ledger.fifo
-    records = sorted(ledger.all_records(), key=lambda record: record.key)
+    table, fifo = station.table, station.fifo
+    records = sorted(station.all_records(), key=lambda record: record.key)
     return {
-        "slot": ledger.own,
+        "slot": station.own,
         "position": table.last_position,
-        "hlc": ledger.hlc,
+        "hlc": station.hlc,
         "uplinks": backpressure_reason or "open",
-        "attached": [ledger.name_of(record.host_id[0]) for record in records if record.channel is not None],
-        "records": [_record(ledger, downlink, record) for record in records],
+        "attached": [station.name_of(record.host_id[0]) for record in records if record.channel is not None],
+        "records": [_record(station, downlink, record) for record in records],
         "pending": [
-            {"host": ledger.name_of(number), "epoch": each.hello.epoch, "former": each.hello.last, "since": each.since}
+            {"host": station.name_of(number), "epoch": each.hello.epoch, "former": each.hello.last, "since": each.since}
             for (number, _), each in sorted(sessions.pending.items())
         ],
-        "streams": [_stream(ledger, origin) for origin in fifo.origins],
-        "oldest_undelivered": _oldest_undelivered(ledger),
+        "streams": [_stream(station, origin) for origin in fifo.origins],
+        "oldest_undelivered": _oldest_undelivered(station),
         "rows": table.rows_total,
         "row_bytes": table.bytes_total,
-        "spool_items": len(ledger.spools),
+        "spool_items": len(station.spools),
         "lean_rows": table.lean_total,
         "bodies_awaited": len(bodies),
         "collection_held_by": retention.holder() if table.rows_total else 0,
         "live": dict(sorted(live.counts.items())),
-        "live_refused": live.refuses(),
-        "peers": [{"slot": slot, "live": fifo.is_live(slot, ledger.now)} for slot in fifo.peers],
+        "live_refused": live.refusal_reason(),
+        "peers": [{"slot": slot, "live": fifo.is_live(slot, station.now)} for slot in fifo.peers],
     }
 
 
-def _record(ledger: StationState, downlink: Downlink, record: Record) -> dict[str, Any]:
+def _record(station: StationState, downlink: Downlink, record: Record) -> dict[str, Any]:
     return {
-        "host": ledger.name_of(record.host_id[0]),
+        "host": station.name_of(record.host_id[0]),
         "number": record.host_id[0],
         "state": record.state,
         "epoch": record.highest_epoch,
@@ -65,7 +65,7 @@ def _record(ledger: StationState, downlink: Downlink, record: Record) -> dict[st
         "former": record.prev,
         "moved_to": record.moved_to,
         "join": bool(record.join),
-        "acknowledged": record.acked_c,
+        "acknowledged": record.acked_cursor,
         "sent": downlink.sent_to(record),
         "spooled": len(record.spool),
         "spool_bytes": record.spool_bytes,
@@ -73,25 +73,25 @@ def _record(ledger: StationState, downlink: Downlink, record: Record) -> dict[st
     }
 
 
-def _stream(ledger: StationState, origin: int) -> dict[str, int]:
-    stream = ledger.table.origins[origin]
+def _stream(station: StationState, origin: int) -> dict[str, int]:
+    stream = station.table.origins[origin]
     return {
         "origin": origin,
         "stored": stream.stored,
         "delivered": stream.delivered,
         "floor": stream.floor,
-        "known": ledger.fifo.known[origin],
-        "stable": ledger.fifo.stable[origin],
+        "known": station.fifo.known[origin],
+        "stable": station.fifo.stable[origin],
         "rows": len(stream.rows),
         "waiting": stream.stored - stream.delivered,
     }
 
 
-def _oldest_undelivered(ledger: StationState) -> dict[str, Any] | None:
+def _oldest_undelivered(station: StationState) -> dict[str, Any] | None:
     """Return the oldest entry that is blocked at the head of a stream, and the message that it waits for."""
     blocked = []
-    for origin, missing in ledger.causal.blocked().items():
-        stream = ledger.table.origins[origin]
+    for origin, missing in station.causal.blocked().items():
+        stream = station.table.origins[origin]
         if (row := stream.get(stream.delivered + 1)) is not None:
             blocked.append((row, missing))
     if not blocked:

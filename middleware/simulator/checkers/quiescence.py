@@ -87,7 +87,7 @@ def unstable(group: Group) -> list[str]:
         if core is None or core.newcomer is not None:
             left.append(f"station {slot} is not up")
             continue
-        fifo = core.ledger.fifo
+        fifo = core.station.fifo
         for origin in fifo.origins:
             levels = fifo.table.origins[origin].stored, fifo.stable[origin], fifo.known_stable[origin]
             if len(set(levels)) > 1:

@@ -52,8 +52,8 @@ def subscriptions_differ(group: Group, checker: DeliveryChecker, names: Sequence
     left = []
     for slot in group.slots:
         core = group.stations[slot].core
-        for record in core.ledger.channels.values() if core is not None else ():
-            name = core.ledger.name_of(record.host_id[0]) if core is not None else ""
+        for record in core.station.channels.values() if core is not None else ():
+            name = core.station.name_of(record.host_id[0]) if core is not None else ""
             if core is None or name not in names:
                 continue
             there = set(core.subscriptions.names(record))

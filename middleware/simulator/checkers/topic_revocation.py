@@ -17,8 +17,8 @@ def check_permissions(core: StationCore, hosts: Sequence[HostSide], frame: Msg) 
     named = {item.topic for _, item in frame.entries if item.topic and item.kind not in SUBSCRIPTION_KINDS}
     if not named:
         return
-    topics = core.ledger.topics
-    numbers = core.ledger.numbers
+    topics = core.station.topics
+    numbers = core.station.numbers
     for host in hosts:
         for name in named:
             presence = name.startswith(PRESENCE_PREFIX)  # the station may not know that host yet

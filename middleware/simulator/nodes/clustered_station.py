@@ -52,13 +52,13 @@ class ClusterStationNode(LiveStationNode):
 
     def _run(self, inbox: list[tuple[str, tuple[Any, ...]]]) -> None:
         super()._run(inbox)
-        if self.core is not None and self.core.newcomer is None and self.watched:
+        if self.core is not None and self.core.joining_station is None and self.watched:
             self._watch()
 
     def _watch(self) -> None:
         """Check that every entry that the core considers stable, or known to be stable, is so at this instant."""
         assert self.core is not None
-        fifo = self.core.ledger.fifo
+        fifo = self.core.station.fifo
         claims = fifo.stable_claims.claims[self.slot]  # above `stable` if a station joined in the same tick
         if claims != self._claims:
             self._claims = list(claims)
@@ -81,7 +81,7 @@ class ClusterStationNode(LiveStationNode):
         self, what: str, checked: dict[int, int], level: list[int], has: Callable[[ClusterStationNode, int], int]
     ) -> None:
         assert self.core is not None
-        ledger = self.core.ledger
+        ledger = self.core.station
         for j in ledger.fifo.origins:
             value = level[j]
             if value > max(checked.get(j, 0), ledger.table.origins[j].floor):
@@ -107,13 +107,13 @@ class ClusterStationNode(LiveStationNode):
     def _check_first_send(self, batch: DataBatch, to: tuple[int, ...] | None) -> None:
         """Check that entries go directly to another cluster only if no gateway to it is reachable and usable."""
         assert self.core is not None
-        fifo = self.core.ledger.fifo
+        fifo = self.core.station.fifo
         if batch.origin != self.slot:
             self.sends["forwarded"] += 1
             self.sends["by-standby"] += self.slot in fifo.layout.standbys
         layout = fifo.layout
         living = fifo.words.view.living
-        now = self.core.ledger.now
+        now = self.core.station.now
         down_after = fifo.settings.down_after
         if layout.parted(living):
             return
@@ -132,7 +132,7 @@ class ClusterStationNode(LiveStationNode):
     def _is_reported_down(self, gateway: int, far: int) -> bool:
         """Return whether reports show that the gateway cannot reach one of the two stations, or `far` the gateway."""
         assert self.core is not None
-        fifo = self.core.ledger.fifo
+        fifo = self.core.station.fifo
         since, deaf = fifo.deaf.get(far, (0, ()))
-        fresh = self.core.ledger.now - since < fifo.settings.down_after
+        fresh = self.core.station.now - since < fifo.settings.down_after
         return bool({self.slot, far} & set(fifo.down.get(gateway, ()))) or (fresh and gateway in deaf)

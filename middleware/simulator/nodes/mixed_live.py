@@ -90,7 +90,7 @@ class LiveStationNode(StationNode):
             case Broadcast(LiveCast() as cast):
                 self.disk.sync()
                 self._trace.report("live accepted", self.slot, label_in(cast.body))
-                for peer in self.core.ledger.fifo.peers if self.core is not None else ():
+                for peer in self.core.station.fifo.peers if self.core is not None else ():
                     self._cast(peer, cast)
                 return
         super()._perform(effect)

@@ -157,9 +157,9 @@ class StationNode:
         for method, arguments in self._configuration:
             self.put(method, *arguments)
         self._unlogged = []
-        if not self.log and self.core.newcomer is None:
-            begin_log(self.core.ledger)
-        self._linked = self._linked or not self.core.ledger.fifo.peers
+        if not self.log and self.core.joining_station is None:
+            begin_log(self.core.station)
+        self._linked = self._linked or not self.core.station.fifo.peers
         if self._linked:
             self.put("set_linked")
 
@@ -184,7 +184,7 @@ class StationNode:
         """Keep trying to link until one peer answers."""
         if boot != self.boot or not self.up or self._linked:
             return
-        if self.core is not None and not self.core.ledger.fifo.peers:
+        if self.core is not None and not self.core.station.fifo.peers:
             self._linked = True
             self.put("set_linked")
             return
@@ -388,7 +388,7 @@ class StationNode:
             case Broadcast(frame, to):
                 self.disk.sync()
                 assert self.core is not None
-                for peer in self.core.ledger.fifo.peers if to is None else to:
+                for peer in self.core.station.fifo.peers if to is None else to:
                     self._wired.send(self.slot, peer, on_the_wire(frame, self._load))
             case CloseChannel(channel):
                 self._channels[channel].dropped = True

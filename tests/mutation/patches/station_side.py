@@ -10,18 +10,18 @@ MUTANTS = (
         "The tombstone of an expired host is not written to disk.",
         Edit(
             "middleware/custody/expiry.py",
-            "Expiry.bury",
-            "ledger.save(record, *writes)",
-            "ledger.add(record)\nif writes:\n    ledger.persist(*writes)",
+            "Expiry.terminate",
+            "station.save(record, *writes)",
+            "station.add(record)\nif writes:\n    station.persist(*writes)",
         ),
         Edit(
             "middleware/custody/expiry.py",
-            "Expiry.entomb_for",
-            "ledger.save(record, *ledger.spools.trim(record, ledger.table.last_position))",
-            "trimmed = ledger.spools.trim(record, ledger.table.last_position)\n"
-            "ledger.add(record)\n"
+            "Expiry.expire_promised",
+            "station.save(record, *station.spools.trim(record, station.table.last_position))",
+            "trimmed = station.spools.trim(record, station.table.last_position)\n"
+            "station.add(record)\n"
             "if trimmed:\n"
-            "    ledger.persist(*trimmed)",
+            "    station.persist(*trimmed)",
         ),
     ),
     Mutant(
@@ -29,8 +29,8 @@ MUTANTS = (
         "A tombstone does not cover the messages that were already sent to the host.",
         Edit(
             "middleware/custody/expiry.py",
-            "Expiry._entomb",
-            "record.base = merged(record.base, self.ledger.vector())",
+            "Expiry._make_tombstone",
+            "record.base = merged(record.base, self.station.vector())",
             "pass",
         ),
     ),
@@ -42,7 +42,8 @@ MUTANTS = (
             "middleware/custody/uplink.py",
             "Uplink.receive",
             "frame.epoch != record.session_epoch or record.state != 'open'",
-            "(frame.epoch != record.session_epoch or record.state != 'open') and (not isinstance(frame, (Data, TopicData)))",
+            "(frame.epoch != record.session_epoch or record.state != 'open') "
+            "and not isinstance(frame, (Data, TopicData))",
         ),
     ),
     Mutant(
@@ -63,8 +64,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._request",
-            "ledger.save(record, *writes)",
-            "ledger.add(record)\nif writes:\n    ledger.persist(*writes)",
+            "station.save(record, *writes)",
+            "station.add(record)\nif writes:\n    station.persist(*writes)",
         ),
     ),
     Mutant(
@@ -75,7 +76,7 @@ MUTANTS = (
     Mutant(
         "no_sent",
         "STATE omits the vector timestamp SENT, so the host's next messages lose their causal past.",
-        Edit("middleware/custody/handoff.py", "Handoff._send_state", "tuple(ledger.causal.sent)", "()"),
+        Edit("middleware/custody/handoff.py", "Handoff._send_state", "tuple(station.causal.sent)", "()"),
     ),
     Mutant(
         "moving_by_h",
@@ -83,11 +84,11 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._accept",
-            "record = ledger.promised(host_id, (station, e))",
+            "record = station.find_promised(host_id, (peer, epoch))",
             "...\n"
-            "for other in list(ledger.records.get(host_id, {}).values()):\n"
+            "for other in list(station.records.get(host_id, {}).values()):\n"
             "    if other.state == 'moved' and other is not record:\n"
-            "        ledger.drop(other)",
+            "        station.drop(other)",
         ),
     ),
     Mutant(
@@ -96,17 +97,17 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._accept",
-            "ledger.save(record, *freed)",
-            "ledger.add(record)\nif freed:\n    ledger.persist(*freed)",
+            "station.save(record, *freed)",
+            "station.add(record)\nif freed:\n    station.persist(*freed)",
         ),
         Edit(
             "middleware/membership/recovery.py",
-            "Admission._let_go",
-            "ledger.save(record, *ledger.spools.trim(record, ledger.table.last_position))",
-            "trimmed = ledger.spools.trim(record, ledger.table.last_position)\n"
-            "ledger.add(record)\n"
+            "Recovery._release_older",
+            "station.save(record, *station.spools.trim(record, station.table.last_position))",
+            "trimmed = station.spools.trim(record, station.table.last_position)\n"
+            "station.add(record)\n"
             "if trimmed:\n"
-            "    ledger.persist(*trimmed)",
+            "    station.persist(*trimmed)",
         ),
         Edit("middleware/state/station.py", "StationState.drop", "freed = self.spools.clear(record)", "...\nreturn"),
     ),
@@ -114,14 +115,17 @@ MUTANTS = (
         "save:fallback",
         "A record that is reopened after NOREC is not written to disk.",
         Edit(
-            "middleware/custody/handoff.py", "Handoff._no_record", "self.ledger.save(record)", "self.ledger.add(record)"
+            "middleware/custody/handoff.py",
+            "Handoff._no_record",
+            "self.station.save(record)",
+            "self.station.add(record)",
         ),
     ),
     Mutant(
         "save:successor_spooled",
         "The successor's SPOOLED is not written to disk.",
         Edit(
-            "middleware/custody/handoff.py", "Handoff._spooled", "self.ledger.save(record)", "self.ledger.add(record)"
+            "middleware/custody/handoff.py", "Handoff._spooled", "self.station.save(record)", "self.station.add(record)"
         ),
     ),
     Mutant(
@@ -130,8 +134,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._take_over",
-            "self.sessions.open(record, pending.channel, hello, [*writes, PutClock(ledger.hlc)])",
-            "...\nledger.ask(pending.former, Accept(state.host_id, state.epoch))",
+            "self.sessions.open(record, pending.channel, hello, [*writes, PutClock(station.hlc)])",
+            "...\nstation.send_to_peer(pending.former, Accept(state.host_id, state.epoch))",
         ),
     ),
     Mutant(
@@ -140,21 +144,24 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._take_over",
-            "ledger.merge_clock(state.hlc)",
-            "record.set_shown(None)\n...",
+            "station.merge_clock(state.hlc)",
+            "record.set_published_presence(None)\n...",
         ),
     ),
     Mutant(
         "save:released",
         "The receipt of RELEASED is not written to disk.",
         Edit(
-            "middleware/custody/handoff.py", "Handoff._released", "self.ledger.save(record)", "self.ledger.add(record)"
+            "middleware/custody/handoff.py",
+            "Handoff._released",
+            "self.station.save(record)",
+            "self.station.add(record)",
         ),
         Edit(
             "middleware/membership/recovery.py",
-            "Admission._settle",
-            "self.ledger.save(record)",
-            "self.ledger.add(record)",
+            "Recovery._settle",
+            "self.station.save(record)",
+            "self.station.add(record)",
         ),
     ),
     Mutant(
@@ -163,8 +170,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/handoff.py",
             "Handoff._expiry_acknowledged",
-            "self.ledger.save(record)",
-            "self.ledger.add(record)",
+            "self.station.save(record)",
+            "self.station.add(record)",
         ),
     ),
     Mutant(
@@ -175,17 +182,17 @@ MUTANTS = (
     Mutant(
         "lean_held",
         "The successor's GC watermark passes a body that a held record still lacks.",
-        Edit("middleware/custody/retention.py", "Retention.collect", "ledger.held.values()", "()"),
+        Edit("middleware/custody/retention.py", "Retention.collect", "station.held.values()", "()"),
     ),
     Mutant(
         "no_taken",
         "The hosts' sequence numbers are not preserved when their log entries are dropped.",
-        Edit("middleware/custody/retention.py", "Retention.collect", "self._taken(floors)", "[]"),
+        Edit("middleware/custody/retention.py", "Retention.collect", "self._record_dropped_numbers(floors)", "[]"),
     ),
     Mutant(
         "ready_by_ack",
         "Only an acknowledgement makes a record ready, even if a revocation removed its last pending entry.",
-        Edit("middleware/custody/retention.py", "Retention.collect", "record.live", "False"),
+        Edit("middleware/custody/retention.py", "Retention.collect", "record.is_active", "False"),
     ),
     Mutant(
         "skip_holds",
@@ -193,8 +200,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/retention.py",
             "Retention.collect",
-            "first_owed(ledger, r)",
-            "min(first_owed(ledger, r), max(r.acked_c, 0) + 1)",
+            "first_pending(station, r)",
+            "min(first_pending(station, r), max(r.acked_cursor, 0) + 1)",
         ),
     ),
     Mutant(
@@ -210,7 +217,7 @@ MUTANTS = (
     Mutant(
         "front_kept",
         "A host that is moved to a spool still receives the shared frames of the up-to-date hosts.",
-        Edit("middleware/custody/retention.py", "Retention.spool", "self.downlink.stand_apart(record)", "pass"),
+        Edit("middleware/custody/retention.py", "Retention.spool", "self.downlink.serve_from_spool(record)", "pass"),
     ),
     Mutant(
         "spool",
@@ -218,15 +225,15 @@ MUTANTS = (
         Edit(
             "middleware/custody/retention.py",
             "Retention.spool",
-            "ledger.persist(*writes, PutRecord(record.image()))",
-            "ledger.persist(PutRecord(record.image()))\nledger.persist(*writes)",
+            "station.persist(*writes, PutRecord(record.image()))",
+            "station.persist(PutRecord(record.image()))\nstation.persist(*writes)",
         ),
     ),
     Mutant(
         "no_acked",
         "The GC watermark passes entries that hosts have not acknowledged.",
         Edit(
-            "middleware/custody/retention.py", "Retention._announce", "", "first = self.ledger.table.last_position + 1"
+            "middleware/custody/retention.py", "Retention._announce", "", "first = self.station.table.last_position + 1"
         ),
     ),
     Mutant(
@@ -235,8 +242,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/retention.py",
             "Retention._checkpoint",
-            "not record.live",
-            "not record.live or record.acked_c == record.base_cursor",
+            "not record.is_active",
+            "not record.is_active or record.acked_cursor == record.base_cursor",
         ),
     ),
     Mutant(
@@ -244,7 +251,7 @@ MUTANTS = (
         "A station never probes the station to which it has promised custody.",
         Edit(
             "middleware/custody/retries.py",
-            "Asking.questions",
+            "Retries.requests",
             "record.state == 'moved' and record.moved_to is not None",
             "False",
         ),
@@ -254,7 +261,7 @@ MUTANTS = (
         "An unconfirmed record never queries its former station, so a lost CANCEL leaves it orphaned.",
         Edit(
             "middleware/custody/retries.py",
-            "Asking.questions",
+            "Retries.requests",
             "record.state == 'open' and (not record.confirmed)",
             "False",
         ),
@@ -262,14 +269,14 @@ MUTANTS = (
     Mutant(
         "no_claimed",
         "A station that admits the host of a lost station does not announce it with CLAIMED.",
-        Edit("middleware/custody/retries.py", "Asking._of_lost", "record.ready", "False"),
+        Edit("middleware/custody/retries.py", "Retries._claim_requests", "record.ready", "False"),
     ),
     Mutant(
         "no_group_query",
         "An unconfirmed record from a lost station never asks the group whether the host has moved on.",
         Edit(
             "middleware/custody/retries.py",
-            "Asking._of_lost",
+            "Retries._claim_requests",
             "record.state == 'open' and (not record.confirmed)",
             "False",
         ),
@@ -277,28 +284,31 @@ MUTANTS = (
     Mutant(
         "no_spooled",
         "The new station never sends SPOOLED, so the former station holds its log while the host is absent.",
-        Edit("middleware/custody/retries.py", "Asking._may_say_spooled", "", "return False"),
+        Edit("middleware/custody/retries.py", "Retries._may_send_spooled", "", "return False"),
     ),
     Mutant(
         "save:ready",
         "A record that has become ready is not written to disk.",
         Edit(
-            "middleware/custody/retries.py", "Asking.try_ready", "self.ledger.save(record)", "self.ledger.add(record)"
+            "middleware/custody/retries.py",
+            "Retries.try_ready",
+            "self.station.save(record)",
+            "self.station.add(record)",
         ),
     ),
     Mutant(
         "claim_c_old",
         "A position that the host reports for an older session is applied to the newer session.",
-        Edit("middleware/custody/sessions.py", "Sessions.claim", "record.base_cursor", "c"),
+        Edit("middleware/custody/sessions.py", "Sessions.apply_cursor", "record.base_cursor", "cursor"),
     ),
     Mutant(
         "claim_exact",
         "The base vector advances only to the reported position, not up to the first pending entry.",
         Edit(
             "middleware/custody/sessions.py",
-            "Sessions.claim",
-            "first_owed(ledger, record) - 1",
-            "min(anchor, ledger.table.last_position)",
+            "Sessions.apply_cursor",
+            "first_pending(station, record) - 1",
+            "min(anchor, station.table.last_position)",
         ),
     ),
     Mutant(
@@ -307,8 +317,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/sessions.py",
             "Sessions.open",
-            "ledger.save(record, *writes)",
-            "ledger.add(record)\nif writes:\n    ledger.persist(*writes)",
+            "station.save(record, *writes)",
+            "station.add(record)\nif writes:\n    station.persist(*writes)",
         ),
     ),
     Mutant(
@@ -317,43 +327,46 @@ MUTANTS = (
         Edit(
             "middleware/custody/sessions.py",
             "Sessions.open",
-            "writes += self.subscriptions.denied(record, frame.epoch) or []",
+            "writes += self.subscriptions.end_denied(record, frame.epoch) or []",
             "pass",
         ),
     ),
     Mutant(
         "accept_early",
         "ACCEPT is sent before the host has acknowledged everything up to its arrival.",
-        Edit("middleware/custody/sessions.py", "Sessions.confirm", "settled(ledger, record)", "True"),
+        Edit("middleware/custody/sessions.py", "Sessions.confirm", "is_past_arrival(station, record)", "True"),
     ),
     Mutant(
         "save:confirm",
         "The confirmation of a session is not written to disk before ACCEPT.",
-        Edit("middleware/custody/sessions.py", "Sessions.confirm", "ledger.save(record)", "ledger.add(record)"),
+        Edit("middleware/custody/sessions.py", "Sessions.confirm", "station.save(record)", "station.add(record)"),
     ),
     Mutant(
         "order_anew",
         "Unacknowledged entries are reordered by the new station instead of keeping the order in which they were sent.",
-        Edit("middleware/delivery/bodies.py", "Bodies.in_flight", "not taken", "True"),
+        Edit("middleware/delivery/bodies.py", "Bodies.spool_in_flight", "not sent", "True"),
     ),
     Mutant(
         "hole",
         "A header-only entry is skipped instead of blocking the host's stream until its body arrives.",
         Edit(
             "middleware/delivery/bodies.py",
-            "Bodies.ready",
+            "Bodies.spoolable",
             "",
-            "stream = owed(self.ledger, record, after)\n"
-            "return [one for one in stream if not one[1].lean], self.ledger.table.last_position",
+            "stream = pending_entries(self.station, record, after)\n"
+            "return [item for item in stream if not item[1].lean], self.station.table.last_position",
         ),
         Edit(
-            "middleware/delivery/downlink.py", "Downlink._next_entries", "self.bodies.first(record, after)", "continue"
+            "middleware/delivery/downlink.py",
+            "Downlink._next_entries",
+            "self.bodies.first_missing(record, after)",
+            "continue",
         ),
     ),
     Mutant(
         "lean_unguarded",
         "Custody is taken while bodies below the GC watermark are still missing.",
-        Edit("middleware/delivery/bodies.py", "Bodies.lacks", "bool(unguarded)", "False"),
+        Edit("middleware/delivery/bodies.py", "Bodies.lacks", "bool(unretained)", "False"),
     ),
     Mutant(
         "origin_alone",
@@ -363,16 +376,16 @@ MUTANTS = (
     Mutant(
         "one_lacks",
         "A body is declared lost as soon as one station lacks it.",
-        Edit("middleware/delivery/bodies.py", "Bodies._body", "{station}", "set(ledger.fifo.peers)"),
+        Edit("middleware/delivery/bodies.py", "Bodies._body", "{peer}", "set(station.fifo.peers)"),
     ),
     Mutant(
         "mail_shared",
         "A host with a direct message receives only the shared broadcast frame.",
         Edit(
             "middleware/delivery/downlink.py",
-            "Downlink._alike",
-            "on = self._spoken",
-            "if broadcast:\n    alike = {(prev, (), 0): channels for (prev, _, _), channels in alike.items()}\n...",
+            "Downlink._groups",
+            "on_topic = self._topic_positions",
+            "if broadcast:\n    groups = {(prev, (), 0): channels for (prev, _, _), channels in groups.items()}\n...",
         ),
     ),
     Mutant(
@@ -381,17 +394,17 @@ MUTANTS = (
         Edit(
             "middleware/delivery/downlink.py",
             "Downlink._next_entries",
-            "covers(self.ledger.table.vector('delivered'), record.base)",
+            "covers(self.station.table.vector('delivered'), record.base)",
             "True",
         ),
     ),
     Mutant(
         "ret_always",
         "A retained message is delivered with the subscription even if it still follows in the stream.",
-        Edit("middleware/delivery/downlink.py", "Downlink._value_with", "not spooled", "True"),
+        Edit("middleware/delivery/downlink.py", "Downlink._retained_with", "not spooled", "True"),
         Edit(
             "middleware/state/retained.py",
-            "LastValues.given_with",
+            "RetainedMessages.for_subscription",
             "self.holder(topic) if before or passed else None",
             "self.holder(topic)",
         ),
@@ -401,7 +414,7 @@ MUTANTS = (
         "A leftover record of an older attempt prevents a host from being reported offline.",
         Edit(
             "middleware/delivery/presence.py",
-            "Presence._say_of_ended",
+            "Presence._publish_for_ended",
             "records = [r for r in records if r.channel is not None or (r.order, r.highest_epoch) >= value.order[:2]]",
             "pass",
         ),
@@ -419,34 +432,34 @@ MUTANTS = (
     Mutant(
         "p_stale",
         "Presence of an old session is published even though a newer attempt has published its own.",
-        Edit("middleware/delivery/presence.py", "Presence._say", "late", "False"),
+        Edit("middleware/delivery/presence.py", "Presence._publish", "late", "False"),
     ),
     Mutant(
         "no_dead",
         "A revoked subscription is not recorded as ended, so it can take effect again.",
         Edit(
             "middleware/delivery/subscriptions.py",
-            "Subscriptions.denied",
-            "self._bury(record, {sub: ledger.topic_name(topic) for sub, topic in found.items()})",
+            "Subscriptions.end_denied",
+            "self._mark_ended(record, {sub: station.topic_name(topic) for sub, topic in found.items()})",
             "pass",
         ),
     ),
     Mutant(
         "strip_subs_only",
         "A revocation leaves spooled entries of earlier subscriptions in place.",
-        Edit("middleware/delivery/subscriptions.py", "Subscriptions.denied", "record.spool", "()"),
+        Edit("middleware/delivery/subscriptions.py", "Subscriptions.end_denied", "record.spool", "()"),
     ),
     Mutant(
         "no_notice",
         "A host is not notified that a subscription was revoked.",
-        Edit("middleware/delivery/subscriptions.py", "Subscriptions.tell", "", "return"),
+        Edit("middleware/delivery/subscriptions.py", "Subscriptions.report_ended", "", "return"),
     ),
     Mutant(
         "notice_early",
         "A host is notified of a revoked subscription before its session is confirmed.",
         Edit(
             "middleware/delivery/subscriptions.py",
-            "Subscriptions.tell",
+            "Subscriptions.report_ended",
             "record.last_epoch == record.session_epoch",
             "True",
         ),
@@ -454,42 +467,42 @@ MUTANTS = (
     Mutant(
         "live_floor",
         "A live message does not wait for the durable messages that precede it.",
-        Edit("middleware/live/pending.py", "LiveFloors.blocker", "", "return None"),
+        Edit("middleware/live/pending.py", "FloorQueue.blocker", "", "return None"),
     ),
     Mutant(
         "live_told",
         "The refusal of a live message is sent to a later session of its host.",
-        Edit("middleware/live/pending.py", "LiveOwn.tell", "same", "True"),
+        Edit("middleware/live/pending.py", "OwnQueue.report_drop", "same", "True"),
     ),
     Mutant(
         "live_own",
         "A live message that waits at its origin is delivered again to a host that has received it elsewhere.",
-        Edit("middleware/live/pending.py", "LiveOwn.overtake", "", "return 0"),
+        Edit("middleware/live/pending.py", "OwnQueue.overtake", "", "return 0"),
     ),
     Mutant(
         "live_frozen",
         "The live service does not restart after a step of the station's own clock.",
-        Edit("middleware/live/service.py", "Live.follow", "step > ledger.settings.live_skew", "False"),
+        Edit("middleware/live/service.py", "Live.follow", "step > station.settings.live_skew", "False"),
     ),
     Mutant(
         "live_number",
         "A live message is accepted before the durable messages that its host sent earlier.",
-        Edit("middleware/live/service.py", "Live.take", "frame.number > record.last_number", "False"),
+        Edit("middleware/live/service.py", "Live.accept", "frame.number > record.last_number", "False"),
     ),
     Mutant(
         "live_front",
         "A host that is still catching up receives live messages.",
         Edit(
             "middleware/live/service.py",
-            "Live._hand",
+            "Live._deliver",
             "end = self._downlink.end_of(channel)",
-            "...\nif end is None:\n    end = self._downlink.sent_to(ledger.channels[channel])",
+            "...\nif end is None:\n    end = self._downlink.sent_to(station.channels[channel])",
         ),
     ),
     Mutant(
         "live_pair",
         "A live message is delivered after a successor from a station with a fast clock.",
-        Edit("middleware/live/service.py", "Live._hand", "cast.stamp + cast.delta < self.core.newest", "False"),
+        Edit("middleware/live/service.py", "Live._deliver", "cast.stamp + cast.delta < self.core.newest", "False"),
     ),
     Mutant(
         "live_sdep",
@@ -499,7 +512,7 @@ MUTANTS = (
     Mutant(
         "live_settle",
         "A durable message does not settle the live messages that precede it, so they can follow it.",
-        Edit("middleware/live/service.py", "Live._before", "past != NOTHING and row.slot != self.ledger.own", "False"),
+        Edit("middleware/live/service.py", "Live._before", "past != NOTHING and row.slot != self.station.own", "False"),
     ),
     Mutant(
         "live_state",
@@ -509,24 +522,24 @@ MUTANTS = (
     Mutant(
         "no_keep",
         "A draining station does not hand over the bodies that only it has.",
-        Edit("middleware/membership/drain.py", "Heir._unkept", "return left", "return {}"),
+        Edit("middleware/membership/drain.py", "Drain._unkept", "return left", "return {}"),
     ),
     Mutant(
         "no_shift",
         "The successor does not translate the stream positions of the drained station.",
-        Edit("middleware/membership/drain.py", "Heir._arrived", "image.shift + shift", "0"),
+        Edit("middleware/membership/drain.py", "Drain._arrived", "image.shift + shift", "0"),
     ),
     Mutant(
         "save:heir",
         "Records in which the successor replaces a drained station are not written to disk.",
-        Edit("middleware/membership/drain.py", "Heir.take_place", "ledger.save(record)", "ledger.add(record)"),
+        Edit("middleware/membership/drain.py", "Drain.apply_succession", "station.save(record)", "station.add(record)"),
     ),
     Mutant(
         "held_not_claimed",
         "The successor does not repeat the claim for a record that came from a lost station.",
         Edit(
             "middleware/membership/drain.py",
-            "Heir._activate",
+            "Drain._activate",
             "record.state == 'open' and record.prev == EVERYWHERE",
             "False",
         ),
@@ -536,9 +549,9 @@ MUTANTS = (
         "The successor does not spool the entries that arrived while it held a record.",
         Edit(
             "middleware/membership/drain.py",
-            "Heir._activate",
-            "ledger.spools.add(record, waiting)",
-            "ledger.spools.add(record, [])",
+            "Drain._activate",
+            "station.spools.add(record, waiting)",
+            "station.spools.add(record, [])",
         ),
     ),
     Mutant(
@@ -547,7 +560,7 @@ MUTANTS = (
         Edit(
             "middleware/membership/group.py",
             "Group.learn",
-            "view = replace(view, members=tuple(sorted({*view.members, *told.members})))",
+            "view = replace(view, members=tuple(sorted({*view.members, *reported.members})))",
             "pass",
         ),
     ),
@@ -557,7 +570,7 @@ MUTANTS = (
         Edit(
             "middleware/membership/group.py",
             "Group._settle",
-            "if heir:\n    view = replace(view, dropped=view.dropped | {slot})",
+            "if successor:\n    view = replace(view, dropped=view.dropped | {slot})",
             "view = replace(view, dropped=view.dropped | {slot})",
         ),
     ),
@@ -567,35 +580,35 @@ MUTANTS = (
         Edit(
             "middleware/membership/group.py",
             "Group._serve",
-            "all(told is not None and known <= set(told.members) for told in views)",
+            "all(reported is not None and known <= set(reported.members) for reported in views)",
             "True",
         ),
     ),
     Mutant(
         "release_alone",
         "A station releases a retention hold without waiting for the other stations.",
-        Edit("middleware/membership/group.py", "Group.give_up", "guarded_for", "False"),
+        Edit("middleware/membership/group.py", "Group.release_holds", "hold_needed", "False"),
         Edit(
             "middleware/membership/group.py",
-            "Group.give_up",
-            "all((told is not None and guarded <= set(told.off) for told in views))",
+            "Group.release_holds",
+            "all((reported is not None and holds <= set(reported.off) for reported in views))",
             "True",
         ),
     ),
     Mutant(
         "save:orphan",
         "Records that change when a station is lost are not written to disk.",
-        Edit("middleware/membership/recovery.py", "Admission._lost", "ledger.save(record)", "ledger.add(record)"),
+        Edit("middleware/membership/recovery.py", "Recovery._lost", "station.save(record)", "station.add(record)"),
     ),
     Mutant(
         "f_not_awaited",
         "The host of a lost station is admitted before everything that it may have received has arrived.",
-        Edit("middleware/membership/recovery.py", "Admission._all_here", "", "return True"),
+        Edit("middleware/membership/recovery.py", "Recovery._all_here", "", "return True"),
     ),
     Mutant(
         "f_not_followed",
         "New messages of an admitted host do not depend on those that it sent through the lost station.",
-        Edit("middleware/membership/recovery.py", "Admission._admit", "merged(self._floor(), seen)", "seen"),
+        Edit("middleware/membership/recovery.py", "Recovery._admit", "merged(self._floor(), seen)", "seen"),
     ),
     Mutant(
         "p_sum",
@@ -606,13 +619,21 @@ MUTANTS = (
         "ret_last",
         "The retained message is the last one that arrived instead of the newest.",
         Edit(
-            "middleware/state/retained.py", "LastValues.placed", "before is not None and order <= before.order", "False"
+            "middleware/state/retained.py",
+            "RetainedMessages.placed",
+            "before is not None and order <= before.order",
+            "False",
         ),
     ),
     Mutant(
         "ret_pos_only",
         "A retained message that the host skipped at its former station is not delivered with the subscription.",
-        Edit("middleware/state/retained.py", "LastValues.given_with", "value.n <= entry(base, value.slot)", "False"),
+        Edit(
+            "middleware/state/retained.py",
+            "RetainedMessages.for_subscription",
+            "value.n <= entry(base, value.slot)",
+            "False",
+        ),
     ),
     Mutant(
         "sdep",
@@ -659,12 +680,12 @@ MUTANTS = (
     Mutant(
         "sub_local",
         "A subscription also covers the entries before its position in the stream.",
-        Edit("middleware/state/stream.py", "owed", "(row.id, position)", "(row.id, 0)"),
+        Edit("middleware/state/stream.py", "pending_entries", "(row.id, position)", "(row.id, 0)"),
     ),
     Mutant(
         "ckpt_no_subs",
         "A checkpoint does not update the subscriptions of a record.",
-        Edit("middleware/state/stream.py", "advance", "record.set_subs(subs_after(ledger, record, position))", "pass"),
+        Edit("middleware/state/stream.py", "advance", "record.set_subs(subs_after(station, record, position))", "pass"),
     ),
     Mutant(
         "r_runs_on",
@@ -672,8 +693,8 @@ MUTANTS = (
         Edit(
             "middleware/station/core.py",
             "StationCore.expire",
-            "due is not None and due <= ledger.now and not ledger.view.handing",
-            "due is not None and due <= ledger.now",
+            "due is not None and due <= station.now and not station.view.handing",
+            "due is not None and due <= station.now",
         ),
     ),
 )

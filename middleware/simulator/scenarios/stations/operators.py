@@ -168,7 +168,7 @@ class Operators:
         for slot, successor in self.retiring.items():
             core = self._group.stations[slot].core
             if slot not in self._group.ended and core is not None:
-                left.append(f"station {slot} waits to hand over to {successor}: {core.heir.obstacles()}")
+                left.append(f"station {slot} waits to hand over to {successor}: {core.drain.obstacles()}")
         left += [f"station {slot} does not know that it has ended" for slot in self._group.ended if self._runs(slot)]
         for slot in self._group.slots:
             self._group.stations[slot].disk.sync()

@@ -232,14 +232,14 @@ def test_a_start_finds_lean_rows_lean_and_whole_ones_whole(net, far):
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
     net.restart(3)
     core = net.cores[3]
-    assert core.ledger.table.lean_total == len(before[0])
+    assert core.station.table.lean_total == len(before[0])
     assert core.status()["lean_rows"] == len(before[0])
     net.lose = lambda *flight: False
     b.attach(3)
     net.run(SECOND)
     assert b.entries() == [LARGE, LARGE + b"2"]
-    assert core.ledger.table.lean_total == core.status()["bodies_awaited"] == 0
-    assert core.ledger.table.bytes_total == sum(row.size for row in net.disks[3].rows.values())
+    assert core.station.table.lean_total == core.status()["bodies_awaited"] == 0
+    assert core.station.table.bytes_total == sum(row.size for row in net.disks[3].rows.values())
 
 
 @pytest.mark.rules("hole", **LEAN)
@@ -282,7 +282,7 @@ def test_the_former_station_guards_what_r_of_the_new_one_has_passed(net):
     w.ack()
     net.run(12 * SECOND)
     (ident,) = lean(net, 3)
-    assert net.cores[2].ledger.fifo.reduce.claims[3][1] == ident[1]
+    assert net.cores[2].station.fifo.reduce.claims[3][1] == ident[1]
     net.hold = lambda source, target, frame: isinstance(frame, Body)
     b.misses = ()
     b.attach(3)

@@ -69,7 +69,7 @@ def test_one_frame_for_all_at_the_front(crowd):
     names, prev, last, bodies = tick[0]
     assert (prev, last, bodies) == (front, net.disks[1].last_position, [b"1", b"2", b"3"])
     assert all(host.name in names for host in others)
-    assert len(net.cores[1].ledger.channels) == 54
+    assert len(net.cores[1].station.channels) == 54
     assert all(host.got == [b"1", b"2", b"3"] for host in [*others, w])
 
 
@@ -264,7 +264,7 @@ def test_nothing_before_the_welcome(crowd):
     kinds = [type(frame).__name__ for frame in a.heard]
     assert kinds[0] == "Welcome" and kinds.count("Welcome") == 1
     assert a.got == [b"1"]
-    assert len(net.cores[1].ledger.channels) == 4
+    assert len(net.cores[1].station.channels) == 4
 
 
 @pytest.mark.parametrize("per_tick", [1, 7, 60])

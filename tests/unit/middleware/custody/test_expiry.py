@@ -81,8 +81,8 @@ def test_a_host_whose_former_station_knows_nothing_any_more_may_call_again(net, 
     a.misses = (Welcome, Msg)
     a.hello(2)
     net.deliver()
-    (record,) = net.cores[1].ledger.of_host(a.number)
-    net.tick(1, lambda core: core.ledger.drop(record))
+    (record,) = net.cores[1].station.records_of(a.number)
+    net.tick(1, lambda core: core.station.drop(record))
     net.run(60 * SECOND)
     assert [word.epoch for word in a.words(Replaced)] == [a.epoch], "0 would be: for good"
 

@@ -68,8 +68,8 @@ def test_custody_that_comes_after_the_host_has_left_ends(trio):
     a.hello(3)
     net.deliver()
     for slot in (1, 3):
-        entry = net.cores[slot].ledger.hosts[a.number]
-        net.cores[slot].ledger.hosts[a.number] = replace(entry, gone=True)
+        entry = net.cores[slot].station.hosts[a.number]
+        net.cores[slot].station.hosts[a.number] = replace(entry, gone=True)
     net.release()
     assert [record.state for record in net.records(3, a)] == ["open"]
     net.run(120 * SECOND)

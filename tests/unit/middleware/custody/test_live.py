@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.live.pending import WAITING_BYTES_MAX, WAITING_MAX, LiveFloors
+from roamcast.middleware.live.pending import WAITING_BYTES_MAX, WAITING_MAX, FloorQueue
 from roamcast.middleware.model.host_frames import LiveMsg, Msg
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.rows import Kind
@@ -122,7 +122,7 @@ def test_rows_of_one_tick_do_not_lock_live_messages_out(net, live_trio):
 @pytest.mark.rules("live_front")
 def test_a_host_that_catches_up_gets_nothing_live(net, live_trio):
     a, b, _ = live_trio
-    net.cores[2].ledger.settings = net.settings.__class__(window_entries=2)
+    net.cores[2].station.settings = net.settings.__class__(window_entries=2)
     for body in (b"1", b"2", b"3", b"4"):
         a.send(body)
     net.deliver()
@@ -317,12 +317,12 @@ def test_what_is_known_of_hosts_that_come_and_go_is_bounded_without_live_traffic
         b.attach(2)
         b.ack()
         net.run(SECOND // 10)
-    assert len(net.cores[2].live._behind) <= 64 + 2 * len(net.cores[2].ledger.channels)
+    assert len(net.cores[2].live._behind) <= 64 + 2 * len(net.cores[2].station.channels)
 
 
 @pytest.mark.rules()
 def test_what_waits_for_a_row_that_never_comes_is_bounded_and_goes(net, live_trio):
-    floors = LiveFloors(net.cores[1].ledger)
+    floors = FloorQueue(net.cores[1].station)
     body = b"x" * (64 << 10)
     for stamp in range(1, 20_000):
         cast = LiveCast(stamp, 10, Past((), 0), ((2, 1 << 30),), 10, 1, 1, Kind.BROADCAST, 0, body)
@@ -333,7 +333,7 @@ def test_what_waits_for_a_row_that_never_comes_is_bounded_and_goes(net, live_tri
         floors.forget(stamp)
         assert floors.hold((stamp, 2), replace(cast, stamp=stamp, body=b""), (2, 1 << 30))
     assert len(floors) <= 12
-    assert sum(map(len, floors._for.values())) <= WAITING_MAX // 5
+    assert sum(map(len, floors._by_slot.values())) <= WAITING_MAX // 5
 
 
 @pytest.mark.rules()

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.live.skew import AWAITED
+from roamcast.middleware.live.skew import SAMPLE_TIMEOUT
 from roamcast.middleware.model.host_frames import LiveRefused
 from roamcast.middleware.model.settings import MS, SECOND
 from tests.mutation.harness import use_mutants
@@ -68,7 +68,7 @@ def test_a_clock_that_went_on_while_the_machine_slept_is_compared_before_anybody
     for peer in asked:
         net.tick(1, lambda core, slot=peer: core.peer_clock(slot, 0))
     if not asked:
-        net.run(AWAITED + SECOND)
+        net.run(SAMPLE_TIMEOUT + SECOND)
         net.tick(1, lambda core: core.peer_clock(2, 0))
     assert not {"live-refused", "live-resumed"} & set(net.rejected())
     net.run(SECOND)
@@ -93,7 +93,7 @@ def test_status_tells_of_the_pause_after_a_change_of_delta(net, live_trio):
     net.tick(1, lambda core: None)
     assert core.status()["live_refused"] is None
     net.tick(1, lambda core: core.configure(replace(net.settings, live_delta=2 * SECOND)))
-    assert "a change of live-delta: a pause of 2" in core.status()["live_refused"]
+    assert "paused for another 2" in core.status()["live_refused"]
     net.run(3 * SECOND)
     net.tick(1, lambda core: None)
     assert core.status()["live_refused"] is None

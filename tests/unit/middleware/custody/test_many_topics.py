@@ -10,7 +10,7 @@ from roamcast.middleware.model.host_frames import TopicData
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.topics import Topic, Topics
-from roamcast.middleware.state.stream import owed
+from roamcast.middleware.state.stream import pending_entries
 from tests.unit.middleware.custody.on_topics import SUB, TOPIC
 
 NAMES = [f"t{i}" for i in range(6)]
@@ -91,12 +91,14 @@ def test_few_messages_for_many_subscriptions_and_many_messages_for_few_are_found
     for count in (1, 9):
         spoken_in_one_tick(net, p, *(f"t{i % 6}" for i in range(count)), "")
         for host in (a, b):
-            (record,) = core.ledger.of_host(host.number)
-            after = record.acked_c
+            (record,) = core.station.records_of(host.number)
+            after = record.acked_cursor
             found = [
-                (position, holder.topic) for position, holder in owed(core.ledger, record, after) if not _is_row(holder)
+                (position, holder.topic)
+                for position, holder in pending_entries(core.station, record, after)
+                if not _is_row(holder)
             ]
-            log = [(at, core.ledger.table.row_at(at)) for at in range(after + 1, core.ledger.table.last_position + 1)]
+            log = [(at, core.station.table.row_at(at)) for at in range(after + 1, core.station.table.last_position + 1)]
             spoken = [(at, row.addressee) for at, row in log if row is not None and row.kind is TOPIC]
             assert found == [(at, topic) for at, topic in spoken if topic in record.subs]
             assert len(found) >= count // 6

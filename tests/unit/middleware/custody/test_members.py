@@ -198,7 +198,7 @@ def test_an_abandoned_join_goes_when_its_name_joins_elsewhere(trio):
 def test_devices_that_take_turns_with_one_identity_are_slowed_down(trio):
     """Each is a new incarnation that ends the other, attached one (BL-18); after a minute they may go on."""
     net, a, w = trio()
-    for _ in range(net.cores[1].ledger.settings.takeovers_max):
+    for _ in range(net.cores[1].station.settings.takeovers_max):
         a.renew()
         a.attach(1)
         a.ack()

@@ -46,7 +46,9 @@ def test_custody_carries_what_was_said(net, crowd):
     net.tick(2, lambda core: core.set_uplinks("the disk is full"))
     a.arrive(2)
     net.run(SECOND)
-    assert [record.shown for record in net.cores[2].ledger.all_records() if record.host_id == a.host_id] == [(1, True)]
+    assert [
+        record.published_presence for record in net.cores[2].station.all_records() if record.host_id == a.host_id
+    ] == [(1, True)]
     a.cut()
     net.run(20 * SECOND)
     net.tick(2, lambda core: core.set_uplinks(None))

@@ -211,6 +211,6 @@ def test_a_host_is_told_at_once_that_its_spool_is_gathered(net, pair):
     net.hold = lambda source, target, frame: isinstance(frame, SpoolPart)
     a.hello(2)
     net.deliver()
-    assert [wait.reason for wait in a.words(Wait)] == ["gathering what waited at the former station"]
+    assert [wait.reason for wait in a.words(Wait)] == ["fetching the backlog from the former station"]
     net.release()
     assert a.got == [b"x"]

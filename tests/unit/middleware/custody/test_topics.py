@@ -295,7 +295,7 @@ def test_a_topic_that_is_no_more_ends_and_leaves_nothing(net, crowd):
     p.publish(RETAINED, "t", b"w")
     net.deliver()
     for slot in net.slots:
-        net.tick(slot, lambda core: core.set_topics(Topics([Topic(8, "u")], before=core.ledger.topics)))
+        net.tick(slot, lambda core: core.set_topics(Topics([Topic(8, "u")], before=core.station.topics)))
     assert a.got == [b"+t", b"w", b"~t"]
     assert not any(disk.last for disk in net.disks.values())
 

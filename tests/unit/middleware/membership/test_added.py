@@ -212,7 +212,7 @@ def test_a_member_is_noted_before_any_claim_of_the_frame_that_names_it_counts(ma
     effects = net.tick(2, lambda core: core.receive_peer(1, replace(frame, view=view, full=True)))
     assert isinstance(effects[0], fx.Persist)
     assert net.view(2).members == (1, 2, 5)
-    assert net.cores[2].ledger.fifo.reduce.minima[1] == 0
+    assert net.cores[2].station.fifo.reduce.minima[1] == 0
 
 
 def test_serving_early_is_what_the_wait_prevents(duo):

@@ -21,7 +21,7 @@ def test_whom_one_station_counts_all_count_as_soon_as_they_hear_of_it(make_net, 
     net = make_net(1, 2, mutants=mutants)
     net.tick(1, lambda core: core.add_station(3))
     net.run(3 * SECOND)
-    assert net.cores[2].ledger.view.members == members
+    assert net.cores[2].station.view.members == members
 
 
 def test_a_view_only_grows(make_net):
@@ -32,7 +32,7 @@ def test_a_view_only_grows(make_net):
     net.lose_station(3)
     view = net.view(2)
     net.hand(1, 2, old)
-    assert net.view(2) == net.cores[2].ledger.view == view
+    assert net.view(2) == net.cores[2].station.view == view
 
 
 @pytest.mark.parametrize(("mutants", "cuts"), [((), 1), (("no_third_party",), 2)])
@@ -72,7 +72,7 @@ def test_guards_of_all_that_claim_an_end_are_merged(three):
     w.write(b"x")
     a.ack()
     net.run(12 * SECOND)
-    rows = [net.cores[slot].ledger.fifo.reduce.claims[1] for slot in (2, 3)]
+    rows = [net.cores[slot].station.fifo.reduce.claims[1] for slot in (2, 3)]
     assert rows[0] != rows[1], "the third has not heard what the lost one announced last"
     net.lose = lambda *flight: False
     net.lose_station(1)
@@ -109,7 +109,7 @@ def test_what_the_second_lost_station_alone_had_of_the_first_is_waited_for_by_no
     a.send(b"x")  # reaches the second alone
     net.deliver()
     net.lose_station(1)
-    assert net.cores[3].ledger.fifo.known[1] > net.disks[3].streams[1].stored
+    assert net.cores[3].station.fifo.known[1] > net.disks[3].streams[1].stored
     assert finals(net) == [{1: net.view(2).final[1]}, {}, {}]
     net.lose_station(2)
     net.run(5 * SECOND)

@@ -253,7 +253,7 @@ def test_a_station_hands_nothing_over_while_a_host_is_on_its_way_to_one_that_is_
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
     assert not net.view(1).handing
-    assert "a is on its way to station 2" in net.cores[1].heir.obstacles()
+    assert "a is on its way to station 2" in net.cores[1].drain.obstacles()
 
 
 # ---- the order of joins ----

@@ -74,11 +74,11 @@ FRAMES = {
 @pytest.mark.parametrize("name", FRAMES)
 def test_a_frame_that_makes_no_sense_changes_nothing_that_is_served(three, name):
     net, a, w = three
-    view, records = net.cores[2].ledger.view, dict(net.disks[2].records)
+    view, records = net.cores[2].station.view, dict(net.disks[2].records)
     for _ in range(3):
         net.hand(3, 2, FRAMES[name])
     net.run(5 * SECOND)
-    assert net.cores[2].ledger.view == view
+    assert net.cores[2].station.view == view
     assert net.disks[2].records == records
     assert len(net.disks[2].held) <= 1
     w.write(b"m")
@@ -97,7 +97,7 @@ def test_repeated_they_leave_nothing_behind(three):
     assert len(heir._arriving) <= 1
     assert len(net.cores[2].reservation._open) == 0
     assert net.disks[2].reserved == {}
-    assert len(net.cores[2].ledger.fifo.words.views) <= 2
+    assert len(net.cores[2].station.fifo.words.views) <= 2
 
 
 def test_a_newcomer_believes_its_sponsor_alone_and_only_what_it_asked_for(make_net):
@@ -132,7 +132,7 @@ def test_an_heir_of_impossible_vectors_serves_on(three):
     w.attach(2)
     w.write(b"m")
     assert a.got == []
-    assert net.cores[3].ledger.table.origins[2].stored == net.disks[2].streams[2].stored
+    assert net.cores[3].station.table.origins[2].stored == net.disks[2].streams[2].stored
 
 
 @pytest.mark.parametrize(
@@ -165,7 +165,7 @@ def test_what_a_host_says_of_slots_that_nobody_has_is_nothing(three):
     net.deliver()
     a.say(Seen(a.epoch, ((2, 0), (SLOT, COUNTER)), 0, 0, ()))
     assert a.words(Welcome)
-    assert len(net.records(2, a)[0].base) == net.cores[2].ledger.table.width
+    assert len(net.records(2, a)[0].base) == net.cores[2].station.table.width
 
 
 def test_seen_out_of_turn_says_nothing(three):
@@ -202,4 +202,4 @@ def test_an_order_that_is_no_clock_is_not_followed(three):
     net, *_ = three
     net.hand(1, 2, Adopt(Record(NOBODY, 1).image(), 0, 0, NATURAL))
     assert len(net.disks[2].held) == 1
-    assert net.cores[2].ledger.next_join_order() < HLC_LIMIT
+    assert net.cores[2].station.next_join_order() < HLC_LIMIT

@@ -111,7 +111,7 @@ def test_a_body_that_no_living_station_has_is_given_up_and_never_in_silence(gone
         net.tick(slot, lambda core: [core.release_station(ended) for ended in (1, 2)])
     net.run(60 * SECOND)
     assert [len(net.disks[slot].rows) for slot in (3, 4)] == [0, 0]
-    assert net.cores[3].ledger.given_up == set()
+    assert net.cores[3].station.lost_bodies == set()
 
 
 def test_an_answer_of_an_older_group_does_not_count(gone):
@@ -216,7 +216,7 @@ def test_an_heir_holds_a_record_once_no_body_below_its_r_is_missing(asleep, muta
     w.ack()
     net.run(12 * SECOND)
     (ident,) = lean(net, 3)
-    assert net.cores[3].ledger.fifo.reduce.claims[3][1] >= ident[1]
+    assert net.cores[3].station.fifo.reduce.claims[3][1] >= ident[1]
     net.hold = lambda source, target, frame: isinstance(frame, Body)
     image = replace(adopt[2].image)
     net.hand(2, 3, replace(adopt[2], image=image))
@@ -233,7 +233,7 @@ def test_an_heir_holds_a_record_once_no_body_below_its_r_is_missing(asleep, muta
 def test_a_station_that_ends_in_order_leaves_no_body_behind(world, mutants):
     """The first one goes; its mail waits for b, whose station has only the header and does not get at the body."""
     net, w, b = world(*mutants, slots=(1, 2, 3))
-    net.cores[1].ledger.fifo.body_to = lambda row: frozenset()
+    net.cores[1].station.fifo.body_to = lambda row: frozenset()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Body) and 2 in (source, target)
     w.send(LARGE, "b")
     w.arrive(3)
@@ -252,7 +252,7 @@ def test_a_station_that_ends_in_order_leaves_no_body_behind(world, mutants):
 def test_what_is_still_to_be_handed_over_is_named_and_said_again_to_another_heir(world):
     net, w, b = world()
     b.misses = (Msg,)
-    net.cores[1].ledger.fifo.body_to = lambda row: frozenset()
+    net.cores[1].station.fifo.body_to = lambda row: frozenset()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Kept)
     w.send(LARGE, "b")
     w.arrive(3)
@@ -260,7 +260,7 @@ def test_what_is_still_to_be_handed_over_is_named_and_said_again_to_another_heir
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
     assert net.told(HandedOver) == []
-    assert net.cores[1].heir.obstacles() == ["bodies of mail not handed over yet: 1"]
+    assert net.cores[1].drain.obstacles() == ["message bodies not handed over yet: 1"]
     net.lose = lambda *flight: False
     net.sent.clear()
     net.tick(1, lambda core: core.retire(4))
@@ -272,7 +272,7 @@ def test_what_is_still_to_be_handed_over_is_named_and_said_again_to_another_heir
 
 def test_a_newcomer_gets_lean_rows_as_lean(world):
     net, w, b = world(slots=(1, 2))
-    net.cores[1].ledger.fifo.body_to = lambda row: frozenset()
+    net.cores[1].station.fifo.body_to = lambda row: frozenset()
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
     w.send(LARGE, "b")
     net.run(SECOND)
@@ -280,7 +280,7 @@ def test_a_newcomer_gets_lean_rows_as_lean(world):
     net.run(5 * SECOND)
     net.renewed(3)
     assert lean(net, 3) == lean(net, 2) != []
-    assert net.cores[3].ledger.table.lean_total == 1
+    assert net.cores[3].station.table.lean_total == 1
     net.lose = lambda *flight: False
     b.attach(3)
     net.run(5 * SECOND)

@@ -18,7 +18,7 @@ def test_hosts_of_the_lost_station_have_everything_once(three):
     w.write(b"had")
     a.ack()
     net.deliver()
-    stands = tuple(enumerate(net.cores[1].ledger.vector()))
+    stands = tuple(enumerate(net.cores[1].station.vector()))
     a.cut()
     w.write(b"missed")
     net.lose_station(1)

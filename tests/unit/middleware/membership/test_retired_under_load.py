@@ -46,7 +46,7 @@ def test_a_host_that_has_just_gone_is_given_time_to_arrive_elsewhere(make_net):
     w.write(b"x")
     net.tick(1, lambda core: core.retire(2))
     net.run(5 * SECOND)
-    assert net.cores[1].heir.obstacles() == ["a is not spooled yet"]
+    assert net.cores[1].drain.obstacles() == ["a is not spooled yet"]
     a.attach(3)
     net.deliver()
     assert a.got == [b"x"]
@@ -69,7 +69,7 @@ def test_a_station_that_lacks_what_was_here_is_waited_for(make_net):
     w.write(b"x")
     net.tick(1, lambda core: core.retire(3))
     net.run(20 * SECOND)
-    assert "some station lacks messages that this one has" in net.cores[1].heir.obstacles()
+    assert "some station lacks messages that this one has" in net.cores[1].drain.obstacles()
     assert not net.told(fx.HandedOver)
     net.lose = lambda source, target, frame: False
     net.run(20 * SECOND)
@@ -95,7 +95,9 @@ def test_an_heir_that_is_to_be_retired_waits_for_the_end_of_whom_it_stands_for(m
     net.hand_over(1, 2)
     net.tick(2, lambda core: core.retire(3))
     net.run(20 * SECOND)
-    assert net.cores[2].heir.obstacles() == ["the end of station 1, whose heir this one is, is not settled"]
+    assert net.cores[2].drain.obstacles() == [
+        "this station is the successor of station 1, whose retirement is not final"
+    ]
     net.end(1, 2)
     net.run(20 * SECOND)
     assert [slot for slot, _ in net.told(fx.HandedOver)] == [1, 2]

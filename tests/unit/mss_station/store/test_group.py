@@ -115,10 +115,10 @@ def test_a_held_record_keeps_its_spool(directory: Path, identity: StationIdentit
         image = store.load()
         assert image.held == {RECORD.key: (2, RECORD)} and not image.records
         core = StationCore(slot=1, founders=(1, 2), settings=Settings(), image=image, encode_item=encode_item)
-        _, record = core.ledger.held[RECORD.key]
+        _, record = core.station.held[RECORD.key]
         assert [(entry.position, entry.item.n) for entry in record.spool] == [(-3, 5), (9, 6)]
         assert [(entry.item.topic, entry.item.sub) for entry in record.spool] == [(0, (0, 0)), (7, (2, 4))]
-        assert len(core.ledger.spools) == 2, "its items are in use"
+        assert len(core.station.spools) == 2, "its items are in use"
         assert store.load_item(2, 5) == b"five"
 
 

@@ -28,8 +28,8 @@ def test_an_unfinished_snapshot_resumes(directory: Path, identity: StationIdenti
     with Store.open(directory, identity) as store:
         image = store.load()
         assert sorted(image.rows) == [(2, 70), (2, 71), (3, 9)] and image.view == JOINING
-        newcomer = core_over(image).newcomer
-        assert newcomer is not None
+        joining_station = core_over(image).joining_station
+        assert joining_station is not None
         store.commit(
             [
                 PutRow(make_row(10, slot=3), 730),
@@ -38,9 +38,9 @@ def test_an_unfinished_snapshot_resumes(directory: Path, identity: StationIdenti
             ]
         )
         core = core_over(store.load())
-        assert core.newcomer is None
-        assert [core.ledger.table.row_at(p) is not None for p in (700, 710, 720, 730, 731)] == [True] * 4 + [False]
-        assert core.ledger.table.last_position == 731 and core.ledger.hlc == 5
+        assert core.joining_station is None
+        assert [core.station.table.row_at(p) is not None for p in (700, 710, 720, 730, 731)] == [True] * 4 + [False]
+        assert core.station.table.last_position == 731 and core.station.hlc == 5
 
 
 def test_snapshot_counters_replace_those_derived_from_entries(
