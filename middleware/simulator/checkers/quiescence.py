@@ -84,7 +84,7 @@ def unstable(group: Group) -> list[str]:
     left = []
     for slot in group.slots:
         core = group.stations[slot].core
-        if core is None or core.newcomer is not None:
+        if core is None or core.joining_station is not None:
             left.append(f"station {slot} is not up")
             continue
         fifo = core.station.fifo

@@ -81,11 +81,11 @@ class ClusterStationNode(LiveStationNode):
         self, what: str, checked: dict[int, int], level: list[int], has: Callable[[ClusterStationNode, int], int]
     ) -> None:
         assert self.core is not None
-        ledger = self.core.station
-        for j in ledger.fifo.origins:
+        station = self.core.station
+        for j in station.fifo.origins:
             value = level[j]
-            if value > max(checked.get(j, 0), ledger.table.origins[j].floor):
-                for slot in ledger.view.living:
+            if value > max(checked.get(j, 0), station.table.origins[j].floor):
+                for slot in station.view.living:
                     if slot == self.slot or slot not in self.others or self._needs_nothing(slot, j, value):
                         continue
                     if (there := has(self.others[slot], j)) < value:
