@@ -30,11 +30,10 @@ EXIT_FAILED = 3
 EXIT_UNCONFIRMED = 4
 NEVER_SENT = "never to be sent"
 
-EXIT_CODES_HELP = """exit codes:
-  0  success
-  2  invalid arguments
-  3  the command could not run, or the message was refused or dropped
-  4  no station confirmed the message in time (it stays queued), or a live message found no station"""
+EXIT_CODES_HELP = (
+    "Exit codes: 0 success; 2 usage error; 3 the command could not run, or the message was refused or dropped; "
+    "4 no station confirmed the message in time (it stays queued), or a live message found no station."
+)
 
 LISTEN_HELP = """Print one line per event until SIGINT or SIGTERM. Columns are separated by tabs:
 
@@ -50,16 +49,15 @@ Refused and ended subscriptions, and lost messages, are reported on stderr.
 Subscriptions stay in force after the command ends."""
 
 
-def build_parser() -> argparse.ArgumentParser:
+def parser() -> argparse.ArgumentParser:
     """Return the parser of the command line."""
-    parser = RedactingParser(
+    top = RedactingParser(
         prog="mh-agent",
         description="Send and receive Roamcast messages as a mobile host.",
         epilog=EXIT_CODES_HELP,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--verbose", action="store_true", help="log connection events to stderr")
-    commands = parser.add_subparsers(dest="command", required=True)
+    top.add_argument("--verbose", action="store_true", help="log connection events to stderr")
+    commands = top.add_subparsers(dest="command", required=True)
     listen = commands.add_parser(
         "listen",
         help="print incoming messages until interrupted",
@@ -95,19 +93,19 @@ def build_parser() -> argparse.ArgumentParser:
         "--timeout", type=float, default=30.0, metavar="S", help="seconds to wait for a station (default: 30)"
     )
     send.add_argument("text", metavar="TEXT", type=str.encode, help="the message, sent as UTF-8")
-    return parser
+    return top
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line and return the exit code."""
-    parser = build_parser()
-    options = parser.parse_args(arguments)
+    top = parser()
+    options = top.parse_args(arguments)
     if options.ping_idle is not None and not 1 <= options.ping_idle <= PING_S_MAX:
-        parser.error(f"--ping-idle must be from 1 to {PING_S_MAX} seconds")
+        top.error(f"--ping-idle must be from 1 to {PING_S_MAX} seconds")
     if options.command == "send" and options.retain and (not options.topic or options.deadline is not None):
-        parser.error("--retain requires --topic, and cannot be combined with --deadline")
+        top.error("--retain requires --topic, and cannot be combined with --deadline")
     if options.command == "send" and options.deadline is not None and not 0 < options.deadline <= DEADLINE_S_MAX:
-        parser.error(f"--deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
+        top.error(f"--deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
     logging.basicConfig(level=logging.INFO if options.verbose else logging.ERROR, format="mh-agent: %(message)s")
     try:
         return _listen(options) if options.command == "listen" else _send(options)
