@@ -53,25 +53,71 @@ OLD, NEW = Version(WALL, 0, "hill", (1 << 64) - 1), Version(WALL, 1, "dale.2", 0
 HOLDERS = Holders(("hill", "dale.2", "X"))
 LIVE = Entry("settings/colour", OLD, b"\xa0", None, bytes(range(64)), Holders())
 CLOSING = GroupView(
-    (1, 3, 4, 5, 8), (1, 4, 5), (1, 5), (1, 4), (1,), True,
+    (1, 3, 4, 5, 8),
+    (1, 4, 5),
+    (1, 5),
+    (1, 4),
+    (1,),
+    True,
     (Closing(4, 0, 70_000, 12, (0, 9, 0, 0, 69_998)), Closing(5, 3, 0, 12, ())),
-)  # fmt: skip
+)
 VIEW = View(
-    (1, 3, 4, 5, 8), {1: (0, (0, 9)), 4: (0, (4, 0, 70_000)), 5: (3, ())},
-    {1: Ending(0, 9, (0, 9, 0, 12)), 5: Ending(3, 0, ())}, Holders((1, 4)), Holders((1, 5)), False, 3, 8, True,
-)  # fmt: skip
+    (1, 3, 4, 5, 8),
+    {1: (0, (0, 9)), 4: (0, (4, 0, 70_000)), 5: (3, ())},
+    {1: Ending(0, 9, (0, 9, 0, 12)), 5: Ending(3, 0, ())},
+    Holders((1, 4)),
+    Holders((1, 5)),
+    False,
+    3,
+    8,
+    True,
+)
 IMAGE = RecordImage(
-    HostId, 9, "moved", -1, True, (4, 0, 70_000), 70_001, False, 8, 7, 9, (5, 1, 70_001), -17, True, 41, (3, 70_000),
-    (), (5, 10), True, 0, False, True, False, WALL, (("b", b""), ("aa", b"\1")), 70_009,
-)  # fmt: skip
+    HostId,
+    9,
+    "moved",
+    -1,
+    True,
+    (4, 0, 70_000),
+    70_001,
+    False,
+    8,
+    7,
+    9,
+    (5, 1, 70_001),
+    -17,
+    True,
+    41,
+    (3, 70_000),
+    (),
+    (5, 10),
+    True,
+    0,
+    False,
+    True,
+    False,
+    WALL,
+    (("b", b""), ("aa", b"\1")),
+    70_009,
+)
 DELETED = Entry("topics/\u96ea", NEW, None, OLD, bytes(64), HOLDERS)
 
 
 def _row(n: int, kind: Kind, item: bytes, **changed: Any) -> Row:
     values: dict[str, Any] = {
-        "slot": 3, "n": n, "stamp": ((0, 7), (5, 1 << 20)), "hlc": 1_795_000_000_000_000, "kind": kind, "host": HostId[0],
-        "incarnation": HostId[1], "number": 41, "taken": (9, -2), "addressee": 0, "item": item, "size": len(item),
-    }  # fmt: skip
+        "slot": 3,
+        "n": n,
+        "stamp": ((0, 7), (5, 1 << 20)),
+        "hlc": 1_795_000_000_000_000,
+        "kind": kind,
+        "host": HostId[0],
+        "incarnation": HostId[1],
+        "number": 41,
+        "taken": (9, -2),
+        "addressee": 0,
+        "item": item,
+        "size": len(item),
+    }
     return Row(**(values | changed))
 
 
@@ -132,7 +178,8 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "wentback": sf.WentBack(13, 70_001, 42, 10),
     "nolink": sf.NoLink(),
     "rows-live": sf.DataBatch(
-        3, (_row(70_001, Kind.MAIL, b"x"), _row(70_004, Kind.MAIL, b"y")),
+        3,
+        (_row(70_001, Kind.MAIL, b"x"), _row(70_004, Kind.MAIL, b"y")),
         ((70_001, Past(((WALL, 5),), WALL - 500_001)), (70_004, Past())),
     ),
     "publish": Publish(BIG, 7_003, (0, 4)),
@@ -142,7 +189,15 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "mark-echo": sf.MarkEcho(86_400_000_000),
     "live-clock": LiveClock(1_700_000_000_000_000, 86_400_000_000, -250, 86_399_000_000),
     "live-cast": LiveCast(
-        WALL, 500_000, Past(((WALL - 9, 4), (WALL - 8, 3))), ((0, 12), (3, 70_000)), 200_000, HostId[0], 7, Kind.TOPIC, 9,
+        WALL,
+        500_000,
+        Past(((WALL - 9, 4), (WALL - 8, 3))),
+        ((0, 12), (3, 70_000)),
+        200_000,
+        HostId[0],
+        7,
+        Kind.TOPIC,
+        9,
         b"21.5",
     ),
     "refusal": sf.Refusal("group", "this is group fleet, not float"),
@@ -175,7 +230,14 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "claims-full": sf.Claims(True, ((0, 9),), ((0, 9),), ((0, 8),), 0, 0, (1, 4), GroupView((1, 4, 9), serving=False)),
     "claims-closing": sf.Claims(False, (), (), (), 0, 0, (), CLOSING),
     "claims-gateway": sf.Claims(
-        False, ((3, 70_000),), (), (), 0, 0, (), GroupView((1, 3, 5)),
+        False,
+        ((3, 70_000),),
+        (),
+        (),
+        0,
+        0,
+        (),
+        GroupView((1, 3, 5)),
         Beyond((1 << 48) - 1, ((0, 9), (3, 69_000)), ((3, 68_999),), (), (5,)),
     ),
     "nack": sf.Nack(3, 69_990, 69_999),
@@ -188,7 +250,16 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "kept": sf.Kept(3, (70_005,)),
     "handoff-req": sf.HandoffReq(HostId, 9, 8, -17, 42, (0, 2)),
     "state": sf.State(
-        HostId, 9, (4, 0, 70_000), (5, 1, 70_001), 41, (3, 70_000), False, 1_795_000_000_000_000, 2, {"b": b"", "aa": b"\1"}
+        HostId,
+        9,
+        (4, 0, 70_000),
+        (5, 1, 70_001),
+        41,
+        (3, 70_000),
+        False,
+        1_795_000_000_000_000,
+        2,
+        {"b": b"", "aa": b"\1"},
     ),
     "spool-part": sf.SpoolPart(HostId, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
     "handoff-nack": sf.HandoffNack(HostId, 9, 1_700_000_000_000_000),
@@ -205,13 +276,20 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "noted": sf.Noted(HostId, 9),
     "group-query": sf.GroupQuery(HostId, 9),
     "lan-packet": LanPacket(
-        70_000, False, WALL, (), (0, 7, 255), ((LIVE.key, LIVE.version, Holders()), (DELETED.key, OLD, HOLDERS)),
-        ("hosts/anna", "\u96ea"), (LIVE, DELETED),
+        70_000,
+        False,
+        WALL,
+        (),
+        (0, 7, 255),
+        ((LIVE.key, LIVE.version, Holders()), (DELETED.key, OLD, HOLDERS)),
+        ("hosts/anna", "\u96ea"),
+        (LIVE, DELETED),
     ),
     "lan-packet-sums": LanPacket(1, True, 0, tuple((1 << 64) - 1 if b == 3 else b % 24 for b in range(BUCKETS))),
     "lan-ack": LanAck(70_000),
     "mails": MailBatch(
-        3, 5,
+        3,
+        5,
         (
             Mail(3, 5, ((3, 41), (5, 9), (1023, BIG)), ((3, 5, 40), (3, 6, 12), (6, 5, 70_000)), b"good morning"),
             Mail(3, 5, ((3, 42),), (), b""),
@@ -222,7 +300,9 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "mail-none": MailNone(),
     "adopt": sf.Adopt(IMAGE, 2, 70_001, 1_700_000_000_000_000),
     "adopt-part": sf.AdoptPart(
-        IMAGE.key, 1, 2,
+        IMAGE.key,
+        1,
+        2,
         ((-1, SpoolItem(0, 1, b"", 0)), (5, SpoolItem(3, 70_000, SPOOLED, len(SPOOLED))), (6, ON_TOPIC)),
     ),
     "adopted": sf.Adopted(IMAGE.key),
@@ -230,22 +310,31 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "reserved": sf.Reserved(6, (1 << 64) - 1, False, 9),
     "snapshot-req": sf.SnapshotReq(70_000, HostId[0], 1 << 31),
     "snapshot": sf.Snapshot(
-        70_000, HostId[0], 6,
+        70_000,
+        HostId[0],
+        6,
         ((70_001, _row(70_000, Kind.MAIL, encode_item(MAIL))), (70_007, _row(9, Kind.LEAVE, b"", slot=1, stamp=()))),
-        (HostEntry(*HostId, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))), HostEntry(BIG, 0, (0, 0, 0), True)),
+        (
+            HostEntry(*HostId, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))),
+            HostEntry(BIG, 0, (0, 0, 0), True),
+        ),
         (
             (LastValue(7, (WALL, 1, 0), 1, 9, 70_007, True), SpoolItem(1, 9, b"", 0)),
             (LastValue(1 << 31, (WALL, 3, 0), 3, 70_002, 70_000, False), replace(ON_TOPIC, topic=0, sub=(0, 0))),
         ),
-        True, ((1, 9, 8), (3, 70_000, 0)), 70_008, WALL, VIEW,
+        True,
+        ((1, 9, 8), (3, 70_000, 0)),
+        70_008,
+        WALL,
+        VIEW,
     ),
     "snapshot-empty": sf.Snapshot(0, 0, 0, (), (), (), False, (), 0, 0, View((1,), serving=False)),
-}  # fmt: skip
+}
 JOIN_EXAMPLES: dict[str, Join] = {
     "join": Join(
         (1, 0), "dale", BIG, "tcp://dale:7001", "tcp://10.0.0.4:7002", KEY.decode(), KEY[::-1].decode(), "0f" * 32
     ),
-}  # fmt: skip
+}
 JOIN_ANSWER_EXAMPLES: dict[str, JoinFrame] = {
     "joined": Joined(6, "fleet", (replace(LIVE, key="stations/hill"), replace(LIVE, key="stations/dale"))),
     "join-refused": JoinRefused("slot", "station hill has not confirmed slot 6 yet", True),
