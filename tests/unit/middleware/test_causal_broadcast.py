@@ -1,4 +1,4 @@
-"""Causal delivery at a station: order, waiting, stamps, recovery (paper 000; hot-path.md rule 18)."""
+"""Causal ordering at a station: waiting, vector timestamps and recovery (Ohori et al., section 3)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from tests.mutation.harness import use_mutants
 
 MEMBERS = (1, 2, 3, 4)
 ALL = 1 << 60
-"""Every own row may be delivered: enough stations have it."""
+"""A `copied` value that lets all of a station's own entries be delivered."""
 
 
 class Station:
-    """Table and causal delivery of one station, with what it would have stored."""
+    """The message table and causal delivery of one station, and its store image."""
 
     def __init__(self, own: int, mutants: frozenset[str] = frozenset()) -> None:
         self.own = own
@@ -35,7 +35,7 @@ class Station:
         self.causal = CausalDelivery(self.own, View(MEMBERS), self.table, [])
 
     def send(self, kind: Kind = Kind.BROADCAST) -> Row:
-        """A new own row, delivered here at once."""
+        """Create an entry, and deliver it locally if possible."""
         stamp = self.causal.stamp()
         row = Row(self.own, self.causal.sent[self.own], stamp, 0, kind, 1, 1, 1, (0, 0), 0, b"x", 1, None)
         self.accept(row)
@@ -49,7 +49,7 @@ class Station:
         )
 
     def accept(self, row: Row) -> None:
-        """The row is stored; nothing is delivered yet."""
+        """Store an entry without delivering it."""
         self.table.append(row)
         self.image.apply((PutRow(self.copy(row)),))
 
@@ -65,7 +65,7 @@ class Station:
 
 @pytest.fixture
 def abc() -> list[Row]:
-    """BL-16: b depends on a, c depends on a and b; three senders."""
+    """Return entries a, b and c of three senders, where b follows a, and c follows both."""
     one, two, three = Station(1), Station(2), Station(3)
     a = one.send()
     two.receive(a)
@@ -87,7 +87,7 @@ def test_all_six_orders_give_one(abc, order):
 
 
 def test_a_blocked_head_waits_for_exactly_one(abc):
-    """c waits for a; when a has come, for b; nothing else is looked at."""
+    """c waits for a and then for b."""
     receiver = Station(4)
     receiver.receive(abc[2])
     assert receiver.causal.blocked() == {3: (1, 1)}
@@ -97,8 +97,8 @@ def test_a_blocked_head_waits_for_exactly_one(abc):
     assert receiver.causal.blocked() == {}
 
 
-def test_what_a_delivery_enables_is_delivered_at_once(abc):
-    """A5: the fixpoint. A chain that waits for its first link comes whole, and the queue behind each head with it."""
+def test_a_delivery_releases_the_whole_chain(abc):
+    """The first entry releases the chain, and the entries queued behind each head."""
     receiver = Station(4)
     late = Station(3)
     for row in abc[:2]:
@@ -120,14 +120,14 @@ def test_concurrent_messages_do_not_wait():
 
 
 def test_only_changed_entries_are_stamped(abc):
-    """The entries left out hold already: the row before was delivered first."""
+    """The omitted components are satisfied, because the previous entry was delivered first."""
     two = Station(2)
     two.receive(abc[0])
     assert two.send().stamp == ((1, 1),)
     assert two.send().stamp == ()
 
 
-def test_the_first_row_of_a_life_carries_all_entries(abc):
+def test_the_first_entry_after_a_start_carries_the_full_timestamp(abc):
     two = Station(2)
     two.receive(abc[0])
     assert two.send().stamp == ((1, 1),)
@@ -135,8 +135,7 @@ def test_the_first_row_of_a_life_carries_all_entries(abc):
     assert two.send().stamp == ((1, 1),)
 
 
-def test_a_start_delivers_what_the_last_life_only_accepted(abc):
-    """B17 and I10: accepted rows wait across a crash and come in the same order."""
+def test_stored_entries_keep_waiting_across_a_restart(abc):
     receiver = Station(4)
     receiver.accept(receiver.copy(abc[2]))
     receiver.accept(receiver.copy(abc[1]))
@@ -146,7 +145,7 @@ def test_a_start_delivers_what_the_last_life_only_accepted(abc):
     assert receiver.order == [(1, 1), (2, 1), (3, 1)]
 
 
-def test_delivered_rows_keep_their_order_over_a_start(abc):
+def test_delivered_entries_keep_their_order_across_a_restart(abc):
     receiver = Station(4)
     for row in abc:
         receiver.receive(row)
@@ -156,7 +155,7 @@ def test_delivered_rows_keep_their_order_over_a_start(abc):
 
 
 def test_a_host_brings_its_past(abc):
-    """B7: what is sent here after a host came from elsewhere follows what that host has sent and seen."""
+    """After a handoff, new entries follow everything that the host has sent and received."""
     new, receiver = Station(4), Station(1)
     new.causal.depend((0, 0, 1))
     mail = new.send()
@@ -167,8 +166,8 @@ def test_a_host_brings_its_past(abc):
     assert (4, 1) not in receiver.order
 
 
-def test_sent_holds_the_stamps_of_own_rows_after_a_start():
-    """own_stamps: an own row still waits here for what its host had seen; the next one must follow that, too."""
+def test_sent_is_restored_from_undelivered_own_entries():
+    """If an own entry still waits for its host's past, the next one must follow that past too."""
     for mutants, stamp in ((frozenset(), ((2, 5),)), (frozenset({"own_stamps"}), ())):
         station = Station(1, mutants)
         station.causal.depend((0, 0, 5))
@@ -178,8 +177,8 @@ def test_sent_holds_the_stamps_of_own_rows_after_a_start():
         assert station.send().stamp == stamp
 
 
-def test_mail_apart_breaks_one_order():
-    """one-order.md 7, scenario 1: mail that does not wait overtakes the broadcast that it follows."""
+def test_direct_messages_share_the_order_of_broadcasts():
+    """A direct message that did not wait would overtake the broadcast that it follows."""
     for mutants, order in ((frozenset(), [(1, 1), (2, 1)]), (frozenset({"mail_apart"}), [(2, 1), (1, 1)])):
         one, two, receiver = Station(1), Station(2), Station(4, mutants)
         broadcast = one.send()
@@ -192,7 +191,7 @@ def test_mail_apart_breaks_one_order():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_random_histories_are_linear_extensions(seed):
-    """Four stations, random delays; happens-before is rebuilt from who had delivered what when it sent."""
+    """Four stations with random delays. Happens-before is derived from what each sender had delivered."""
     rng = Random(seed)
     stations = {slot: Station(slot) for slot in MEMBERS}
     queues: dict[tuple[int, int], list[Row]] = {(i, j): [] for i in MEMBERS for j in MEMBERS if i != j}
@@ -222,7 +221,7 @@ def test_random_histories_are_linear_extensions(seed):
         assert not station.causal.blocked()
 
 
-def test_a_head_that_waits_for_an_ended_stream_goes_on_at_its_cut():
+def test_a_wait_for_a_removed_stream_ends_at_its_cut():
     one, two, receiver = Station(1), Station(2), Station(4)
     rows = [one.send() for _ in range(3)]
     for row in rows:

@@ -1,4 +1,4 @@
-"""Stations of the causal unicast in memory; a test decides which frame arrives when."""
+"""An in-memory network of `MailStation` objects, in which a test decides when each frame arrives."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ Flight = tuple[int, int, MailFrame]
 """(sender, receiver, frame)."""
 
 
-class Office:
-    """Stations 0, 1, 2, ... Mail that is sent waits in `mails` under its body; acknowledgements wait in `acks`."""
+class MailNetwork:
+    """Stations 0, 1, 2, ... Sent mail waits in `mails`, keyed by its body; acknowledgements wait in `acks`."""
 
     def __init__(
         self, stations: int, rules: Rules | None = None, mutants: frozenset[str] = frozenset(), **settings: int
@@ -30,48 +30,46 @@ class Office:
         self.now = 1_000
         self.slots = list(range(stations))
         self.images = {slot: MailImage() for slot in self.slots}
-        """What is durable."""
+        """The durable state of each station."""
         self.up: dict[int, MailStation] = {}
         self.sent: list[Flight] = []
         """Every frame, in the order in which it was sent."""
         self.mails: dict[bytes, Mail] = {}
         self.acks: list[Flight] = []
-        """Not arrived yet."""
-        self.told: dict[int, list[MailEffect]] = {slot: [] for slot in self.slots}
-        """Everything but writes and frames."""
+        """The acknowledgements in transit."""
+        self.reported: dict[int, list[MailEffect]] = {slot: [] for slot in self.slots}
+        """Each station's effects other than writes and frames."""
         self.effects: list[MailEffect] = []
-        """Of the last tick."""
-        self.doom: dict[int, int] = {}
-        """Station -> effects that it still performs before it dies."""
+        """The effects of the last tick."""
+        self.crash_after: dict[int, int] = {}
+        """The number of effects that each station performs before it crashes."""
         for slot in self.slots:
             self.start(slot)
 
-    # ---- lives ----
+    # ---- starts and ticks ----
 
     def start(self, slot: int, image: MailImage | None = None) -> None:
-        """A start on what is stored, or on `image` instead."""
+        """Start the station on its stored state, or on `image`."""
         if image is not None:
             self.images[slot] = image
         peers = [other for other in self.slots if other != slot]
-        self.up[slot] = MailStation(
-            slot, peers, self.images[slot].copy(), self.settings, self.rules
-        )  # fmt: skip
+        self.up[slot] = MailStation(slot, peers, self.images[slot].copy(), self.settings, self.rules)
         self.tick(slot)
 
     def crash(self, slot: int) -> None:
         del self.up[slot]
 
     def tick(self, slot: int, method: Callable[..., Any] | None = None, *arguments: Any) -> Any:
-        """One tick with at most one input."""
+        """Run one tick with at most one input."""
         station = self.up[slot]
         station.begin(self.now)
         result = method(station, *arguments) if method is not None else None
         self.effects = station.flush()
         for effect in self.effects:
-            if slot in self.doom:
-                self.doom[slot] -= 1
-                if self.doom[slot] < 0:
-                    del self.doom[slot]
+            if slot in self.crash_after:
+                self.crash_after[slot] -= 1
+                if self.crash_after[slot] < 0:
+                    del self.crash_after[slot]
                     self.crash(slot)
                     break
             self._perform(slot, effect)
@@ -89,39 +87,39 @@ class Office:
                 else:
                     self.acks.append((slot, peer, frame))
             case _:
-                self.told[slot].append(effect)
+                self.reported[slot].append(effect)
 
-    # ---- what a test does ----
+    # ---- actions ----
 
     def send(self, source: int, target: int, body: bytes) -> Mail:
-        """Returns the mail that has left."""
+        """Send mail and return it."""
         self.tick(source, MailStation.send, target, body)
         return self.mails.get(body) or Mail(source, target, (), (), body)
 
     def arrive(self, *bodies: bytes) -> None:
-        """These mails arrive, in this order."""
+        """Deliver the mail with these bodies, in this order."""
         for body in bodies:
             mail = self.mails[body]
             self.tick(mail.dst, MailStation.receive, mail.src, mail)
 
-    def hand(self, source: int, target: int, frame: MailFrame) -> None:
+    def deliver_frame(self, source: int, target: int, frame: MailFrame) -> None:
         self.tick(target, MailStation.receive, source, frame)
 
     def acknowledge(self) -> None:
-        """Acknowledgements that wait arrive, at stations that are up."""
+        """Deliver the waiting acknowledgements to the stations that are up."""
         waiting, self.acks = self.acks, []
         for source, target, frame in waiting:
             if target in self.up:
-                self.hand(source, target, frame)
+                self.deliver_frame(source, target, frame)
 
     def settle(self, slot: int, other: int) -> None:
-        """All mail of `slot` to `other` arrives and is acknowledged."""
+        """Deliver and acknowledge all mail from `slot` to `other`."""
         for mail in list(self.images[slot].outgoing.get(other, {}).values()):
-            self.hand(slot, other, mail)
+            self.deliver_frame(slot, other, mail)
         self.acknowledge()
 
     def run(self, duration: int) -> None:
-        """Time passes and timers run; frames stay where they are."""
+        """Advance the time and run the timers, without delivering frames."""
         end = self.now + duration
         while True:
             dues = {slot: due for slot, station in self.up.items() if (due := station.next_deadline()) is not None}
@@ -133,14 +131,14 @@ class Office:
                     self.tick(slot)
         self.now = end
 
-    # ---- what a test looks at ----
+    # ---- observations ----
 
-    def got(self, slot: int) -> list[bytes]:
-        """Bodies that the application was told of, in order."""
-        return [effect.item.body for effect in self.told[slot] if isinstance(effect, Arrived)]
+    def delivered(self, slot: int) -> list[bytes]:
+        """Return the bodies offered to the application, in order."""
+        return [effect.item.body for effect in self.reported[slot] if isinstance(effect, Arrived)]
 
     def inbox(self, slot: int) -> list[bytes]:
-        """Bodies in the stored inbox."""
+        """Return the bodies in the stored inbox."""
         return [item.body for item in self.images[slot].inbox.values()]
 
     def held(self, slot: int) -> list[bytes]:
@@ -150,10 +148,10 @@ class Office:
         return self.images[slot].records
 
     def rejected(self, slot: int) -> list[str]:
-        return [effect.code for effect in self.told[slot] if hasattr(effect, "code")]
+        return [effect.code for effect in self.reported[slot] if hasattr(effect, "code")]
 
     def acked(self, source: int, target: int) -> list[int]:
-        """Numbers that `source` has acknowledged to `target`."""
+        """Return the numbers that `source` has acknowledged to `target`."""
         return [
             number
             for sender, receiver, frame in self.sent
@@ -163,5 +161,5 @@ class Office:
 
 
 @pytest.fixture
-def office() -> type[Office]:
-    return Office
+def make_network() -> type[MailNetwork]:
+    return MailNetwork

@@ -1,4 +1,4 @@
-"""What a peer must not say: refused with a code, nothing changes, nothing is acknowledged."""
+"""Malformed station mail is rejected with a code, changes nothing and is not acknowledged."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ A, B, C, D = range(4)
 GOOD = Mail(A, B, ((A, 5), (C, 3)), ((A, C, 4), (C, A + D, 2)), b"body")
 MANY = tuple((sender, receiver, 1) for sender in range(10) for receiver in range(10) if sender != receiver)
 
-FOOLISH = {
+MALFORMED = {
     "of somebody else": (replace(GOOD, src=C), "mail-foreign"),
     "to somebody else": (replace(GOOD, dst=C), "mail-misdirected"),
     "too large": (replace(GOOD, body=bytes(2000)), "mail-too-large"),
@@ -42,65 +42,65 @@ FOOLISH = {
 }
 
 
-@pytest.mark.parametrize("what", FOOLISH)
-def test_foolish_mail_is_refused(office, what):
-    net = office(4, body_bytes_max=1000)
-    mail, code = FOOLISH[what]
+@pytest.mark.parametrize("case", MALFORMED)
+def test_malformed_mail_is_refused(make_network, case):
+    net = make_network(4, body_bytes_max=1000)
+    mail, code = MALFORMED[case]
     before = net.images[B].copy()
-    net.hand(A, B, mail)
+    net.deliver_frame(A, B, mail)
     assert net.rejected(B) == [code]
     assert net.images[B] == before and net.acked(B, A) == []
-    net.hand(A, B, GOOD)
+    net.deliver_frame(A, B, GOOD)
     assert net.acked(B, A) == [5]
 
 
-def test_the_sound_one_is_taken(office):
-    net = office(4)
-    net.hand(A, B, GOOD)
-    assert net.rejected(B) == [] and net.got(B) == [b"body"]
+def test_valid_mail_is_accepted(make_network):
+    net = make_network(4)
+    net.deliver_frame(A, B, GOOD)
+    assert net.rejected(B) == [] and net.delivered(B) == [b"body"]
 
 
-def test_strangers_and_acknowledgements_of_what_was_never_sent(office):
-    net = office(2)
-    net.hand(7, B, replace(GOOD, src=7))
-    net.hand(B, B, GOOD)
+def test_unknown_senders_and_acknowledgements_of_unsent_mail_are_refused(make_network):
+    net = make_network(2)
+    net.deliver_frame(7, B, replace(GOOD, src=7))
+    net.deliver_frame(B, B, GOOD)
     assert net.rejected(B) == ["mail-unknown-slot"] * 2
     net.send(A, B, b"m")
     for numbers in [(2,), (1, 2), (0,), (-1,)]:
-        net.hand(B, A, MailAcks(numbers))
+        net.deliver_frame(B, A, MailAcks(numbers))
     assert net.rejected(A) == ["mail-ahead"] * 4
     assert list(net.images[A].outgoing[B]) == [1]
-    net.hand(B, A, MailAcks(()))
-    net.hand(B, A, MailAcks((1, 1)))
-    net.hand(B, A, MailAcks((1,)))
+    net.deliver_frame(B, A, MailAcks(()))
+    net.deliver_frame(B, A, MailAcks((1, 1)))
+    net.deliver_frame(B, A, MailAcks((1,)))
     assert net.images[A].outgoing[B] == {} and len(net.rejected(A)) == 4
 
 
-def test_an_acknowledgement_of_mail_to_somebody_else_takes_nothing(office):
-    net = office(3)
+def test_an_acknowledgement_from_the_wrong_station_deletes_nothing(make_network):
+    net = make_network(3)
     net.send(A, B, b"m")
-    net.hand(C, A, MailAcks((1,)))
+    net.deliver_frame(C, A, MailAcks((1,)))
     assert list(net.images[A].outgoing[B]) == [1] and net.images[A].acknowledged == {}
 
 
-def test_mail_of_a_newcomer_is_taken_once_the_slot_is_known_here(office):
-    """Another station may have heard of it earlier: its headers name the slot."""
-    net = office(3)
+def test_mail_that_names_a_new_slot_is_accepted_once_the_slot_is_known(make_network):
+    """Another station can learn of the join earlier, and name the slot in its headers."""
+    net = make_network(3)
     newcomer = Mail(7, B, ((7, 1),), (), b"hello")
     of_a = Mail(A, B, ((A, 1), (7, 2)), ((7, B, 1), (7, C, 2)), b"heard")
-    net.hand(7, B, newcomer)
-    net.hand(A, B, of_a)
-    assert net.got(B) == [] and net.acked(B, A) == net.acked(B, 7) == []
+    net.deliver_frame(7, B, newcomer)
+    net.deliver_frame(A, B, of_a)
+    assert net.delivered(B) == [] and net.acked(B, A) == net.acked(B, 7) == []
     net.tick(B, MailStation.add, 7)
-    net.hand(A, B, of_a)
-    net.hand(7, B, newcomer)
-    assert net.got(B) == [b"hello", b"heard"] and net.acked(B, 7) == net.acked(B, A) == [1]
+    net.deliver_frame(A, B, of_a)
+    net.deliver_frame(7, B, newcomer)
+    assert net.delivered(B) == [b"hello", b"heard"] and net.acked(B, 7) == net.acked(B, A) == [1]
 
 
-def test_what_a_lying_station_can_do_is_what_is_written(office):
-    """Counts of others that are too high, within reason: their mail is taken for copies. A valid key that lies."""
-    net = office(3)
-    net.hand(A, B, Mail(A, B, ((A, 1), (C, 1)), (), b"lie"))
+def test_false_counts_can_suppress_another_stations_mail(make_network):
+    """A documented limit: plausible but inflated counts make real mail look like duplicates."""
+    net = make_network(3)
+    net.deliver_frame(A, B, Mail(A, B, ((A, 1), (C, 1)), (), b"lie"))
     net.send(C, B, b"true")
     net.arrive(b"true")
-    assert net.got(B) == [b"lie"]
+    assert net.delivered(B) == [b"lie"]

@@ -1,4 +1,4 @@
-"""Limits refuse and put off; they lose nothing and block nothing for ever."""
+"""The limits of station mail refuse or postpone it, but never lose it or block forever."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from roamcast.middleware.model.settings import MS, SECOND
 
 A, B, C = range(3)
 SIZE = Mail(A, B, ((A, 1),), (), bytes(100)).size
-"""Of a first mail with 100 bytes."""
+"""The size of a first mail with a body of 100 bytes."""
 
 
 def refusal(net, source, target, body):
-    """Code of the refusal; nothing has changed."""
+    """Assert that the send is refused without any change, and return the code."""
     before = net.images[source].copy()
     with pytest.raises(MailRefused) as caught:
         net.tick(source, MailStation.send, target, body)
@@ -26,8 +26,8 @@ def refusal(net, source, target, body):
     return caught.value.code
 
 
-def test_send_refuses_what_it_cannot_keep(office):
-    net = office(2, body_bytes_max=100, outbox_bytes_max=SIZE)
+def test_send_refuses_mail_beyond_the_limits(make_network):
+    net = make_network(2, body_bytes_max=100, outbox_bytes_max=SIZE)
     assert refusal(net, A, 5, b"m") == "unknown-station"
     assert refusal(net, A, B, bytes(101)) == "too-large"
     assert refusal(net, A, A, bytes(101)) == "too-large"
@@ -40,16 +40,16 @@ def test_send_refuses_what_it_cannot_keep(office):
     assert refusal(net, A, B, bytes(60)) == "mailbox-full"
 
 
-def test_the_limit_is_one_of_each_addressee(office):
-    net = office(3, outbox_bytes_max=SIZE)
+def test_the_outbox_limit_applies_per_receiver(make_network):
+    net = make_network(3, outbox_bytes_max=SIZE)
     net.send(A, B, bytes(100))
     assert refusal(net, A, B, b"") == "mailbox-full"
     net.send(A, C, bytes(10))
     net.send(A, A, bytes(100))
 
 
-def test_mail_to_itself_stops_when_the_application_does_not_read(office):
-    net = office(1, inbox_bytes_max=200)
+def test_mail_to_itself_stops_when_the_application_does_not_read(make_network):
+    net = make_network(1, inbox_bytes_max=200)
     net.send(A, A, bytes(100))
     net.send(A, A, bytes(100))
     assert refusal(net, A, A, b"") == "inbox-full"
@@ -57,8 +57,8 @@ def test_mail_to_itself_stops_when_the_application_does_not_read(office):
     net.send(A, A, b"")
 
 
-def test_what_is_taken_was_given(office):
-    net = office(2)
+def test_only_delivered_positions_can_be_consumed(make_network):
+    net = make_network(2)
     net.send(A, B, b"m")
     net.arrive(b"m")
     with pytest.raises(LocalProtocolError):
@@ -68,8 +68,8 @@ def test_what_is_taken_was_given(office):
     assert net.effects == [] and net.images[B].inbox_taken == 1
 
 
-def test_over_the_limit_of_held_mail_only_what_is_deliverable_is_taken(office):
-    net = office(2, held_bytes_max=2 * SIZE + 200)
+def test_beyond_the_held_limit_only_deliverable_mail_is_accepted(make_network):
+    net = make_network(2, held_bytes_max=2 * SIZE + 200)
     bodies = [b"%d" % number + bytes(99) for number in range(5)]
     for body in bodies:
         net.send(A, B, body)
@@ -78,32 +78,32 @@ def test_over_the_limit_of_held_mail_only_what_is_deliverable_is_taken(office):
     assert net.up[B].status()["postponed"] == 2
     assert net.up[B].status()["held_bytes"] <= net.settings.held_bytes_max
     net.arrive(bodies[0])
-    assert net.got(B) == [bodies[0]]
+    assert net.delivered(B) == [bodies[0]]
     net.arrive(bodies[2], bodies[1], bodies[2])
-    assert net.got(B) == bodies and net.up[B].status()["held_bytes"] == 0
+    assert net.delivered(B) == bodies and net.up[B].status()["held_bytes"] == 0
 
 
-def test_nothing_is_held_at_all_if_there_is_no_room(office):
-    net = office(2, held_bytes_max=0)
+def test_nothing_is_held_at_all_if_there_is_no_room(make_network):
+    net = make_network(2, held_bytes_max=0)
     for body in (b"1", b"2"):
         net.send(A, B, body)
     net.arrive(b"2", b"1", b"2")
-    assert net.got(B) == [b"1", b"2"]
+    assert net.delivered(B) == [b"1", b"2"]
 
 
-def test_a_full_inbox_takes_nothing_new_and_still_answers_copies(office):
-    net = office(2, inbox_bytes_max=100)
+def test_a_full_inbox_accepts_nothing_new_but_acknowledges_duplicates(make_network):
+    net = make_network(2, inbox_bytes_max=100)
     for body in (b"1" * 60, b"2", b"3"):
         net.send(A, B, body)
     net.arrive(b"1" * 60, b"2", b"3", b"1" * 60)
     assert net.acked(B, A) == [1, 1]
     net.tick(B, MailStation.taken, 1)
     net.arrive(b"2", b"3")
-    assert net.got(B) == [b"1" * 60, b"2", b"3"]
+    assert net.delivered(B) == [b"1" * 60, b"2", b"3"]
 
 
-def test_a_restart_knows_how_full_everything_is(office):
-    net = office(2)
+def test_a_restart_restores_all_usage_counters(make_network):
+    net = make_network(2)
     for body in (b"1", b"2", b"3"):
         net.send(A, B, body)
     net.arrive(b"3", b"1")
@@ -118,12 +118,12 @@ def test_a_restart_knows_how_full_everything_is(office):
 
 
 def mails(net, source):
-    """Numbers of the mail that a station has sent, in order."""
+    """Return the numbers of the mail that `source` has transmitted, in order."""
     return [frame.number for sender, _, frame in net.sent if sender == source and isinstance(frame, Mail)]
 
 
-def test_repeats_double_from_250_ms_to_5_s(office):
-    net = office(2)
+def test_retransmissions_back_off_from_250_ms_to_5_s(make_network):
+    net = make_network(2)
     net.send(A, B, b"m")
     times = []
     start = net.now
@@ -138,30 +138,30 @@ def test_repeats_double_from_250_ms_to_5_s(office):
     assert net.up[A].next_deadline() == net.now + 500 * MS
 
 
-def test_a_window_of_mails_is_under_way_and_the_rest_follows(office):
-    net = office(2, window_mails=3)
+def test_the_window_limits_the_mails_in_flight(make_network):
+    net = make_network(2, window_mails=3)
     for number in range(6):
         net.send(A, B, b"%d" % number)
     assert mails(net, A) == [1, 2, 3]
-    net.hand(B, A, MailAcks((2,)))
+    net.deliver_frame(B, A, MailAcks((2,)))
     assert mails(net, A) == [1, 2, 3, 4]
     net.run(250 * MS)
     assert mails(net, A) == [1, 2, 3, 4, 1, 3, 4]
-    net.hand(B, A, MailAcks((1, 3, 4)))
+    net.deliver_frame(B, A, MailAcks((1, 3, 4)))
     assert mails(net, A)[7:] == [5, 6]
 
 
-def test_a_window_of_bytes_but_always_one_mail(office):
-    net = office(2, window_bytes=2 * SIZE)
+def test_the_window_limits_the_bytes_but_allows_one_mail(make_network):
+    net = make_network(2, window_bytes=2 * SIZE)
     for body in (bytes(1000), b"", b"", bytes(100)):
         net.send(A, B, body)
     assert mails(net, A) == [1]
-    net.hand(B, A, MailAcks((1,)))
+    net.deliver_frame(B, A, MailAcks((1,)))
     assert mails(net, A) == [1, 2, 3]
 
 
-def test_a_start_sends_what_is_not_acknowledged(office):
-    net = office(3, window_mails=2)
+def test_a_start_sends_what_is_not_acknowledged(make_network):
+    net = make_network(3, window_mails=2)
     for body in (b"1", b"2", b"3"):
         net.send(A, B, body)
     net.send(A, C, b"4")
@@ -173,8 +173,8 @@ def test_a_start_sends_what_is_not_acknowledged(office):
     assert 3 not in mails(net, A)
 
 
-def test_acknowledgements_of_one_tick_are_one_frame(office):
-    net = office(3)
+def test_acknowledgements_of_one_tick_are_one_frame(make_network):
+    net = make_network(3)
     for source, body in [(A, b"1"), (C, b"2"), (A, b"3")]:
         net.send(source, B, body)
     station = net.up[B]
@@ -191,15 +191,15 @@ def test_a_station_is_not_its_own_peer(peers, retired):
         MailStation(1, peers, MailImage(retired=retired), MailSettings())
 
 
-def test_what_is_acknowledged_before_it_is_sent_again_is_not_sent(office):
-    """After a start: the acknowledgement was under way."""
-    net = office(2, window_mails=1)
+def test_mail_acknowledged_before_its_retransmission_is_skipped(make_network):
+    """The acknowledgement was in transit during the restart."""
+    net = make_network(2, window_mails=1)
     for body in (b"1", b"2", b"3"):
         net.send(A, B, body)
     net.crash(A)
     net.start(A)
-    net.hand(B, A, MailAcks((2,)))
-    net.hand(B, A, MailAcks((1,)))
+    net.deliver_frame(B, A, MailAcks((2,)))
+    net.deliver_frame(B, A, MailAcks((1,)))
     assert mails(net, A) == [1, 1, 3]
-    net.hand(B, A, MailAcks((3,)))
+    net.deliver_frame(B, A, MailAcks((3,)))
     assert net.up[A].next_deadline() is None and net.up[A].status()["unacknowledged"] == {}

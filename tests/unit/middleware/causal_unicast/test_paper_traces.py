@@ -1,4 +1,7 @@
-"""Shortest counter-examples to section 3.3 of paper 002: the text fails, and the rules that are used do not."""
+"""Minimal counterexamples to Manabe et al., section 3.3: the printed rules fail, and the corrected ones hold.
+
+The fault names F1 to F5 are defined in `simulator.reference.unicast_as_published`.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ import pytest
 from roamcast.middleware.simulator.reference.unicast_as_published import FAULTS, LITERAL, PaperText
 
 GENEROUS = LITERAL - {"F3", "F4", "F5"}
-"""The text, where the test of (i) is read as one of all senders."""
+"""The printed rules, with the test in branch (i) read as applying to all senders."""
 
 
 def rules_with(*faults: str) -> PaperText:
@@ -17,7 +20,7 @@ def rules_with(*faults: str) -> PaperText:
 
 
 CORRECT = [None, rules_with(), rules_with("F5")]
-"""Rules that hold: those that are used, the corrected sets, and these without rules 1 to 3 for mail with no record."""
+"""The rules that hold: those that stations use, the corrected text, and the text with only the harmless F5."""
 
 
 def literal(net):
@@ -71,46 +74,46 @@ TRACES = {
 }
 
 
-def play(office, trace, rules):
-    """(order of delivery, the right one)."""
-    net = office(3, rules)
+def play(make_network, trace, rules):
+    """Return the actual and the correct order of delivery."""
+    net = make_network(3, rules)
     where, late, right = trace(net)
     if late is not None:
         net.arrive(late)
-    return net.got(where), right
+    return net.delivered(where), right
 
 
 @pytest.mark.parametrize("name", TRACES)
-def test_the_text_fails(office, name):
+def test_the_printed_rules_fail(make_network, name):
     trace, faults = TRACES[name]
-    got, right = play(office, trace, PaperText(frozenset(faults)))
+    got, right = play(make_network, trace, PaperText(frozenset(faults)))
     assert got != right
     assert set(got) <= set(right)
 
 
 @pytest.mark.parametrize("name", TRACES)
 @pytest.mark.parametrize("rules", CORRECT)
-def test_mended_it_holds(office, name, rules):
-    got, right = play(office, TRACES[name][0], rules)
+def test_the_corrected_rules_hold(make_network, name, rules):
+    got, right = play(make_network, TRACES[name][0], rules)
     assert got == right
 
 
-def test_the_text_as_printed_fails_wherever_one_fault_does(office):
+def test_the_text_as_printed_fails_wherever_one_fault_does(make_network):
     for name in ("F1", "F3", "F4"):
-        got, right = play(office, TRACES[name][0], PaperText(LITERAL))
+        got, right = play(make_network, TRACES[name][0], PaperText(LITERAL))
         assert got != right, name
 
 
 @pytest.mark.parametrize("fault", ["F1", "F2", "F3", "F4"])
-def test_each_fault_fails_alone_and_its_repair_is_needed(office, fault):
-    """Whatever else is mended or not, short of faults that hide each other: some trace fails."""
+def test_each_fault_fails_alone_and_its_repair_is_needed(make_network, fault):
+    """With any combination of the other faults, some trace still fails."""
     for more in chain.from_iterable(combinations(set(FAULTS) - {fault}, n) for n in range(5)):
         rules = rules_with(fault, *more)
-        assert any(got != right for got, right in (play(office, trace, rules) for trace, _ in TRACES.values()))
+        assert any(got != right for got, right in (play(make_network, trace, rules) for trace, _ in TRACES.values()))
 
 
-def test_headers_of_the_first_trace_are_those_of_the_paper(office):
-    net = office(3)
+def test_headers_of_the_first_trace_are_those_of_the_paper(make_network):
+    net = make_network(3)
     literal(net)
     assert net.mails[b"m2"].records == ((0, 1, 1), (0, 2, 2))
     assert net.mails[b"m3"].records == ((0, 2, 2),)

@@ -1,4 +1,4 @@
-"""A station ends, in order or lost with mail under way: nobody waits for it, and the order of all others holds."""
+"""When a station is removed with mail in transit, nobody waits for it, and all other mail stays in order."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.mail_records import MailImage
 
 A, B, L, Q = range(4)
-"""Q is the one that ends."""
+"""Q is the station that is removed."""
 
 
 def retire(net, *slots):
@@ -20,8 +20,8 @@ def retire(net, *slots):
         net.tick(slot, MailStation.retire, Q)
 
 
-def test_mail_to_it_is_given_up_and_told(office):
-    net = office(4)
+def test_mail_to_a_removed_station_is_abandoned_and_reported(make_network):
+    net = make_network(4)
     net.send(A, Q, b"1")
     net.send(A, B, b"2")
     net.send(A, Q, b"3")
@@ -40,32 +40,32 @@ def test_mail_to_it_is_given_up_and_told(office):
     assert net.up[A].unacknowledged(Q) == 0
 
 
-def test_a_crash_before_it_is_durable_tells_it_again(office):
-    net = office(4)
+def test_a_crash_before_the_commit_repeats_the_report(make_network):
+    net = make_network(4)
     net.send(A, Q, b"1")
-    net.doom[A] = 2
+    net.crash_after[A] = 2
     retire(net, A)
     net.start(A)
     retire(net, A)
-    assert [effect for effect in net.told[A] if isinstance(effect, MailLost)] == [MailLost(Q, (1,))] * 2
+    assert [effect for effect in net.reported[A] if isinstance(effect, MailLost)] == [MailLost(Q, (1,))] * 2
 
 
-def test_mail_that_waits_for_lost_mail_is_released(office):
-    net = office(4)
+def test_mail_that_waits_for_lost_mail_is_released(make_network):
+    net = make_network(4)
     net.send(Q, L, b"lost")
     net.send(Q, A, b"to a")
     net.arrive(b"to a")
     net.send(A, L, b"after")
     net.arrive(b"after")
-    assert net.got(L) == []
+    assert net.delivered(L) == []
     retire(net, L)
-    assert net.got(L) == [b"after"]
+    assert net.delivered(L) == [b"after"]
     assert [type(effect) for effect in net.effects[:1]] == [MailPersist]
 
 
 @pytest.mark.parametrize("mutants", [(), ("retired_recorded", "retired_awaited")])
-def test_a_header_of_a_station_that_has_not_heard_of_it_brings_no_record_back(office, mutants):
-    net = office(4, mutants=frozenset(mutants))
+def test_a_header_does_not_restore_s_records_from_a_removed_station(make_network, mutants):
+    net = make_network(4, mutants=frozenset(mutants))
     net.send(Q, L, b"lost")
     net.send(Q, A, b"to a")
     net.arrive(b"to a")
@@ -76,11 +76,11 @@ def test_a_header_of_a_station_that_has_not_heard_of_it_brings_no_record_back(of
     net.send(B, L, b"after")
     net.send(A, L, b"from a too")
     net.arrive(b"after", b"from a too")
-    assert net.got(L) == ([] if mutants else [b"after", b"from a too"])
+    assert net.delivered(L) == ([] if mutants else [b"after", b"from a too"])
 
 
-def test_records_to_it_do_not_come_back_either(office):
-    net = office(4)
+def test_a_header_does_not_restore_s_records_to_a_removed_station(make_network):
+    net = make_network(4)
     net.send(A, Q, b"to q")
     net.send(A, B, b"m")
     retire(net, B)
@@ -89,9 +89,9 @@ def test_records_to_it_do_not_come_back_either(office):
 
 
 @pytest.mark.parametrize("mutants", [(), ("supersede_early",)])
-def test_a_lost_mail_does_not_take_the_records_with_it_that_it_stood_for(office, mutants):
-    """Q had A's mail to L in its past when its own mail to L was lost with it: x is known of elsewhere, or nowhere."""
-    net = office(4, mutants=frozenset(mutants))
+def test_lost_mail_does_not_supersede_s_records(make_network, mutants):
+    """Q's lost mail to L follows x. If it had superseded the s-record of x, no station would know of x."""
+    net = make_network(4, mutants=frozenset(mutants))
     net.send(A, L, b"x")
     net.send(A, Q, b"to q")
     net.arrive(b"to q")
@@ -101,13 +101,13 @@ def test_a_lost_mail_does_not_take_the_records_with_it_that_it_stood_for(office,
     retire(net, A, B, L)
     net.send(B, L, b"after")
     net.arrive(b"after", b"x")
-    assert net.got(L) == ([b"after"] if mutants else [b"x", b"after"]), "without its record x counts as a copy"
+    assert net.delivered(L) == ([b"after"] if mutants else [b"x", b"after"]), "without its s-record, x is a duplicate"
 
 
 @pytest.mark.parametrize("mutants", [(), ("held_unseen",)])
-def test_mail_of_it_that_is_here_is_waited_for_though_its_record_is_gone(office, mutants):
-    """Q's mail to L stands for x in B's header; B drops the record when Q ends, and L still knows by the vector."""
-    net = office(4, mutants=frozenset(mutants))
+def test_held_mail_of_a_removed_station_is_awaited_without_an_s_record(make_network, mutants):
+    """Q's mail to L supersedes x in B's header. B drops that s-record, but L still detects it by the vector."""
+    net = make_network(4, mutants=frozenset(mutants))
     net.send(A, L, b"x")
     net.send(A, Q, b"to q")
     net.arrive(b"to q")
@@ -122,30 +122,30 @@ def test_mail_of_it_that_is_here_is_waited_for_though_its_record_is_gone(office,
     assert net.records(B) == {}
     net.send(B, L, b"after")
     net.arrive(b"after")
-    assert net.got(L) == ([b"after", b"z"] if mutants else [])
+    assert net.delivered(L) == ([b"after", b"z"] if mutants else [])
     net.arrive(b"x")
-    assert mutants or net.got(L) == [b"x", b"z", b"after"]
+    assert mutants or net.delivered(L) == [b"x", b"z", b"after"]
 
 
-def test_mail_of_it_that_is_here_is_delivered_in_order_with_gaps(office):
-    net = office(4)
+def test_held_mail_of_a_removed_station_is_delivered_in_order_with_gaps(make_network):
+    net = make_network(4)
     for body in (b"1", b"2", b"3", b"4"):
         net.send(Q, L, body)
     net.arrive(b"4", b"2")
     retire(net, L)
-    assert net.got(L) == [b"2", b"4"] and net.held(L) == []
+    assert net.delivered(L) == [b"2", b"4"] and net.held(L) == []
 
 
-def test_it_says_nothing_any_more(office):
-    net = office(4)
+def test_late_mail_from_a_removed_station_is_refused(make_network):
+    net = make_network(4)
     net.send(Q, L, b"late")
     retire(net, L)
     net.arrive(b"late")
-    assert net.got(L) == [] and net.acked(L, Q) == [] and net.rejected(L) == ["mail-retired"]
+    assert net.delivered(L) == [] and net.acked(L, Q) == [] and net.rejected(L) == ["mail-retired"]
 
 
-def test_a_slot_is_given_once_and_nobody_retires_itself(office):
-    net = office(4)
+def test_a_slot_is_never_reused_and_a_station_cannot_remove_itself(make_network):
+    net = make_network(4)
     retire(net, A)
     with pytest.raises(InvariantError):
         net.up[A].add(Q)
@@ -153,8 +153,8 @@ def test_a_slot_is_given_once_and_nobody_retires_itself(office):
         net.up[A].retire(A)
 
 
-def test_who_starts_again_has_forgotten_neither_the_end_nor_the_newcomer(office):
-    net = office(4)
+def test_a_removal_survives_a_restart_and_a_new_station_can_be_added(make_network):
+    net = make_network(4)
     retire(net, A)
     net.crash(A)
     net.start(A)  # the driver names Q among the peers still
@@ -164,7 +164,7 @@ def test_who_starts_again_has_forgotten_neither_the_end_nor_the_newcomer(office)
     net.tick(A, MailStation.add, 9)
     assert net.tick(A, MailStation.send, 9, b"m") == 1
     net.slots.append(9)
-    net.images[9], net.told[9] = MailImage(), []
+    net.images[9], net.reported[9] = MailImage(), []
     net.start(9)
     net.settle(A, 9)
-    assert net.got(9) == [b"m"] and net.images[A].outgoing[9] == {}
+    assert net.delivered(9) == [b"m"] and net.images[A].outgoing[9] == {}

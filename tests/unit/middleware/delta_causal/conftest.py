@@ -1,4 +1,4 @@
-"""Live stations in memory; a test decides what each clock reads when a message is sent, comes, or a timer fires."""
+"""In-memory `LiveStation` objects. A test chooses the clock value of every send, arrival and timer."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from tests.mutation.harness import use_mutants
 
 DELTA, SKEW = 100, 20
 START = 1_000
-"""Reading at which all stations are past their quarantine."""
+"""The clock value at which every station's quiet period is over."""
 
 
 class Group:
-    """Stations 0, 1, 2, ... Each message is known by its body."""
+    """Stations 0, 1, 2, ... Messages are identified by their bodies."""
 
     def __init__(self, stations: int, mutants: frozenset[str] = frozenset(), **settings: Any) -> None:
         self.slots = range(stations)
         use_mutants(mutants)
         self.settings = LiveSettings(**{"delta": DELTA, "skew": SKEW, "entries_max": None, **settings})
         self.up = {slot: self.fresh(slot, START - self.settings.quiet - 1) for slot in self.slots}
-        self.got: dict[int, list[str]] = {slot: [] for slot in self.slots}
+        self.delivered: dict[int, list[str]] = {slot: [] for slot in self.slots}
 
     def fresh(self, slot: int, now: int) -> LiveStation:
-        """A station at the begin of a life."""
+        """Return a station that has just started."""
         return LiveStation(slot, [other for other in self.slots if other != slot], self.settings, now)
 
     def restart(self, slot: int, now: int) -> None:
@@ -38,25 +38,25 @@ class Group:
     def send(self, src: int, body: str, to: int | list[int] | None, now: int) -> LiveMessage:
         return self.up[src].send([to] if isinstance(to, int) else to, body.encode(), now)
 
-    def come(self, slot: int, message: LiveMessage, now: int) -> list[str]:
-        """`message` comes to `slot`: bodies delivered, and why something was dropped or refused."""
-        return self.say(slot, self.up[slot].receive(message.src, message, now))
+    def arrive(self, slot: int, message: LiveMessage, now: int) -> list[str]:
+        """Pass `message` to `slot`. Return the delivered bodies, "-reason" for a drop, and the code for a rejection."""
+        return self.outcomes(slot, self.up[slot].receive(message.src, message, now))
 
     def timer(self, slot: int, now: int) -> list[str]:
-        return self.say(slot, self.up[slot].expire(now))
+        return self.outcomes(slot, self.up[slot].expire(now))
 
-    def say(self, slot: int, effects: list[LiveEffect]) -> list[str]:
-        words = []
+    def outcomes(self, slot: int, effects: list[LiveEffect]) -> list[str]:
+        results = []
         for effect in effects:
             match effect:
                 case Deliver(message):
-                    words.append(message.body.decode())
-                    self.got[slot].append(words[-1])
+                    results.append(message.body.decode())
+                    self.delivered[slot].append(results[-1])
                 case Drop(_, _, why):
-                    words.append(f"-{why.value}")
+                    results.append(f"-{why.value}")
                 case Reject(_, code, _):
-                    words.append(code)
-        return words
+                    results.append(code)
+        return results
 
 
 @pytest.fixture

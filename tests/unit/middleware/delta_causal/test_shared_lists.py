@@ -1,6 +1,6 @@
-"""One list for all destinations that share it, against a list for each: the same tags, the same deliveries.
+"""Shared lists give the same tags and deliveries as one list per destination.
 
-`Plain` is delta-causal.md B.b as written, a dictionary for each destination. It shares no code with the core.
+`Plain` is an independent reference implementation with a dictionary per destination.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import pytest
 from roamcast.middleware.delta_causal.messages import Deliver, LiveMessage
 
 DELTA, N, ALL = 40, 5, -1
-"""ALL: the list of whoever was never addressed alone."""
+"""`ALL` is the key of the list for destinations that were never addressed separately."""
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Listing:
 
 
 class Plain:
-    """One station with a list for each destination. strict: nobody's own messages stand in the list for it."""
+    """A station with one list per destination. With `strict`, a station's list omits its own messages."""
 
     def __init__(self, me: int, limit: int | None, strict: bool) -> None:
         self.me, self.limit, self.strict = me, limit, strict
@@ -88,20 +88,20 @@ class Plain:
                 found.append((stamp, src))
         return found
 
-    def merge(self, k: int, its: Listing, message: tuple[int, int] | None) -> None:
+    def merge(self, k: int, carried: Listing, message: tuple[int, int] | None) -> None:
         mine = self.lists[k]
-        if message:  # it stands for what it waits for at k
-            mine.newest = {x: s for x, s in mine.newest.items() if s > max(its.newest.get(x, 0), its.horizon)}
-            mine.horizon = mine.horizon if mine.horizon > its.horizon else 0
-            its = Listing({message[1]: message[0]}, 0)
-        for sender, stamp in its.newest.items():
+        if message:  # the message replaces what it waits for at k
+            mine.newest = {x: s for x, s in mine.newest.items() if s > max(carried.newest.get(x, 0), carried.horizon)}
+            mine.horizon = mine.horizon if mine.horizon > carried.horizon else 0
+            carried = Listing({message[1]: message[0]}, 0)
+        for sender, stamp in carried.newest.items():
             mine.newest[sender] = max(stamp, mine.newest.get(sender, 0))
-        mine.horizon = max(mine.horizon, its.horizon)
+        mine.horizon = max(mine.horizon, carried.horizon)
         mine.cut(self.limit)
 
 
 def traffic(seed: int, broadcasts: float) -> list[tuple[int, int, int, list[int] | None, dict[int, int]]]:
-    """(time, number, sender, destinations, delay to each that it reaches), from one seed."""
+    """Return random sends as (time, number, sender, destinations, delay to each station that it reaches)."""
     rng = Random(f"shared {seed}")
     sends = []
     for number in range(40):
@@ -114,7 +114,7 @@ def traffic(seed: int, broadcasts: float) -> list[tuple[int, int, int, list[int]
 
 
 def lockstep(group, seed: int, broadcasts: float, limit: int | None, strict: bool) -> tuple[int, int]:
-    """Both kinds of stations hear the same at the same time. Returns deliveries, and broadcasts with several lists."""
+    """Run both implementations on the same traffic. Return the deliveries, and the broadcasts with several lists."""
     net = group(N, delta=DELTA, skew=400, entries_max=limit)
     plains = [Plain(k, limit, strict) for k in range(N)]
     sends = traffic(seed, broadcasts)
@@ -161,8 +161,8 @@ def test_tags_and_deliveries_are_those_of_a_list_for_each_destination(group, lim
     assert sum(count for count, _ in totals) > 500 and sum(split for _, split in totals) > 60
 
 
-def test_that_own_messages_stand_in_the_shared_list_delays_nothing(group):
-    """Against lists as strict as B.b wants them, at every mixture of broadcasts and messages to some."""
+def test_own_messages_in_the_shared_list_delay_nothing(group):
+    """Compare with strict lists, for several mixtures of broadcasts and addressed messages."""
     for seed in range(40):
         lockstep(group, seed, (0.0, 0.3, 0.7, 1.0)[seed % 4], None, True)
 

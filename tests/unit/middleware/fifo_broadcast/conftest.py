@@ -1,4 +1,4 @@
-"""A group of FifoEntities on a wire that a test may lose, repeat and reorder at will."""
+"""A group of `FifoEntity` objects on a simulated wire, on which a test can lose, repeat and reorder frames."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def row(slot: int, n: int, stamp: tuple[tuple[int, int], ...] = (), size: int = 
 
 
 class Group:
-    """Stations with nothing but a table and an entity each; frames arrive at once unless `lose` says otherwise."""
+    """Stations that consist of a table and a `FifoEntity`. Frames arrive at once unless `lose` drops them."""
 
     def __init__(
         self, *slots: int, mutants: frozenset[str] = frozenset(), layout: Layout = FLAT, **settings: int
@@ -43,14 +43,14 @@ class Group:
         self.up: dict[int, FifoEntity] = {}
         self.wire: list[Flight] = []
         self.sent: list[Flight] = []
-        """Every frame that was sent, lost or not; cleared by tests at will."""
+        """Every frame sent, lost or not. Tests may clear it."""
         self.faults: list[tuple[int, Effect]] = []
         self.lose: Callable[[int, int, PeerFrame], bool] = lambda source, target, frame: False
         for slot in slots:
             self.start(slot)
 
     def start(self, slot: int) -> None:
-        """A start on what was stored."""
+        """Start the station on its stored state."""
         table = MessageTable(self.slots, copy_state(self.images[slot]))
         self.up[slot] = FifoEntity(slot, View(self.slots), self.settings, table, self.layout)
 
@@ -58,7 +58,7 @@ class Group:
         del self.up[slot]
 
     def submit(self, slot: int, count: int = 1, size: int = 1, send: bool = True) -> None:
-        """New rows of `slot`, sent at once unless `send` is off."""
+        """Create `count` entries at `slot`, and transmit them if `send` is true."""
         for _ in range(count):
             new = row(slot, self.stored(slot, slot) + 1, size=size)
             self.images[slot].apply((PutRow(new),))
@@ -93,8 +93,8 @@ class Group:
     def _never(slot: int, n: int) -> bytes:
         raise AssertionError(f"row ({slot}, {n}) has lost its bytes")
 
-    def hand(self, source: int, target: int, frame: PeerFrame) -> None:
-        """One frame arrives."""
+    def deliver_frame(self, source: int, target: int, frame: PeerFrame) -> None:
+        """Deliver one frame."""
         entity = self.up.get(target)
         if entity is None:
             return
@@ -111,12 +111,12 @@ class Group:
         self.flush(target)
 
     def deliver(self) -> None:
-        """Everything on the wire arrives, in order, and what that causes."""
+        """Deliver all frames on the wire in order, including those that they cause."""
         while self.wire:
-            self.hand(*self.wire.pop(0))
+            self.deliver_frame(*self.wire.pop(0))
 
     def run(self, duration: int) -> None:
-        """Time passes; timers run when they are due."""
+        """Advance the time, and run the timers when they are due."""
         end = self.now + duration
         self.deliver()
         while True:

@@ -1,4 +1,4 @@
-"""The claim matrix against its definition: minima are column minima, claims only grow."""
+"""`ClaimMatrix` against its definition: acknowledgements only grow, and the minima are those of the columns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rule B: which stations are gateways when clusters are joined in pairs, and what each process has to do."""
+"""The cost model of `mss-station plan`, and the pairwise layout that it proposes."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def test_pairs_use_every_station_and_join_any_two_clusters_once(stations: int) -
     assert sum(sizes) / len(sizes) == pytest.approx(size_of(stations))
 
 
-def test_the_rule_is_that_of_the_specification() -> None:
-    """(1+R)(F+n) > 2 (1+R c/n)(F+c) with c = 2 sqrt(n) - 1; passing a row on inside costs a cell for each cluster."""
+def test_the_gain_matches_the_closed_form() -> None:
+    """(1+R)(F+n) against 2(1+Rc/n)(F+c) with c = 2 sqrt(n) - 1, plus one cell per cluster for forwarding."""
     for stations in (16, 25, 100, 225, 400):
         size = 2 * isqrt(stations) - 1
         for controls in (0.5, 2.3, 9.4):
@@ -34,11 +34,11 @@ def test_the_rule_is_that_of_the_specification() -> None:
                 assert gain(stations, controls, fixed) == pytest.approx(flat / split)
 
 
-def test_a_gateway_hears_twice_as_much_as_a_station() -> None:
+def test_a_gateway_receives_twice_as_much_as_a_station() -> None:
     station, gateway = load(100, 19, 1, 2.3, 100), load(100, 19, 2, 2.3, 100)
     assert station.pdus == pytest.approx(1 + 2.3 * 0.19) and station.cells == pytest.approx(station.pdus * 119)
     assert gateway.pdus == 2 * station.pdus and gateway.cells == pytest.approx(2 * station.cells + 2)
 
 
-def test_no_clusters_pay_for_a_handful() -> None:
+def test_clusters_do_not_pay_for_three_stations_or_fewer() -> None:
     assert all(gain(stations, 1_000, 0) < 1 for stations in (1, 2, 3))

@@ -1,4 +1,4 @@
-"""Clusters with gateways: rows reach all, levels hold everywhere, gateways end and come back, layouts change."""
+"""Clusters: entries reach every station and levels hold everywhere, across gateway failures and layout changes."""
 
 from __future__ import annotations
 
@@ -19,21 +19,24 @@ if TYPE_CHECKING:
     from tests.unit.middleware.fifo_broadcast.conftest import Group
 
 TWO = Layout(((1, 2, 3), (2, 3, 4, 5)), frozenset({3}))
-"""1 | 2 and its standby 3 | 4, 5."""
+"""Station 1 in one cluster, 4 and 5 in the other, with gateway 2 and its standby 3."""
 PAIRS = Layout(((1, 2, 4), (1, 3, 5), (2, 3, 6)))
-"""1, 2, 3 join two clusters each; 4, 5, 6 are in one each."""
+"""Gateways 1, 2 and 3 join two clusters each; 4, 5 and 6 are in one cluster each."""
 ONE = Layout(((1, 2), (1, 3), (1, 4)))
 UNEQUAL = Layout(((1, 2, 5), (1, 3), (1, 4), (2, 3, 4)))
 SHAPES = {
-    "two": (TWO, 5), "pairs": (PAIRS, 6), "one": (ONE, 4), "unequal": (UNEQUAL, 5),
-    "some are named nowhere": (TWO, 6),
-}  # fmt: skip
+    "two": (TWO, 5),
+    "pairs": (PAIRS, 6),
+    "one": (ONE, 4),
+    "unequal": (UNEQUAL, 5),
+    "unlisted stations": (TWO, 6),
+}
 
 Make = Callable[..., "Group"]
 
 
-def firsts(group: Group, origin: int) -> set[tuple[int, int]]:
-    """(sender, receiver) of all rows of `origin`."""
+def data_routes(group: Group, origin: int) -> set[tuple[int, int]]:
+    """Return (sender, receiver) of every DATA frame of the stream `origin`."""
     return {(source, target) for source, target, frame in group.sent if is_rows(frame, origin)}
 
 
@@ -42,7 +45,7 @@ def is_rows(frame: object, origin: int) -> bool:
 
 
 @pytest.mark.parametrize("name", SHAPES)
-def test_nothing_is_stable_while_one_station_lacks_it_and_then_everything(make_group: Make, name: str) -> None:
+def test_an_entry_is_stable_only_once_every_station_has_it(make_group: Make, name: str) -> None:
     layout, count = SHAPES[name]
     slots = tuple(range(1, count + 1))
     for origin in slots:
@@ -62,27 +65,27 @@ def test_nothing_is_stable_while_one_station_lacks_it_and_then_everything(make_g
 
 
 @pytest.mark.parametrize("name", SHAPES)
-def test_what_everybody_knows_waits_for_the_last_one_that_does_not(make_group: Make, name: str) -> None:
+def test_an_entry_is_not_known_stable_while_one_station_lacks_the_acknowledgements(make_group: Make, name: str) -> None:
     layout, count = SHAPES[name]
     slots = tuple(range(1, count + 1))
-    for deaf in slots:
+    for isolated in slots:
         group = make_group(*slots, layout=layout)
         group.run(SECOND)
-        group.lose = lambda source, target, frame, d=deaf: target == d and isinstance(frame, Claims)
-        origin = next(slot for slot in slots if slot != deaf)
+        group.lose = lambda source, target, frame, d=isolated: target == d and isinstance(frame, Claims)
+        origin = next(slot for slot in slots if slot != isolated)
         group.submit(origin)
         group.run(SECOND)
-        assert not group.up[deaf].stable[origin]
+        assert not group.up[isolated].stable[origin]
         assert not [slot for slot in slots if group.up[slot].known_stable[origin]]
 
 
-def test_rows_go_to_the_own_clusters_and_one_gateway_forwards_them(make_group: Make) -> None:
+def test_entries_go_to_near_stations_and_one_gateway_forwards_them(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.run(SECOND)
     group.sent.clear()
     group.submit(1)
     group.deliver()
-    assert firsts(group, 1) == {(1, 2), (1, 3), (2, 4), (2, 5)}
+    assert data_routes(group, 1) == {(1, 2), (1, 3), (2, 4), (2, 5)}
     assert not group.faults
 
 
@@ -105,14 +108,14 @@ def test_a_standby_forwards_when_the_active_gateway_is_silent_and_stops_when_it_
     group.sent.clear()
     group.submit(1, 2)
     group.deliver()
-    assert firsts(group, 1) == {(1, 2), (1, 3), (3, 4), (3, 5)}, "what is new, to all there"
+    assert data_routes(group, 1) == {(1, 2), (1, 3), (3, 4), (3, 5)}, "new entries go to the whole cluster"
     assert [group.stored(slot, 1) for slot in (3, 4, 5)] == [3, 3, 3]
     group.start(2)
     group.run(2 * SECOND)
     group.sent.clear()
     group.submit(1)
     group.deliver()
-    assert firsts(group, 1) == {(1, 2), (1, 3), (2, 4), (2, 5)}
+    assert data_routes(group, 1) == {(1, 2), (1, 3), (2, 4), (2, 5)}
 
 
 def test_without_take_over_the_standby_forwards_nothing(make_group: Make) -> None:
@@ -126,7 +129,7 @@ def test_without_take_over_the_standby_forwards_nothing(make_group: Make) -> Non
     assert [group.stored(slot, 1) for slot in (3, 4, 5)] == [1, 0, 0]
 
 
-def test_a_take_over_begins_with_what_the_slowest_there_lacks(make_group: Make) -> None:
+def test_a_takeover_starts_at_the_lowest_acknowledgement(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, heartbeat=200 * MS, down_after=SECOND)
     group.submit(1)
     group.run(SECOND)
@@ -140,7 +143,7 @@ def test_a_take_over_begins_with_what_the_slowest_there_lacks(make_group: Make) 
     assert [[row.n for row in batch.rows] for batch in sent] == [[2, 3, 4]], "4 has them, 5 does not"
 
 
-def test_whoever_stands_still_in_another_cluster_stops_nobody(make_group: Make) -> None:
+def test_a_stalled_station_in_another_cluster_blocks_nothing(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, send_window=4)
     group.run(SECOND)
     group.lose = lambda source, target, frame: target == 5 and isinstance(frame, DataBatch)
@@ -150,7 +153,7 @@ def test_whoever_stands_still_in_another_cluster_stops_nobody(make_group: Make) 
     assert not group.up[1].stable[1]
 
 
-def test_a_window_over_what_gateways_tell_stops_with_the_slowest_of_all(make_group: Make) -> None:
+def test_mutant_window_beyond_stalls_with_the_slowest_station(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, send_window=4, mutants=frozenset({"window_beyond"}))
     group.run(SECOND)
     group.lose = lambda source, target, frame: target == 5 and isinstance(frame, DataBatch)
@@ -159,7 +162,7 @@ def test_a_window_over_what_gateways_tell_stops_with_the_slowest_of_all(make_gro
     assert group.up[1].sent < 40
 
 
-def test_while_no_gateway_is_heard_rows_and_claims_go_directly(make_group: Make) -> None:
+def test_frames_go_directly_while_all_gateways_are_silent(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, heartbeat=200 * MS, down_after=SECOND)
     group.run(SECOND)
     group.stop(2)
@@ -168,17 +171,17 @@ def test_while_no_gateway_is_heard_rows_and_claims_go_directly(make_group: Make)
     group.submit(1)
     group.run(SECOND)
     assert [group.stored(slot, 1) for slot in (4, 5)] == [1, 1]
-    assert not group.up[4].stable[1], "two members have it not"
+    assert not group.up[4].stable[1], "two members lack it"
 
 
 BROKEN = {
     "the only gateway": (Layout(((1, 2), (2, 3))), {(2, 3), (3, 2)}),
-    "the gateway is not heard": (Layout(((1, 2), (2, 3))), {(2, 3)}),
-    "the gateway does not hear": (Layout(((1, 2), (2, 3))), {(3, 2)}),
+    "from the gateway": (Layout(((1, 2), (2, 3))), {(2, 3)}),
+    "to the gateway": (Layout(((1, 2), (2, 3))), {(3, 2)}),
     "gateway and standby": (Layout(((1, 2, 3), (2, 3, 4)), frozenset({3})), {(2, 4), (4, 2), (3, 4), (4, 3)}),
-    "of all there": (Layout(((1, 2), (2, 3, 4))), {(2, 3), (3, 2), (2, 4), (4, 2)}),
+    "to the whole cluster": (Layout(((1, 2), (2, 3, 4))), {(2, 3), (3, 2), (2, 4), (4, 2)}),
 }
-"""Links that are broken for good, though all stations live and have others."""
+"""Layouts, each with links that are permanently broken although all stations run."""
 
 
 @pytest.mark.parametrize("name", BROKEN)
@@ -198,10 +201,10 @@ def test_a_station_that_its_gateway_does_not_reach_gets_all_directly(make_group:
     group.sent.clear()
     group.submit(1)
     group.deliver()
-    assert (1, slots[-1]) not in firsts(group, 1), "by the gateway again"
+    assert (1, slots[-1]) not in data_routes(group, 1), "by the gateway again"
 
 
-def test_whoever_trusts_its_own_ears_alone_leaves_it_without(make_group: Make) -> None:
+def test_mutant_own_ears_leaves_an_unreachable_station_without_entries(make_group: Make) -> None:
     layout, broken = BROKEN["the only gateway"]
     mutants = frozenset({"own_ears"})
     group = make_group(1, 2, 3, layout=layout, heartbeat=200 * MS, down_after=SECOND, mutants=mutants)
@@ -212,7 +215,7 @@ def test_whoever_trusts_its_own_ears_alone_leaves_it_without(make_group: Make) -
     assert [group.stored(slot, 1) for slot in (1, 2, 3)] == [1, 1, 0]
 
 
-def test_when_all_gateways_have_ended_there_is_one_cluster(make_group: Make) -> None:
+def test_the_layout_becomes_flat_when_all_gateways_are_removed(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.submit(1)
     group.run(SECOND)
@@ -224,8 +227,8 @@ def test_when_all_gateways_have_ended_there_is_one_cluster(make_group: Make) -> 
     group.run(2 * SECOND)
     assert [group.stored(slot, 1) for slot in (1, 4, 5)] == [2, 2, 2]
     parted = [slot for slot, effect in group.faults if isinstance(effect, Notice) and effect.event == "clusters-parted"]
-    assert sorted(parted) == [1, 4, 5], "each says so once"
-    assert {group.up[slot].stable[1] for slot in (1, 4, 5)} == {1}, "what was stable stays so; the ended are counted"
+    assert sorted(parted) == [1, 4, 5], "one alarm each"
+    assert {group.up[slot].stable[1] for slot in (1, 4, 5)} == {1}, "closed stations still count"
     group.lose = lambda source, target, frame: target == 5 and is_rows(frame, 1)
     group.submit(1)
     ends = {slot: Ending(0, 0, (0,) * 6) for slot in (2, 3)}
@@ -235,7 +238,7 @@ def test_when_all_gateways_have_ended_there_is_one_cluster(make_group: Make) -> 
     assert {group.up[slot].stable[1] for slot in (1, 4, 5)} == {2}, "5 lacks the last row"
 
 
-def test_what_is_missing_is_asked_of_whoever_brings_it_then_of_any_that_has_it(make_group: Make) -> None:
+def test_missing_entries_are_requested_from_the_gateway_and_then_from_others(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.run(SECOND)
     group.lose = lambda source, target, frame: target == 5 and isinstance(frame, DataBatch)
@@ -247,20 +250,18 @@ def test_what_is_missing_is_asked_of_whoever_brings_it_then_of_any_that_has_it(m
     assert 1 in asked[2:], "the origin answers too"
 
 
-def test_rows_that_a_gateway_of_another_stream_sends_are_refused(
-    make_group: Make, make_row: Callable[..., object]
-) -> None:
+def test_entries_from_the_wrong_gateway_are_refused(make_group: Make, make_row: Callable[..., object]) -> None:
     group = make_group(1, 2, 3, 4, 5, 6, layout=PAIRS)
     group.run(SECOND)
     batch = DataBatch(4, (make_row(4, 1),))
-    group.hand(3, 6, batch)
+    group.deliver_frame(3, 6, batch)
     assert [effect.code for _, effect in group.faults if isinstance(effect, Reject)] == ["bad-origin"]
     assert not group.stored(6, 4)
-    group.hand(2, 6, batch)
+    group.deliver_frame(2, 6, batch)
     assert group.stored(6, 4) == 1
 
 
-def test_another_layout_while_rows_are_on_their_way(make_group: Make) -> None:
+def test_the_layout_changes_while_entries_are_in_transit(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.submit(1, 3)
     group.run(SECOND)
@@ -271,7 +272,7 @@ def test_another_layout_while_rows_are_on_their_way(make_group: Make) -> None:
         for slot in group.slots:
             group.up[slot].set_layout(new)
             group.submit(slot, send=False)
-            assert group.up[5].stable[1] >= stable, "what was told to hold everywhere stays so"
+            assert group.up[5].stable[1] >= stable, "the level never decreases"
             group.run(5 * MS)
         group.run(3 * SECOND)
         assert len({tuple(entity.known_stable) for entity in group.up.values()}) == 1
@@ -280,10 +281,8 @@ def test_another_layout_while_rows_are_on_their_way(make_group: Make) -> None:
 
 
 @pytest.mark.parametrize(("mutants", "stable"), [(frozenset(), 0), (frozenset({"any_mark"}), 1)])
-def test_what_a_gateway_says_of_other_clusters_does_not_count(
-    make_group: Make, mutants: frozenset[str], stable: int
-) -> None:
-    """For 1 the gateway 2 sees everybody; for 2 itself and the others it does not see 5, which lacks the row."""
+def test_a_report_for_another_layout_is_ignored(make_group: Make, mutants: frozenset[str], stable: int) -> None:
+    """In the layout of 1, gateway 2 is near all stations. In its own it is far from 5, which lacks the entry."""
     group = make_group(1, 2, 3, 4, 5, layout=Layout(((1, 2), (2, 3, 4, 5))), mutants=mutants)
     group.run(SECOND)
     for slot in (2, 3, 4, 5):
@@ -296,7 +295,7 @@ def test_what_a_gateway_says_of_other_clusters_does_not_count(
     assert group.up[1].stable[1] == stable
 
 
-def test_a_far_station_is_live_as_long_as_a_gateway_hears_it(make_group: Make) -> None:
+def test_a_far_station_is_live_while_a_gateway_reaches_it(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, heartbeat=200 * MS, down_after=SECOND)
     group.run(5 * SECOND)
     assert group.up[1].is_live(5, group.now)
@@ -307,7 +306,7 @@ def test_a_far_station_is_live_as_long_as_a_gateway_hears_it(make_group: Make) -
 
 
 @pytest.mark.parametrize(("mutants", "shown"), [(frozenset(), True), (frozenset({"views_near"}), False)])
-def test_a_view_goes_to_all_also_where_frames_are_lost(make_group: Make, mutants: frozenset[str], shown: bool) -> None:
+def test_a_view_reaches_far_stations_despite_loss(make_group: Make, mutants: frozenset[str], shown: bool) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, mutants=mutants)
     group.run(SECOND)
     group.lose = lambda source, target, frame: (source, target) in ((1, 5), (5, 1))
@@ -321,14 +320,12 @@ def test_a_view_goes_to_all_also_where_frames_are_lost(make_group: Make, mutants
     group.run(100 * MS)
     group.lose = lambda source, target, frame: False
     group.run(3 * SECOND)
-    told = group.up[5].words.views.get(1)
-    assert (told is not None and told.serving) == shown
+    reported = group.up[5].words.views.get(1)
+    assert (reported is not None and reported.serving) == shown
 
 
 @pytest.mark.parametrize(("mutants", "dropped"), [(frozenset(), 0), (frozenset({"reduce_for_all"}), 1)])
-def test_no_log_goes_that_a_host_of_another_cluster_needs(
-    make_group: Make, mutants: frozenset[str], dropped: int
-) -> None:
+def test_the_log_is_kept_for_a_host_in_another_cluster(make_group: Make, mutants: frozenset[str], dropped: int) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, mutants=mutants)
     group.submit(1)
     group.run(SECOND)
@@ -341,7 +338,7 @@ def test_no_log_goes_that_a_host_of_another_cluster_needs(
     assert [group.up[slot].reduce.minima[1] for slot in group.slots] == [1] * 5
 
 
-def test_the_log_is_held_for_hosts_of_a_far_station_from_its_closing_on(make_group: Make) -> None:
+def test_the_retention_hold_of_a_far_station_applies_from_its_closing(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.submit(1, 2)
     group.run(SECOND)
@@ -356,7 +353,7 @@ def test_the_log_is_held_for_hosts_of_a_far_station_from_its_closing_on(make_gro
         end = Ending(0, 0, (0,) * 6)
         group.up[slot].follow(View(group.slots, closed={5: (0, (0, 1, 0, 0, 0, 0))}, final={5: end}))
     group.run(SECOND)
-    assert [group.up[slot].reduce.minima[1] for slot in (1, 2, 3, 4)] == [1] * 4, "the guard stands"
+    assert [group.up[slot].reduce.minima[1] for slot in (1, 2, 3, 4)] == [1] * 4, "the retention hold applies"
     for slot in (1, 2, 3, 4):
         view = View(group.slots, closed={5: (0, (0, 1, 0, 0, 0, 0))}, final={5: end}, dropped=frozenset({5}))
         group.up[slot].follow(view)
@@ -364,17 +361,19 @@ def test_the_log_is_held_for_hosts_of_a_far_station_from_its_closing_on(make_gro
     assert [group.up[slot].reduce.minima[1] for slot in (1, 2, 3, 4)] == [2] * 4
 
 
-def test_what_makes_no_sense_of_a_gateway_or_comes_from_none_changes_nothing(make_group: Make) -> None:
+def test_invalid_or_unauthorised_gateway_reports_change_nothing(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, 6, layout=Layout(((1, 2, 6), (2, 3, 4, 5))))
     group.submit(1)
     group.run(SECOND)
     mark, before = group.up[1].place.mark, list(group.up[1].reduce.minima)
-    told = Claims(False, (), (), (), 0, 0)
-    group.hand(2, 1, replace(told, beyond=Beyond(mark, ((9, 1),))))
-    group.hand(2, 1, replace(told, beyond=Beyond(mark, ((1, 2),))))
+    reported = Claims(False, (), (), (), 0, 0)
+    group.deliver_frame(2, 1, replace(reported, beyond=Beyond(mark, ((9, 1),))))
+    group.deliver_frame(2, 1, replace(reported, beyond=Beyond(mark, ((1, 2),))))
     assert [type(effect) for _, effect in group.faults] == [Reject, Notice], "an unknown slot; more than was sent"
-    group.hand(4, 1, replace(told, beyond=Beyond(mark, (), (), ((1, 1),))))
-    group.hand(6, 1, replace(told, beyond=Beyond(mark, (), (), ((1, 1),))))
-    group.hand(5, 1, replace(told, stored=((1, 1),), beyond=Beyond(mark, ((1, 1),), ((1, 1),), ((1, 1),), (2,))))
+    group.deliver_frame(4, 1, replace(reported, beyond=Beyond(mark, (), (), ((1, 1),))))
+    group.deliver_frame(6, 1, replace(reported, beyond=Beyond(mark, (), (), ((1, 1),))))
+    group.deliver_frame(
+        5, 1, replace(reported, stored=((1, 1),), beyond=Beyond(mark, ((1, 1),), ((1, 1),), ((1, 1),), (2,)))
+    )
     assert group.up[1].reduce.minima == before
     assert sorted(group.up[1].reduce.beyond) == sorted(group.up[1].down) == [2]

@@ -1,4 +1,4 @@
-"""Sending window, idle promise, restarts, hostile frames: fifo-broadcast.md Q3, Q5, P10."""
+"""The send window, idle traffic, restarts and malformed frames of the FIFO broadcast."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_window_counts_from_the_lowest_live_claim(make_group):
     assert group.stored(2, 1) == 50
 
 
-def test_with_the_window_over_all_one_stopped_station_stops_every_sender(make_group):
+def test_mutant_window_down_lets_a_stopped_station_block_every_sender(make_group):
     group = make_group(1, 2, 3, send_window=4, mutants=frozenset({"window_down"}))
     group.run(SECOND)
     group.stop(3)
@@ -47,7 +47,7 @@ def test_window_moves_with_the_claims(make_group):
 
 
 def test_claims_use_no_window_and_no_number(make_group):
-    """(d) 4: however many CLAIMS go out, a window of one row still takes the next row."""
+    """Any number of CLAIMS frames leaves room in a window of one entry."""
     group = make_group(1, 2, send_window=1)
     group.run(60 * SECOND)
     group.submit(1)
@@ -55,8 +55,8 @@ def test_claims_use_no_window_and_no_number(make_group):
     assert group.stored(2, 1) == 1
 
 
-def test_idle_promise(group):
-    """Q5, (d) 5, A7: after the last item one CLAIMS per station and heartbeat, no DATA, no NACK."""
+def test_an_idle_group_sends_only_heartbeats(group):
+    """One CLAIMS frame per station and heartbeat, and no DATA or NACK."""
     group.submit(1, 3)
     group.submit(2, 2)
     group.run(5 * SECOND)
@@ -66,11 +66,11 @@ def test_idle_promise(group):
     assert not group.sent_of(DataBatch) and not group.sent_of(Nack)
     for slot in group.slots:
         assert len(group.sent_of(Claims, slot)) // 2 <= heartbeats + 1
-        assert len(group.sent_of(Claims, slot)) // 2 >= heartbeats - 1, "the heartbeat says that it is alive"
+        assert len(group.sent_of(Claims, slot)) // 2 >= heartbeats - 1, "the heartbeat shows liveness"
 
 
-def test_one_item_costs_few_claims(group):
-    """No frame answers a frame for ever: two CLAIMS per station for levels 2 and 3, then quiet."""
+def test_one_entry_costs_few_claims(group):
+    """Each station sends CLAIMS for levels 2 and 3, and the exchange then ends."""
     group.run(SECOND)
     group.sent.clear()
     group.submit(1)
@@ -79,8 +79,7 @@ def test_one_item_costs_few_claims(group):
     assert group.up[2].known_stable[1] == 1
 
 
-def test_one_deaf_station_does_not_make_the_others_shout(make_group):
-    """While one is down its peers do not ask it faster and faster; that ends with its return."""
+def test_a_station_that_is_down_is_not_polled_faster_than_the_heartbeat(make_group):
     group = make_group(1, 2, 3)
     group.run(SECOND)
     group.stop(3)
@@ -93,7 +92,7 @@ def test_one_deaf_station_does_not_make_the_others_shout(make_group):
 
 
 def test_full_claims_again_every_heartbeat(make_group):
-    """A lost R or level is said again though nothing changes."""
+    """A lost GC watermark or level is repeated although nothing changes."""
     group = make_group(1, 2)
     group.submit(1)
     group.run(SECOND)
@@ -106,7 +105,7 @@ def test_full_claims_again_every_heartbeat(make_group):
     assert group.up[1].reduce.claims[2][1] == 1
 
 
-def test_reduce_never_falls(make_group):
+def test_the_gc_watermark_never_decreases(make_group):
     group = make_group(1, 2)
     group.submit(1, 5)
     group.run(SECOND)
@@ -116,8 +115,8 @@ def test_reduce_never_falls(make_group):
         assert group.up[2].reduce.claims[1][1] == 4
 
 
-def test_a_start_repeats_what_the_last_life_did_not_send(make_group):
-    """B17: stored, but no copy had left; peers learn of it from `sent` and ask."""
+def test_entries_stored_but_not_sent_are_delivered_after_a_restart(make_group):
+    """Peers learn of them from `sent` and request them."""
     group = make_group(1, 2)
     group.run(SECOND)
     group.submit(1, 2, send=False)
@@ -127,8 +126,8 @@ def test_a_start_repeats_what_the_last_life_did_not_send(make_group):
     assert group.stored(2, 1) == 2
 
 
-def test_a_start_claims_what_it_has_stored_and_no_more(make_group):
-    """(d) 11, W2: claims come from the store; levels 2 and 3 are learned again."""
+def test_a_restarted_station_acknowledges_exactly_what_it_has_stored(make_group):
+    """Level 1 comes from the store; levels 2 and 3 are learned again."""
     group = make_group(1, 2)
     group.submit(1, 3)
     group.run(SECOND)
@@ -140,8 +139,8 @@ def test_a_start_claims_what_it_has_stored_and_no_more(make_group):
     assert group.up[2].stable[1] == 3
 
 
-def test_numbers_go_on_after_a_start_on_a_collected_table(make_group):
-    """(d) 12 and overview 6: counters do not come from rows."""
+def test_numbering_continues_after_a_restart_on_a_collected_table(make_group):
+    """The counters do not depend on the entries."""
     group = make_group(1, 2)
     group.submit(1, 3)
     group.run(SECOND)
@@ -156,8 +155,7 @@ def test_numbers_go_on_after_a_start_on_a_collected_table(make_group):
     assert sorted(group.images[2].rows) == [(1, 4)]
 
 
-def test_a_row_below_the_floor_is_never_stored_again(make_group, make_row):
-    """M1: a late copy of a collected row."""
+def test_a_late_copy_of_a_collected_entry_is_not_stored(make_group, make_row):
     group = make_group(1, 2)
     group.submit(1, 3)
     group.run(SECOND)
@@ -165,7 +163,7 @@ def test_a_row_below_the_floor_is_never_stored_again(make_group, make_row):
     for stored in table.rows(1, 1, 3):
         table.place(stored)
     table.drop(1, 2)
-    group.hand(1, 2, DataBatch(1, tuple(make_row(1, n) for n in (1, 2, 3))))
+    group.deliver_frame(1, 2, DataBatch(1, tuple(make_row(1, n) for n in (1, 2, 3))))
     assert [stored.n for stored in table.rows(1, 1, 9)] == [3]
     assert table.rows_total == 1
 
@@ -188,11 +186,11 @@ def test_a_row_below_the_floor_is_never_stored_again(make_group, make_row):
     ],
     ids=str,
 )
-def test_a_row_that_makes_no_sense_is_refused_and_nothing_of_it_kept(group, make_row, change):
+def test_a_malformed_entry_is_refused_and_not_stored(group, make_row, change):
     bad = make_row(1, 1)
     for name, value in change.items():
         setattr(bad, name, value)
-    group.hand(1, 3, DataBatch(1, (bad,)))
+    group.deliver_frame(1, 3, DataBatch(1, (bad,)))
     ((_, reject),) = group.faults
     assert (reject.source, reject.code) == (1, "bad-row")
     assert group.stored(3, 1) == 0
@@ -203,32 +201,32 @@ def test_a_row_that_makes_no_sense_is_refused_and_nothing_of_it_kept(group, make
 
 @pytest.mark.parametrize("field", ["stored", "stable", "reduce"])
 def test_claims_on_an_unknown_slot_change_nothing(group, field):
-    words = {"stored": (), "stable": (), "reduce": (), field: ((1, 1), (9, 1))}
+    vectors = {"stored": (), "stable": (), "reduce": (), field: ((1, 1), (9, 1))}
     group.submit(1, send=False)
-    group.hand(2, 1, Claims(False, **words, sent=0, hlc=0))
+    group.deliver_frame(2, 1, Claims(False, **vectors, sent=0, hlc=0))
     ((_, reject),) = group.faults
     assert (type(reject), reject.code) == (Reject, "bad-slot")
     assert group.up[1].accepted.claims[2][1] == 0
 
 
 @pytest.mark.parametrize("field", ["stored", "stable", "reduce"])
-def test_a_peer_that_knows_more_of_us_than_we_do_raises_the_alarm(group, field):
-    """This store went back in time, or the peer lies: nothing is merged."""
-    words = {"stored": (), "stable": (), "reduce": (), field: ((1, 5),)}
+def test_an_acknowledgement_beyond_the_own_stream_raises_the_alarm(group, field):
+    """Either this store has rolled back or the peer is wrong, so nothing is merged."""
+    vectors = {"stored": (), "stable": (), "reduce": (), field: ((1, 5),)}
     group.submit(1, 2, send=False)
-    group.hand(2, 1, Claims(False, **words, sent=0, hlc=0))
+    group.deliver_frame(2, 1, Claims(False, **vectors, sent=0, hlc=0))
     ((_, notice),) = group.faults
     assert (type(notice), notice.level, notice.event) == (Notice, "alarm", "store-went-back")
     assert group.up[1].accepted.claims[2][1] == 0
 
 
-def test_own_rows_that_we_do_not_have_raise_the_alarm(group, make_row):
-    group.hand(2, 1, DataBatch(1, (make_row(1, 1),)))
+def test_receiving_unknown_entries_of_the_own_stream_raises_the_alarm(group, make_row):
+    group.deliver_frame(2, 1, DataBatch(1, (make_row(1, 1),)))
     ((_, notice),) = group.faults
     assert notice.event == "store-went-back"
     assert group.stored(1, 1) == 0
 
 
 def test_data_of_an_unknown_stream_is_refused(group, make_row):
-    group.hand(2, 1, DataBatch(9, (make_row(9, 1),)))
+    group.deliver_frame(2, 1, DataBatch(9, (make_row(9, 1),)))
     assert [effect.code for _, effect in group.faults] == ["bad-origin"]

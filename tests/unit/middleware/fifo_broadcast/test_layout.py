@@ -1,4 +1,4 @@
-"""Layouts: what is refused, in words, and that whoever is not seen is seen by a gateway that is."""
+"""Layouts: validation, digests, and the property that every far station is near a near gateway."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def test_flat_has_no_clusters_and_everybody_is_near() -> None:
     assert not flat.parted(())
 
 
-def test_who_belongs_where() -> None:
+def test_cluster_membership_and_gateway_rank() -> None:
     assert [PAIRS.of(slot) for slot in (1, 2, 3, 7, 8, 9)] == [(0, 1), (0, 2), (1, 2), (0,), (1,), (2,)]
-    assert PAIRS.of(10) == (0,), "a station that is named nowhere counts as of cluster 0"
+    assert PAIRS.of(10) == (0,), "an unlisted station is in cluster 0"
     assert PAIRS.members(0, (1, 2, 3, 7, 10)) == (1, 2, 7, 10)
     assert PAIRS.near(7, (1, 2, 3, 7, 8, 9)) == (1, 2, 7)
     assert TWO.group(0, 1) == TWO.group(1, 0) == (2, 3)
@@ -33,7 +33,7 @@ def test_who_belongs_where() -> None:
 
 
 @pytest.mark.parametrize(
-    ("clusters", "standbys", "words"),
+    ("clusters", "standbys", "message"),
     [
         (((1, 2),), (), "only one cluster"),
         (((1, 2, 1), (2, 3)), (), "station s1 is named twice in cluster k0"),
@@ -46,13 +46,15 @@ def test_who_belongs_where() -> None:
         ((), (1,), "standbys without clusters"),
     ],
 )
-def test_what_is_refused_and_why(clusters: tuple[tuple[int, ...], ...], standbys: tuple[int, ...], words: str) -> None:
+def test_invalid_layouts_are_explained(
+    clusters: tuple[tuple[int, ...], ...], standbys: tuple[int, ...], message: str
+) -> None:
     fault = Layout(clusters, frozenset(standbys)).fault(lambda slot: f"s{slot}", lambda k: f"k{k}")
     assert fault is not None
-    assert words in fault
+    assert message in fault
 
 
-def test_what_is_not_refused() -> None:
+def test_valid_layouts_are_accepted() -> None:
     fano = ((0, 1, 2), (0, 3, 4), (0, 5, 6), (1, 3, 5), (1, 4, 6), (2, 3, 6), (2, 4, 5))
     plane = Layout(tuple(tuple(g + 1 for g, joined in enumerate(fano) if k in joined) for k in range(7)))
     assert [layout.fault() for layout in (PAIRS, TWO, plane, Layout(((1,), (1,), (1, 2))))] == [None] * 4
@@ -71,15 +73,15 @@ def test_the_digest_is_the_same_in_every_process_and_for_equal_layouts() -> None
     assert TWO.mark((1, 2, 3)) != TWO.mark((1, 2, 3, 4))
 
 
-def test_clusters_are_parted_when_all_gateways_of_two_have_ended() -> None:
+def test_clusters_are_parted_when_all_their_gateways_are_removed() -> None:
     assert not TWO.parted((1, 3, 4))
     assert TWO.parted((1, 4))
-    assert not TWO.parted((1,)), "nobody lives in the other one"
+    assert not TWO.parted((1,)), "the other cluster is empty"
     assert Topology(1, TWO, View((1, 2, 3, 4), closed={2: (0, ()), 3: (0, ())})).near == (4,)
 
 
 def layouts(slots: int, clusters: int, standbys_max: int) -> list[Layout]:
-    """Every layout of so many stations that has no fault."""
+    """Return every valid layout of this size."""
     subsets = [joined for size in range(1, clusters + 1) for joined in combinations(range(clusters), size)]
     found = []
     for joined in product(subsets, repeat=slots):
@@ -94,7 +96,7 @@ def layouts(slots: int, clusters: int, standbys_max: int) -> list[Layout]:
 
 
 @pytest.mark.parametrize(("slots", "clusters", "standbys"), [(4, 2, 2), (5, 2, 1), (4, 3, 1), (5, 3, 1)])
-def test_whoever_is_not_near_is_near_a_gateway_that_is(slots: int, clusters: int, standbys: int) -> None:
+def test_every_far_station_is_near_a_near_gateway(slots: int, clusters: int, standbys: int) -> None:
     everybody = tuple(range(1, slots + 1))
     every = layouts(slots, clusters, standbys)
     assert len(every) > 20
@@ -103,6 +105,6 @@ def test_whoever_is_not_near_is_near_a_gateway_that_is(slots: int, clusters: int
         for slot, place in places.items():
             seen = set(place.rows).union(*(places[gateway].rows for gateway in place.gateways))
             assert seen == set(everybody), (layout, slot)
-            assert all(place.far[other] for other in place.far), "somebody forwards its rows there"
+            assert all(place.far[other] for other in place.far), "some gateway forwards its entries"
             for other in place.far:
-                assert place.inbound_gateways[other] == places[other].far[slot], "and both know who"
+                assert place.inbound_gateways[other] == places[other].far[slot], "both agree on the gateways"

@@ -1,4 +1,4 @@
-"""Losses and how they are repaired: fifo-broadcast.md (d) for flat OP, Q4."""
+"""Loss detection and repair in a flat FIFO broadcast."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, Nack
 
 
-def test_last_row_lost_by_all_then_silence(make_group):
-    """(d) 1: nobody but the sender knows of it, and its first CLAIMS are lost too: it must ask."""
+def test_a_last_entry_lost_by_all_is_found_by_the_poll(make_group):
+    """Only the sender knows of the entry, and its first CLAIMS frame is lost too."""
     group = make_group(1, 2, 3)
     group.run(SECOND)
     group.lose = lambda source, target, frame: True
@@ -23,7 +23,7 @@ def test_last_row_lost_by_all_then_silence(make_group):
     assert [group.stored(slot, 1) for slot in group.slots] == [1, 1, 1]
 
 
-def test_without_the_poll_the_last_row_stays_lost(make_group):
+def test_mutant_no_poll_never_repairs_the_last_entry(make_group):
     group = make_group(1, 2, 3, mutants=frozenset({"no_poll"}))
     group.run(SECOND)
     group.lose = lambda source, target, frame: True
@@ -34,8 +34,8 @@ def test_without_the_poll_the_last_row_stays_lost(make_group):
     assert [group.stored(slot, 1) for slot in group.slots] == [1, 0, 0]
 
 
-def test_last_claim_lost_by_one(group):
-    """(d) 2: all others are drained and silent; the one asks, and the drained one answers."""
+def test_a_lost_last_acknowledgement_is_found_by_the_poll(group):
+    """The other stations are idle, so the one that missed the frame must ask."""
     group.run(SECOND)
     group.lose = lambda source, target, frame: (source, target) == (3, 1)
     group.submit(1)
@@ -47,7 +47,7 @@ def test_last_claim_lost_by_one(group):
     assert group.up[1].stable[1] == 1
 
 
-def test_every_frame_twice_is_every_row_once(make_group):
+def test_duplicated_frames_store_each_entry_once(make_group):
     group = make_group(1, 2)
     group.lose = lambda source, target, frame: bool(group.wire.append((source, target, frame)))
     accepted = []
@@ -60,8 +60,8 @@ def test_every_frame_twice_is_every_row_once(make_group):
     assert not group.faults
 
 
-def test_a_gap_is_asked_for_and_no_more_than_the_gap(group):
-    """Rows 1..2 are lost, 3 arrives: NACK 1..2."""
+def test_exactly_the_gap_is_requested(group):
+    """Entries 1 and 2 are lost, and 3 arrives."""
     group.run(SECOND)
     group.lose = lambda source, target, frame: isinstance(frame, DataBatch) and target == 2
     group.submit(1, 2)
@@ -73,19 +73,19 @@ def test_a_gap_is_asked_for_and_no_more_than_the_gap(group):
     assert group.stored(2, 1) == 3
 
 
-def test_early_rows_beyond_the_bound_are_dropped_and_fetched_later(make_group, make_row):
-    """Q3 (c), (d) 21: rows 10..1 arrive in reverse, three early ones are kept; row 1 brings 2, 3 and 4 with it."""
+def test_early_entries_beyond_the_limit_are_dropped_and_fetched_later(make_group, make_row):
+    """Entries arrive from 10 down to 1. Only 2, 3 and 4 are buffered, and entry 1 releases them."""
     group = make_group(1, 2, out_of_order_max=4)
     group.submit(1, 10, send=False)
     for n in range(10, 0, -1):
-        group.hand(1, 2, DataBatch(1, (make_row(1, n),)))
+        group.deliver_frame(1, 2, DataBatch(1, (make_row(1, n),)))
     assert group.stored(2, 1) == 4
     group.run(SECOND)
     assert group.stored(2, 1) == 10
 
 
 def test_origin_asked_twice_then_any_live_holder(make_group):
-    """Q4: the origin does not answer; a station that claims the range does."""
+    """The origin does not answer, but a station that has acknowledged the range does."""
     group = make_group(1, 2, 3)
     group.run(SECOND)
     group.lose = lambda source, target, frame: 3 in (source, target) and 1 in (source, target)
@@ -97,7 +97,7 @@ def test_origin_asked_twice_then_any_live_holder(make_group):
     assert group.stored(3, 1) == 3
 
 
-def test_without_a_third_party_the_rows_never_come(make_group):
+def test_mutant_no_third_party_never_gets_the_entries(make_group):
     group = make_group(1, 2, 3, mutants=frozenset({"no_third_party"}))
     group.run(SECOND)
     group.lose = lambda source, target, frame: 3 in (source, target) and 1 in (source, target)
@@ -130,8 +130,8 @@ def test_only_live_holders_are_asked(make_group):
     assert asked <= {1, 3} and 3 in asked
 
 
-def test_a_silent_answer_is_asked_for_ever_more_rarely(make_group):
-    """A live peer whose claims do not come: polls double from 120 ms to 2 s."""
+def test_polls_of_a_live_peer_back_off(make_group):
+    """Its CLAIMS are lost, so the interval doubles from 120 ms to 2 s."""
     group = make_group(1, 2)
     group.run(SECOND)
     group.lose = lambda source, target, frame: source == 2 and isinstance(frame, Claims) and bool(frame.stored)
@@ -143,16 +143,16 @@ def test_a_silent_answer_is_asked_for_ever_more_rarely(make_group):
     assert 6 <= sum(bool(claims.want) for claims in group.sent_of(Claims, 1)) <= 12
 
 
-def test_foreign_rows_only_as_an_answer(group, make_row):
+def test_a_third_party_may_send_entries_only_on_request(group, make_row):
     group.submit(1, send=False)
-    group.hand(2, 3, DataBatch(1, (make_row(1, 1),)))
+    group.deliver_frame(2, 3, DataBatch(1, (make_row(1, 1),)))
     assert group.stored(3, 1) == 0
     ((slot, reject),) = group.faults
     assert (slot, type(reject), reject.source, reject.code) == (3, Reject, 2, "bad-origin")
 
 
 def test_repairs_under_random_faults_keep_order_and_lose_nothing(make_group):
-    """30 % lost, 20 % repeated, any order: at the end everybody has all, and nobody ever claimed too much."""
+    """With 30 % loss, 20 % duplicates and reordering, all entries arrive and no level is ever too high."""
     for seed in range(10):
         rng = Random(seed)
         group = make_group(1, 2, 3, out_of_order_max=3, send_window=5, nack_rows_max=2)
@@ -167,50 +167,49 @@ def test_repairs_under_random_faults_keep_order_and_lose_nothing(make_group):
             group.submit(rng.choice(group.slots), rng.randint(1, 3))
             group.run(rng.randint(0, 50 * MS))
             rng.shuffle(group.wire)
-            levels(group)
+            assert_levels_hold(group)
         group.lose = lambda source, target, frame: False
         group.run(5 * SECOND)
-        levels(group)
+        assert_levels_hold(group)
         stored = [[group.stored(slot, k) for k in group.slots] for slot in group.slots]
         assert stored[0] == stored[1] == stored[2], f"seed {seed}"
         assert [group.up[1].known_stable[k] for k in group.slots] == stored[0], f"seed {seed}"
         assert not group.faults, f"seed {seed}"
 
 
-def levels(group) -> None:
-    """(c) 2, 3: level 2 is stored everywhere, level 3 is level 2 everywhere."""
+def assert_levels_hold(group) -> None:
+    """Assert that stable entries are stored everywhere, and known stable ones are stable everywhere."""
     for entity in group.up.values():
         for k in group.slots:
             assert entity.stable[k] <= min(group.stored(slot, k) for slot in group.slots)
             assert entity.known_stable[k] <= min(other.stable[k] for other in group.up.values())
 
 
-def test_level_2_is_exactly_what_all_claim(group):
-    """A1: one row behind at one station is one row behind at level 2, no more and no less."""
+def test_level_2_is_exactly_the_minimum_of_the_acknowledgements(group):
     group.run(SECOND)
     group.submit(1, 3, send=False)
     for station, stored in ((2, 3), (3, 2)):
-        group.hand(station, 1, Claims(False, ((1, stored),), (), (), 0, 0))
+        group.deliver_frame(station, 1, Claims(False, ((1, stored),), (), (), 0, 0))
     assert group.up[1].stable[1] == 2
     assert group.up[1].known_stable[1] == 0
-    group.hand(3, 1, Claims(False, ((1, 3),), ((1, 2),), (), 0, 0))
+    group.deliver_frame(3, 1, Claims(False, ((1, 3),), ((1, 2),), (), 0, 0))
     assert group.up[1].stable[1] == 3
     assert group.up[1].known_stable[1] == 0
-    group.hand(2, 1, Claims(False, (), ((1, 3),), (), 0, 0))
+    group.deliver_frame(2, 1, Claims(False, (), ((1, 3),), (), 0, 0))
     assert group.up[1].known_stable[1] == 2
 
 
-def test_older_claims_take_nothing_back(group):
-    """A5: claims of a repeated or overtaken frame are merged by max."""
+def test_old_claims_lower_nothing(group):
+    """Repeated or overtaken frames are merged by maximum."""
     group.submit(1, 3, send=False)
     for stored in (3, 1):
         for station in (2, 3):
-            group.hand(station, 1, Claims(True, ((1, stored),), (), (), 0, 0))
+            group.deliver_frame(station, 1, Claims(True, ((1, stored),), (), (), 0, 0))
     assert group.up[1].stable[1] == 3
 
 
 def test_ten_thousand_rows_are_fetched_in_bounded_frames(make_group):
-    """Q4: a station that was away catches up by NACK; the others kept their rate meanwhile."""
+    """A station that was down catches up by NACK, and did not slow the others meanwhile."""
     group = make_group(1, 2, 3, nack_bytes_max=10_000)
     group.run(SECOND)
     group.stop(3)
@@ -236,8 +235,8 @@ def test_one_row_larger_than_the_bound_travels_alone(make_group):
     assert group.stored(2, 1) == 3
 
 
-def test_a_nack_for_dropped_rows_is_not_answered(make_group):
-    """The asker has claimed them since, or they would be here."""
+def test_a_nack_for_collected_entries_is_not_answered(make_group):
+    """The requester must have acknowledged them since, or they would not have been collected."""
     group = make_group(1, 2)
     group.submit(1, 3)
     group.run(SECOND)
@@ -246,12 +245,12 @@ def test_a_nack_for_dropped_rows_is_not_answered(make_group):
         table.place(stored)
     table.drop(1, 3)
     group.sent.clear()
-    group.hand(2, 1, Nack(1, 1, 3))
+    group.deliver_frame(2, 1, Nack(1, 1, 3))
     assert not group.sent_of(DataBatch)
     assert not group.faults
 
 
 @pytest.mark.parametrize("nack", [Nack(1, 0, 3), Nack(1, 3, 2), Nack(9, 1, 1), Nack(1, -1, -1)])
-def test_a_nack_that_makes_no_sense_is_refused(group, nack):
-    group.hand(2, 1, nack)
+def test_a_malformed_nack_is_refused(group, nack):
+    group.deliver_frame(2, 1, nack)
     assert [effect.code for _, effect in group.faults] == ["bad-nack"]

@@ -1,4 +1,4 @@
-"""A LAN of many-key nodes in memory: packets arrive at once unless a test says otherwise."""
+"""An in-memory network of `LanNode` objects. Packets arrive at once unless a test delays or drops them."""
 
 from __future__ import annotations
 
@@ -31,26 +31,26 @@ Flight = tuple[str, str, LanPacket]
 
 
 class Lan:
-    """Nodes on a wire that a test may lose packets and acknowledgements on. They start as equal, known members."""
+    """Nodes that start as equal members who know each other. A test can drop packets and acknowledgements."""
 
     def __init__(self, *names: str, mutants: frozenset[str] = frozenset(), **settings: Any) -> None:
         use_mutants(mutants)
         self.settings = LanSettings(**settings)
         self.now = 1_000_000_000
         self.images: dict[str, LanImage] = {}
-        """What is durable."""
+        """The durable state of each node."""
         self.up: dict[str, LanNode] = {}
         self.skew: dict[str, int] = {}
-        """How far the clock of a node is ahead."""
-        self.lives = 0
+        """The lead of each node's clock."""
+        self.starts = 0
         self.delay = 0
-        """Of every packet; acknowledgements take no time."""
+        """The delay of every packet. Acknowledgements take no time."""
         self.wire: list[tuple[int, Flight]] = []
-        """Under way, with the time of arrival."""
+        """The packets in transit, with their arrival times."""
         self.sent: list[Flight] = []
-        """Every packet that was sent, lost or not; cleared by tests at will."""
-        self.told: dict[str, list[Any]] = {}
-        """Changed, Dropped, Notice and Reject, per node."""
+        """Every packet sent, lost or not. Tests may clear it."""
+        self.reported: dict[str, list[Any]] = {}
+        """The `Changed`, `Dropped`, `Notice` and `Reject` effects of each node."""
         self.lose: Callable[[str, str, LanPacket], bool] = lambda source, target, packet: False
         self.lose_ack: Callable[[str, str], bool] = lambda source, target: False
         for name in names:
@@ -65,24 +65,24 @@ class Lan:
         self.forget()
 
     def forget(self) -> None:
-        """What was sent and told so far."""
+        """Clear the recorded packets and effects."""
         self.sent.clear()
-        for told in self.told.values():
-            told.clear()
+        for reported in self.reported.values():
+            reported.clear()
 
     def introduce(self, name: str, to: str) -> None:
-        """`to` has the membership entry of `name` on its disk."""
+        """Copy the membership entry of `name` to the store of `to`."""
         key = membership_key(name)
         self.images[to].entries[key] = self.images[name].entries[key]
 
-    # ---- lives ----
+    # ---- starts and stops ----
 
     def start(self, *names: str) -> None:
         for name in names:
-            self.lives += 1
+            self.starts += 1
             image = copy_image(self.images.setdefault(name, LanImage()))
-            self.told.setdefault(name, [])
-            boot = 1_000_003 * self.lives
+            self.reported.setdefault(name, [])
+            boot = 1_000_003 * self.starts
             self.up[name] = LanNode(name, image, boot, self.settings, role, sign_as(name), verify)
             self.act(name, LanNode.start)
 
@@ -91,7 +91,7 @@ class Lan:
             del self.up[name]
 
     def restart(self, *names: str) -> None:
-        """All stop, then all start, and everything is said."""
+        """Stop these nodes, start them again, and deliver all packets."""
         self.stop(*(name for name in names if name in self.up))
         self.start(*names)
         self.deliver()
@@ -102,7 +102,7 @@ class Lan:
     # ---- inputs ----
 
     def act(self, name: str, method: Callable[..., Any], *arguments: Any) -> Any:
-        """One tick with one input."""
+        """Run one tick with one input."""
         node = self.up[name]
         node.begin(self.now, self.wall(name))
         try:
@@ -124,24 +124,24 @@ class Lan:
                     if peer in self.up and not self.lose_ack(name, peer):
                         self.act(peer, LanNode.acked, name, number)
                 case _:
-                    self.told[name].append(effect)
+                    self.reported[name].append(effect)
 
     def put(self, name: str, key: str, value: bytes | None) -> Version:
         version: Version = self.act(name, LanNode.put, key, value)
         return version
 
     def deliver(self) -> None:
-        """Everything that is due on the wire arrives, in order, and what that causes."""
+        """Deliver all packets that are due, including those that they cause."""
         while self.wire and self.wire[0][0] <= self.now:
-            self.hand(*self.wire.pop(0)[1])
+            self.deliver_packet(*self.wire.pop(0)[1])
 
-    def hand(self, source: str, target: str, packet: LanPacket) -> None:
-        """One packet arrives."""
+    def deliver_packet(self, source: str, target: str, packet: LanPacket) -> None:
+        """Deliver one packet."""
         if target in self.up:
             self.act(target, LanNode.receive, source, packet)
 
     def run(self, duration: int) -> None:
-        """Time passes; packets arrive and timers run when they are due."""
+        """Advance the time, delivering packets and running timers when they are due."""
         end = self.now + duration
         while True:
             self.deliver()
@@ -156,27 +156,27 @@ class Lan:
         self.now = end
 
     def leap(self, duration: int) -> None:
-        """Much time passes in which nothing happened; then every timer runs once."""
+        """Skip `duration` without any events, then run every timer once."""
         self.now += duration
         self.run(self.settings.exchange_interval)
 
     def purge(self) -> None:
-        """Long enough for every settled tombstone to go."""
+        """Advance the time until every tombstone that all members hold is purged."""
         self.run(self.settings.exchange_interval)
         self.leap(self.settings.purge_after)
         self.run(self.settings.exchange_interval)
 
     def cut(self, *side: str) -> None:
-        """The nodes of `side` are cut off from all others; none: healed."""
+        """Partition the nodes of `side` from all others. Without arguments, heal the network."""
         self.lose = lambda source, target, packet: (source in side) != (target in side)
 
     def status(self, name: str) -> dict[str, Any]:
         return self.up[name].status()
 
-    # ---- questions ----
+    # ---- queries ----
 
     def get(self, name: str, key: str) -> bytes | None:
-        """What is durable there; None: deleted, or nothing."""
+        """Return the stored value at the node `name`; None if the key is deleted or missing."""
         entry = self.images[name].entries.get(key)
         return entry.value if entry else None
 
@@ -184,19 +184,19 @@ class Lan:
         return [self.get(name, key) for name in self.up]
 
     def is_equal(self, *names: str) -> bool:
-        """Whether the stores of all named (default: all that are up) are equal, holders included."""
+        """Return whether the named nodes (default: all that are up) have equal entries, including the holders."""
         stores = [self.images[name].entries for name in names or self.up]
         return all(store == stores[0] for store in stores)
 
     def of(self, name: str, kind: type) -> list[Any]:
-        """What a node told, of one kind."""
-        return [effect for effect in self.told[name] if isinstance(effect, kind)]
+        """Return the recorded effects of one type at the node `name`."""
+        return [effect for effect in self.reported[name] if isinstance(effect, kind)]
 
     def events(self, name: str) -> list[str]:
         return [notice.event for notice in self.of(name, Notice)]
 
     def packets(self, source: str, target: str | None = None) -> list[LanPacket]:
-        """What was sent by one node, to one if `target` is given."""
+        """Return the packets sent by `source`, optionally only those to `target`."""
         return [packet for one, other, packet in self.sent if one == source and target in (None, other)]
 
 

@@ -1,4 +1,4 @@
-"""Wrong clocks: refused at the origin, told once, and never looked at by receivers."""
+"""A wrong clock stops local updates and raises one alarm. Receivers ignore the time of a version."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from roamcast.middleware.model.settings import DAY, SECOND
 
 
 def meet(lan) -> None:
-    """Everybody hears everybody."""
+    """Restart all nodes, so that each has a clock sample of every other."""
     lan.restart(*lan.up)
 
 
-def test_far_off_the_others_no_update_is_taken_but_all_are_passed_on(make_lan):
+def test_a_node_with_a_wrong_clock_refuses_updates_but_relays(make_lan):
     lan = make_lan("a", "b", "c", "d")
     lan.skew["a"] = DAY
     meet(lan)
@@ -29,7 +29,7 @@ def test_far_off_the_others_no_update_is_taken_but_all_are_passed_on(make_lan):
     assert lan.status("b")["skew_s"] == 0
 
 
-def test_the_operator_is_told_once_and_when_it_is_right_again(lan):
+def test_the_operator_is_notified_once_and_again_on_recovery(lan):
     lan.skew["a"] = -DAY
     meet(lan)
     lan.run(5 * lan.settings.exchange_interval)
@@ -41,8 +41,8 @@ def test_the_operator_is_told_once_and_when_it_is_right_again(lan):
     lan.put("a", "k", b"1")
 
 
-def test_what_peers_say_of_their_clocks_when_they_are_linked_counts(lan):
-    """Before any packet has come: else the first to be asked after a start may be the one that is wrong."""
+def test_clock_samples_from_the_link_handshake_count(lan):
+    """Otherwise a node with a wrong clock would accept updates until its first packet arrives."""
     for peer, ahead in (("b", -600 * SECOND), ("c", -599 * SECOND)):
         lan.act("a", LanNode.heard, peer, ahead)
     with pytest.raises(LanRefused, match="599 s ahead"):
@@ -76,8 +76,8 @@ def test_of_two_nodes_nobody_knows_which_is_right(make_lan):
             lan.put(name, "k", b"1")
 
 
-def test_when_a_peers_clock_is_set_right_updates_are_taken_again(make_lan):
-    """Nothing else is said between the two, so each asks for the other's clock."""
+def test_updates_resume_when_the_peers_clock_is_corrected(make_lan):
+    """The nodes exchange nothing else, so each must ask for the other's clock."""
     lan = make_lan("a", "b")
     lan.skew["a"] = DAY
     meet(lan)
@@ -91,8 +91,8 @@ def test_when_a_peers_clock_is_set_right_updates_are_taken_again(make_lan):
     assert lan.sent == []
 
 
-def test_a_version_from_the_future_is_taken_and_passed_on(make_lan):
-    """Who refused it would stop passing it on. Anybody who has seen it can overwrite it."""
+def test_a_version_from_the_future_is_accepted_and_relayed(make_lan):
+    """Rejecting it would stop its propagation. Any node that has seen it can overwrite it."""
     lan = make_lan("a", "b", "c", skew_max=10**18)
     lan.skew["a"] = 365 * DAY
     lan.put("a", "k", b"future")
@@ -103,7 +103,7 @@ def test_a_version_from_the_future_is_taken_and_passed_on(make_lan):
     assert lan.all_get("k") == [b"now"] * 3
 
 
-def test_a_clock_that_is_off_is_not_noted_as_the_last_time_that_it_was_fresh(lan):
+def test_a_wrong_clock_is_not_stored_as_alive(lan):
     lan.skew["a"] = 365 * DAY
     before = lan.images["a"].alive
     lan.run(3 * lan.settings.exchange_interval)

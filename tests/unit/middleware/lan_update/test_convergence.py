@@ -1,4 +1,4 @@
-"""Cases of the field reports BL-46, BL-47 and BL-50 to BL-55, at the level of the nodes."""
+"""Typical failures of replicated stores: returning nodes, partitions, wrong clocks and resurrected keys."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.simulator.nodes.lan import copy_image, membership, membership_key
 
 
-def test_bl_46_a_removed_node_comes_back_and_does_not_know_it(lan):
+def test_a_removed_node_returns_without_knowing_of_its_removal(lan):
     lan.put("c", "k", b"1")
     lan.deliver()
     lan.stop("c")
@@ -37,7 +37,7 @@ def test_bl_46_a_removed_node_comes_back_and_does_not_know_it(lan):
 
 
 @pytest.mark.parametrize("parts", [("ab", "cde"), ("a", "bcde"), ("ab", "cd", "e")])
-def test_bl_47_a_healed_partition_is_merged_whole(make_lan, parts):
+def test_a_healed_partition_is_merged_completely(make_lan, parts):
     lan = make_lan(*"abcde")
     lan.lose = lambda source, target, packet: not any(source in part and target in part for part in parts)
     for number in range(40):
@@ -53,7 +53,7 @@ def test_bl_47_a_healed_partition_is_merged_whole(make_lan, parts):
     assert all(lan.get("a", f"shared{number}") == b"e" for number in range(40))
 
 
-def test_bl_50_a_later_write_at_a_slow_clock_wins_or_is_refused(lan):
+def test_a_later_write_at_a_slow_clock_wins_or_is_refused(lan):
     lan.skew["b"] = -240 * SECOND
     lan.restart("a", "b", "c")
     for number in range(100):
@@ -67,7 +67,7 @@ def test_bl_50_a_later_write_at_a_slow_clock_wins_or_is_refused(lan):
         lan.put("b", "k0", b"3")
 
 
-def test_bl_51_a_write_from_the_future_is_refused_or_overwritten(make_lan):
+def test_a_write_from_the_future_is_refused_or_overwritten(make_lan):
     lan = make_lan("a", "b", "c")
     lan.put("b", "j", b"1")
     lan.deliver()
@@ -93,7 +93,7 @@ def test_bl_51_a_write_from_the_future_is_refused_or_overwritten(make_lan):
 
 
 @pytest.mark.parametrize("names", ["ab", "abc"])
-def test_bl_52_of_equal_stamps_all_keep_the_same_one_in_any_order_of_exchange(make_lan, names):
+def test_equal_times_have_the_same_winner_in_any_order_of_exchange(make_lan, names):
     outcomes = []
     for order in permutations([(one, other) for one in names for other in names if one < other]):
         lan = make_lan(*names)
@@ -114,7 +114,7 @@ def test_bl_52_of_equal_stamps_all_keep_the_same_one_in_any_order_of_exchange(ma
 
 
 @pytest.mark.parametrize("halted", [("c",), ("b", "c")])
-def test_bl_53_deleted_keys_stay_deleted_after_a_long_halt(make_lan, halted):
+def test_deleted_keys_stay_deleted_after_a_long_halt(make_lan, halted):
     lan = make_lan("a", "b", "c", "d")
     for number in range(50):
         lan.put("a", f"k{number}", b"1")
@@ -134,8 +134,8 @@ def test_bl_53_deleted_keys_stay_deleted_after_a_long_halt(make_lan, halted):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_bl_54_a_watcher_ends_with_the_newest_value(make_lan, seed):
-    """It reads what is there when it begins, and follows what is told from then on."""
+def test_a_watcher_ends_with_the_newest_value(make_lan, seed):
+    """The watcher reads the current value once, and then follows the `Changed` effects."""
     print(f"seed {seed}")
     rng = Random(seed)
     lan = make_lan("a", "b")
@@ -155,14 +155,14 @@ def test_bl_54_a_watcher_ends_with_the_newest_value(make_lan, seed):
             watching = True
             entry = lan.up["b"].entries.get("k")
             seen = entry.value if entry else None
-            lan.told["b"].clear()
+            lan.reported["b"].clear()
     lan.run(lan.settings.packet_timeout)
     for change in lan.of("b", Changed):
         seen = change.entry.value
     assert seen == lan.get("a", "k") == lan.get("b", "k")
 
 
-def test_bl_55_deletions_made_while_a_node_was_away_are_passed_on(make_lan):
+def test_deletions_made_while_a_node_was_down_are_passed_on(make_lan):
     lan = make_lan("a", "b", "c")
     for key in ("deleted", "deleted and set", "kept"):
         lan.put("a", key, b"1")

@@ -1,4 +1,4 @@
-"""The bucket sums: kept up with every change at the cost of one hash, and equal exactly where the stores are."""
+"""The digest is updated incrementally, and is equal exactly where the entries are."""
 
 from __future__ import annotations
 
@@ -62,18 +62,27 @@ def test_order_does_not_matter():
     assert one.sums == other.sums
 
 
-def test_the_hash_tells_every_part_apart():
+def test_the_hash_depends_on_every_field():
     entries = [
-        entry("k"), entry("k", 2), entry("k", node="b"), entry("k", boot=1), entry("j"),
-        entry("k", 1, "a"), entry("k", 1, "a", "b"), entry("k", 1, "ab"), entry("k", 1, "a,b"), entry("k1", 1),
-        entry("", 1, "1:k"), entry("1:k", 1),
-    ]  # fmt: skip
+        entry("k"),
+        entry("k", 2),
+        entry("k", node="b"),
+        entry("k", boot=1),
+        entry("j"),
+        entry("k", 1, "a"),
+        entry("k", 1, "a", "b"),
+        entry("k", 1, "ab"),
+        entry("k", 1, "a,b"),
+        entry("k1", 1),
+        entry("", 1, "1:k"),
+        entry("1:k", 1),
+    ]
     hashes = [entry_hash(one) for one in entries]
     assert len(dict.fromkeys(hashes)) == len(entries)
     assert all(0 <= one < 1 << 64 for one in hashes)
 
 
 def test_the_hash_is_the_same_on_every_machine():
-    """What other stations compute: a change here is a change of the wire."""
+    """Other stations compute the same hash, so a change here changes the wire format."""
     assert bucket_of("hosts/h1") == 135
     assert entry_hash(Entry("k", Version(1, 2, "a", 3), None, holders=frozenset({"b", "a"}))) == 7468479193055529963

@@ -1,4 +1,4 @@
-"""The exchange between nodes: legs, one packet under way, failures, bounds, silence."""
+"""Anti-entropy between nodes: its steps, the single packet in flight, failures, limits and idle behaviour."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from roamcast.middleware.model.effects import Reject
 
 
 def parts(packet: LanPacket) -> str:
-    """'s', 'v', 'w', 'e' for sums, versions, wants, entries."""
+    """Return the packet's parts as letters: 's' for sums, 'v' for versions, 'w' for wants and 'e' for entries."""
     names = (("s", packet.sums), ("v", packet.described), ("w", packet.want), ("e", packet.entries))
     return "".join(name for name, part in names if part)
 
@@ -25,7 +25,7 @@ def test_an_update_is_one_packet_to_each_and_is_passed_on(lan):
     assert lan.all_get("k") == [b"1"] * 3
 
 
-def test_what_is_newer_elsewhere_crosses_in_four_legs(make_lan):
+def test_a_missed_update_takes_four_packets(make_lan):
     lan = make_lan("a", "b")
     lan.stop("a")
     lan.put("b", "k", b"1")
@@ -40,7 +40,7 @@ def test_what_is_newer_elsewhere_crosses_in_four_legs(make_lan):
     assert lan.get("a", "k") == b"1"
 
 
-def test_equal_nodes_say_only_their_sums_at_a_start_and_then_nothing(lan):
+def test_equal_nodes_send_only_a_digest_at_the_start(lan):
     lan.stop("b")
     lan.start("b")
     lan.deliver()
@@ -50,7 +50,7 @@ def test_equal_nodes_say_only_their_sums_at_a_start_and_then_nothing(lan):
     assert lan.sent == []
 
 
-def test_one_packet_is_under_way_to_a_peer_and_the_next_tells_the_newest(lan):
+def test_one_packet_is_in_flight_and_the_next_has_the_newest_version(lan):
     lan.delay = 10
     for value in (b"1", b"2", b"3"):
         lan.put("a", "k", value)
@@ -60,7 +60,7 @@ def test_one_packet_is_under_way_to_a_peer_and_the_next_tells_the_newest(lan):
     assert lan.all_get("k") == [b"3"] * 3
 
 
-def test_a_failed_packet_is_said_again_once_the_peer_speaks(lan):
+def test_a_failed_packet_is_repeated_when_the_peer_responds(lan):
     lan.lose = lambda source, target, packet: target == "b"
     lan.put("a", "k", b"1")
     lan.run(lan.settings.packet_timeout)
@@ -75,7 +75,7 @@ def test_a_failed_packet_is_said_again_once_the_peer_speaks(lan):
     assert lan.status("a")["lapsed"] == []
 
 
-def test_a_driver_may_say_at_once_that_a_packet_failed(lan):
+def test_a_driver_can_report_a_failed_packet_at_once(lan):
     lan.lose = lambda source, target, packet: True
     lan.put("a", "k", b"1")
     lan.act("a", LanNode.failed, "b", lan.packets("a", "b")[0].number)
@@ -84,7 +84,7 @@ def test_a_driver_may_say_at_once_that_a_packet_failed(lan):
     assert lan.status("a")["lapsed"] == ["b"]
 
 
-def test_lapsed_peers_are_told_the_sums_every_interval(lan):
+def test_lapsed_peers_get_the_digest_every_interval(lan):
     lan.cut("b")
     lan.put("a", "k", b"1")
     lan.run(lan.settings.packet_timeout)
@@ -97,7 +97,7 @@ def test_lapsed_peers_are_told_the_sums_every_interval(lan):
     assert lan.all_get("k") == [b"1"] * 3
 
 
-def test_a_sign_of_life_begins_the_exchange_but_not_in_a_storm(lan):
+def test_other_frames_resume_the_exchange_at_a_limited_rate(lan):
     lan.lose = lambda source, target, packet: target == "b"
     lan.put("a", "k", b"1")
     lan.run(lan.settings.packet_timeout)
@@ -112,7 +112,7 @@ def test_a_sign_of_life_begins_the_exchange_but_not_in_a_storm(lan):
     assert [parts(packet) for packet in lan.packets("a", "b")] == ["se"]
 
 
-def test_an_acknowledgement_of_the_life_before_acknowledges_nothing(lan):
+def test_an_acknowledgement_for_an_earlier_boot_is_ignored(lan):
     lan.lose = lambda source, target, packet: target == "b"
     lan.put("a", "k", b"1")
     old = lan.packets("a", "b")[-1].number
@@ -124,7 +124,7 @@ def test_an_acknowledgement_of_the_life_before_acknowledges_nothing(lan):
     assert old not in [packet.number for packet in lan.packets("a", "b")[1:]]
 
 
-def test_a_late_acknowledgement_is_a_sign_of_life(lan):
+def test_a_late_acknowledgement_resumes_the_exchange(lan):
     lan.lose = lambda source, target, packet: target == "b"
     lan.put("a", "k", b"1")
     number = lan.packets("a", "b")[0].number
@@ -177,8 +177,8 @@ def test_memory_per_peer_is_bounded_and_the_digests_find_the_rest(make_lan):
     assert lan.is_equal()
 
 
-def test_a_thousand_packets_at_a_node_whose_own_hang_leave_nothing_behind(lan):
-    """What comes is merged at once: there is no queue to fill."""
+def test_a_node_that_cannot_send_accumulates_no_backlog(lan):
+    """Incoming packets are merged at once, so there is no queue to fill."""
     lan.lose = lambda source, target, packet: source == "c"
     for number in range(1_000):
         lan.put("a", "k", b"%d" % number)
@@ -188,7 +188,7 @@ def test_a_thousand_packets_at_a_node_whose_own_hang_leave_nothing_behind(lan):
     assert lan.get("c", "k") == b"999"
 
 
-def test_who_tells_something_older_is_answered(lan):
+def test_an_older_entry_is_answered_with_the_newer_one(lan):
     lan.cut("b")
     lan.put("b", "k", b"older")
     lan.now += 10
@@ -198,7 +198,7 @@ def test_who_tells_something_older_is_answered(lan):
     lan.cut()
     lan.forget()
     lan.run(lan.settings.packet_timeout)
-    lan.hand("b", "a", replace(older, number=1))
+    lan.deliver_packet("b", "a", replace(older, number=1))
     assert [entry.value for packet in lan.packets("a", "b") for entry in packet.entries] == [b"newer"]
 
 
@@ -209,14 +209,14 @@ def test_the_same_packet_twice_changes_nothing_the_second_time(lan):
     before = dict(lan.images["b"].entries)
     lan.forget()
     for _ in range(3):
-        lan.hand("a", "b", first)
+        lan.deliver_packet("a", "b", first)
         lan.deliver()
     assert lan.images["b"].entries == before
-    assert lan.told["b"] == []
+    assert lan.reported["b"] == []
 
 
-def test_a_stranger_is_answered_and_then_forgotten(lan):
-    lan.hand("x", "a", LanPacket(1, True, lan.wall("x"), sums=(1,) * BUCKETS))
+def test_a_non_member_is_answered_and_then_forgotten(lan):
+    lan.deliver_packet("x", "a", LanPacket(1, True, lan.wall("x"), sums=(1,) * BUCKETS))
     assert [parts(packet) for packet in lan.packets("a", "x")] == ["v"]
     lan.run(lan.settings.packet_timeout)
     lan.forget()
@@ -225,9 +225,9 @@ def test_a_stranger_is_answered_and_then_forgotten(lan):
     assert lan.packets("a", "x") == []
 
 
-def test_a_packet_that_speaks_of_buckets_that_do_not_exist_is_refused(lan):
+def test_a_packet_with_invalid_buckets_is_refused(lan):
     for packet in (LanPacket(1, False, 0, sums=(1, 2)), LanPacket(2, False, 0, described=(BUCKETS,))):
-        lan.hand("b", "a", packet)
+        lan.deliver_packet("b", "a", packet)
     assert [reject.code for reject in lan.of("a", Reject)] == ["bad-packet", "bad-packet"]
     assert lan.packets("a", "b") == []
 

@@ -1,4 +1,4 @@
-"""The nasty scenarios of lan-update.md C.d that have no test of their own elsewhere (docs/faults.md lists them all)."""
+"""Directed scenarios with crashes, lost packets, backups, partitions and short overlaps."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from roamcast.middleware.simulator.scenarios.lan.run import KeysRun
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_1_day_and_night_with_one_overlap_of_just_k_tw_and_two_relays(seed):
+def test_an_update_crosses_two_relays_with_minimal_overlaps(seed):
     wanted = {"nodes": 4, "keys": 1, "slow": True, "updates": 0, "crashes": 0, "crash_per_effect": 0.0}
     options = draw_keys(seed, {"story": "plain", **wanted})
     w = options.window
@@ -34,7 +34,7 @@ def test_1_day_and_night_with_one_overlap_of_just_k_tw_and_two_relays(seed):
     assert run.checker.has(3)["k0"].value == b"1"
 
 
-def test_2_the_source_stops_after_its_first_send(lan):
+def test_the_source_stops_after_its_first_send(lan):
     lan.put("a", "k", b"1")
     lan.wire = [flight for flight in lan.wire if flight[1][1] == "b"]
     lan.stop("a")
@@ -42,7 +42,7 @@ def test_2_the_source_stops_after_its_first_send(lan):
     assert lan.all_get("k") == [b"1"] * 2
 
 
-def test_2_the_source_stops_between_its_write_and_its_first_send(lan):
+def test_the_source_stops_between_its_write_and_its_first_send(lan):
     lan.put("a", "k", b"1")
     lan.wire.clear()
     lan.stop("a")
@@ -51,7 +51,7 @@ def test_2_the_source_stops_between_its_write_and_its_first_send(lan):
     assert lan.all_get("k") == [b"1"] * 3
 
 
-def test_3_a_packet_is_acknowledged_only_when_what_it_changed_is_durable(lan):
+def test_a_packet_is_acknowledged_only_after_its_changes_are_durable(lan):
     lan.put("a", "k", b"1")
     node = lan.up["b"]
     node.begin(lan.now, lan.wall("b"))
@@ -60,7 +60,7 @@ def test_3_a_packet_is_acknowledged_only_when_what_it_changed_is_durable(lan):
     assert kinds.index(LanPersist) < kinds.index(Acknowledge)
 
 
-def test_3_a_receiver_that_stops_before_its_store_is_told_again(lan):
+def test_a_receiver_that_stops_before_storing_gets_the_entry_again(lan):
     lan.put("a", "k", b"1")
     lan.wire.clear()
     lan.stop("b")
@@ -70,7 +70,7 @@ def test_3_a_receiver_that_stops_before_its_store_is_told_again(lan):
     assert lan.get("b", "k") == b"1"
 
 
-def test_4_a_send_that_failed_though_it_arrived_is_harmless(lan):
+def test_a_lost_acknowledgement_is_harmless(lan):
     lan.lose_ack = lambda source, target: target == "a"
     lan.put("a", "k", b"1")
     lan.deliver()
@@ -83,7 +83,7 @@ def test_4_a_send_that_failed_though_it_arrived_is_harmless(lan):
     assert lan.is_equal()
 
 
-def test_4_an_old_packet_that_comes_when_its_sender_is_dead_is_merged_like_any_other(lan):
+def test_an_old_packet_from_a_stopped_sender_is_merged_normally(lan):
     lan.cut("a")
     lan.put("a", "k", b"old")
     old = lan.packets("a", "b")[0]
@@ -91,19 +91,19 @@ def test_4_an_old_packet_that_comes_when_its_sender_is_dead_is_merged_like_any_o
     lan.now += 1
     lan.put("c", "k", b"new")
     lan.deliver()
-    lan.hand("a", "b", old)
+    lan.deliver_packet("a", "b", old)
     lan.deliver()
     assert lan.all_get("k") == [b"new"] * 2
 
 
-def test_5_one_key_at_two_nodes_in_the_same_tick(lan):
+def test_two_nodes_write_one_key_at_the_same_instant(lan):
     lan.put("a", "k", b"a")
     lan.put("b", "k", b"b")
     lan.deliver()
     assert lan.all_get("k") == [b"b"] * 3
 
 
-def test_5_twice_in_one_tick_and_a_clock_that_steps_back_between(lan):
+def test_writes_at_one_instant_and_across_a_backward_clock_step(lan):
     lan.put("a", "k", b"1")
     lan.put("a", "k", b"2")
     lan.skew["a"] = -200 * SECOND
@@ -113,8 +113,8 @@ def test_5_twice_in_one_tick_and_a_clock_that_steps_back_between(lan):
 
 
 @pytest.mark.parametrize("order", ["receive first", "put first"])
-def test_6_a_local_update_and_a_received_one_in_the_same_tick(lan, order):
-    """Comparing and storing is one step: there is no moment between them."""
+def test_a_local_and_a_received_update_in_the_same_tick(lan, order):
+    """An entry is compared and stored in one step."""
     lan.put("a", "k", b"received")
     received = lan.packets("a", "b")[0]
     lan.wire.clear()
@@ -132,7 +132,7 @@ def test_6_a_local_update_and_a_received_one_in_the_same_tick(lan, order):
     assert lan.all_get("k") == [b"put" if order == "receive first" else b"received"] * 3
 
 
-def test_7_put_delete_put_on_three_that_meet_one_after_the_other(lan):
+def test_put_delete_and_put_at_three_nodes_that_meet_in_pairs(lan):
     lan.lose = lambda source, target, packet: True
     lan.put("a", "k", b"first")
     lan.now += 1
@@ -145,7 +145,7 @@ def test_7_put_delete_put_on_three_that_meet_one_after_the_other(lan):
     assert lan.all_get("k") == [b"last"] * 3
 
 
-def test_8_a_young_backup_catches_up_and_its_own_lost_updates_come_back(lan):
+def test_a_recent_backup_catches_up_and_regains_its_own_updates(lan):
     backup = copy_image(lan.images["c"])
     lan.put("c", "mine", b"1")
     lan.put("a", "k", b"1")
@@ -161,7 +161,7 @@ def test_8_a_young_backup_catches_up_and_its_own_lost_updates_come_back(lan):
 
 
 @pytest.mark.parametrize(("mutants", "equal"), [((), True), (("no_boot",), False)])
-def test_8_a_backup_and_a_clock_that_is_set_back_give_no_version_twice(make_lan, mutants, equal):
+def test_a_backup_with_a_clock_set_back_issues_no_version_twice(make_lan, mutants, equal):
     lan = make_lan("a", "b", mutants=frozenset(mutants))
     backup = copy_image(lan.images["b"])
     then = lan.now
@@ -179,7 +179,7 @@ def test_8_a_backup_and_a_clock_that_is_set_back_give_no_version_twice(make_lan,
     assert lan.is_equal() is equal
 
 
-def test_12_two_halves_that_both_run_on_and_heal_without_any_start(make_lan):
+def test_a_partition_heals_without_any_restart(make_lan):
     lan = make_lan("a", "b", "c", "d")
     lan.cut("a", "b")
     for number, name in enumerate("abcd"):
@@ -196,7 +196,7 @@ def test_12_two_halves_that_both_run_on_and_heal_without_any_start(make_lan):
 
 
 @pytest.mark.parametrize("kinds", list(permutations("ab", 2)))
-def test_12_without_the_repeated_exchange_the_halves_stay_apart(make_lan, kinds):
+def test_mutant_no_repeat_never_heals_a_partition(make_lan, kinds):
     lan = make_lan("a", "b", mutants=frozenset({"no_repeat"}))
     lan.cut("a")
     lan.put(kinds[0], "k", b"1")
@@ -211,7 +211,7 @@ def one_bucket() -> Iterator[str]:
 
 
 def windows_needed(make_lan: Any, packets: int, *mutants: str) -> list[int]:
-    """How many of 500 keys b has after each window of so many packet times; a runs on in between."""
+    """Return how many of 500 keys b has after each run of `packets` packet timeouts. Node a runs throughout."""
     lan = make_lan("a", "b", mutants=frozenset(mutants), entries_max=10, exchange_interval=10**9 * SECOND)
     lan.stop("b")
     for key in islice(one_bucket(), 500):
@@ -229,20 +229,20 @@ def windows_needed(make_lan: Any, packets: int, *mutants: str) -> list[int]:
 
 
 @pytest.mark.parametrize(("packets", "most"), [(6, 9), (4, 13), (3, 18), (2, 25)])
-def test_13_many_keys_of_one_bucket_cross_in_short_windows_step_by_step(make_lan, packets, most):
+def test_many_keys_of_one_bucket_cross_in_several_short_overlaps(make_lan, packets, most):
     progress = windows_needed(make_lan, packets)
     assert progress[-1] == 500
     assert progress == sorted(progress)
     assert len(progress) <= most
 
 
-def test_13_in_windows_shorter_than_the_legs_only_what_is_remembered_crosses(make_lan):
+def test_mutant_kept_forgotten_stalls_in_overlaps_shorter_than_an_exchange(make_lan):
     progress = windows_needed(make_lan, 2, "kept_forgotten")
     assert progress[-1] < 500
     assert progress[-1] == progress[50]
 
 
-def test_14_a_clock_a_day_ahead_then_right_leaves_its_keys_writable_by_all(make_lan):
+def test_keys_written_by_a_fast_clock_stay_writable(make_lan):
     lan = make_lan("a", "b", "c", skew_max=2 * DAY)
     lan.skew["a"] = DAY
     lan.put("a", "k", b"ahead")
@@ -258,8 +258,8 @@ def test_14_a_clock_a_day_ahead_then_right_leaves_its_keys_writable_by_all(make_
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_any_order_of_any_packets_ends_equal(make_lan, seed):
-    """Packets of three lives, lost, doubled and reordered at will; then one exchange."""
+def test_randomly_lost_and_reordered_packets_converge(make_lan, seed):
+    """Packets of several boots are lost, duplicated and reordered. A final exchange makes the nodes equal."""
     print(f"seed {seed}")
     rng = Random(seed)
     lan = make_lan("a", "b", "c")
@@ -272,7 +272,7 @@ def test_any_order_of_any_packets_ends_equal(make_lan, seed):
         lan.put(name, f"k{rng.randrange(8)}", rng.choice((b"%d" % rng.randrange(99), None)))
         rng.shuffle(lan.wire)
         for _, flight in lan.wire[: rng.randrange(4)]:
-            lan.hand(*flight)
+            lan.deliver_packet(*flight)
         lan.wire = lan.wire[rng.randrange(3) :][:50]
     lan.wire.clear()
     lan.run(5 * lan.settings.exchange_interval)

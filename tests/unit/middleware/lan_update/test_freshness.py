@@ -1,4 +1,4 @@
-"""The stale rule: who was away too long brings nothing back, loses nothing that is certain, and gives no orders."""
+"""A node that was down too long restores no deleted keys, loses no confirmed ones, and has no authority."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from roamcast.middleware.simulator.nodes.lan import copy_image, membership, memb
 
 
 def restore(lan, name: str, image: LanImage) -> None:
-    """The node stops, its disk holds a backup, and it starts."""
+    """Stop the node and restart it on the backup `image`."""
     if name in lan.up:
         lan.stop(name)
     lan.images[name] = copy_image(image)
@@ -21,7 +21,7 @@ def restore(lan, name: str, image: LanImage) -> None:
 
 @pytest.fixture
 def forgotten(lan):
-    """A backup of c has a key that was deleted, and purged, since; and one that nobody else ever had."""
+    """Return a network with a backup of c that has two keys which have since been deleted and purged."""
     lan.put("a", "k", b"1")
     lan.deliver()
     lan.cut("c")
@@ -37,7 +37,7 @@ def forgotten(lan):
     return lan
 
 
-def test_a_backup_older_than_that_brings_nothing_back(forgotten):
+def test_an_old_backup_restores_no_deleted_key(forgotten):
     lan = forgotten
     restore(lan, "c", lan.backup)
     lan.deliver()
@@ -46,7 +46,7 @@ def test_a_backup_older_than_that_brings_nothing_back(forgotten):
     assert not lan.status("c")["stale"]
 
 
-def test_what_is_in_doubt_goes_to_lost_and_found_and_is_told(forgotten):
+def test_doubtful_entries_move_to_lost_and_found_with_a_warning(forgotten):
     lan = forgotten
     restore(lan, "c", lan.backup)
     lan.deliver()
@@ -55,11 +55,14 @@ def test_what_is_in_doubt_goes_to_lost_and_found_and_is_told(forgotten):
         ("own", b"unsent"),
     ]
     assert [event for event in lan.events("c") if event != "lan-clock-right"] == [
-        "lan-stale", "lan-set-aside", "lan-set-aside", "lan-fresh",
-    ]  # fmt: skip
+        "lan-stale",
+        "lan-set-aside",
+        "lan-set-aside",
+        "lan-fresh",
+    ]
 
 
-def test_a_stale_node_takes_no_updates_until_it_is_equal_to_a_fresh_one(forgotten):
+def test_a_stale_node_refuses_updates_until_it_equals_a_fresh_one(forgotten):
     lan = forgotten
     lan.cut("c")
     restore(lan, "c", lan.backup)
@@ -72,7 +75,7 @@ def test_a_stale_node_takes_no_updates_until_it_is_equal_to_a_fresh_one(forgotte
     assert lan.all_get("j") == [b"2"] * 3
 
 
-def test_without_the_stale_rule_the_deleted_key_is_back(make_lan):
+def test_mutant_never_stale_restores_a_deleted_key(make_lan):
     lan = make_lan("a", "b", mutants=frozenset({"never_stale"}))
     lan.put("a", "k", b"1")
     lan.deliver()
@@ -86,8 +89,8 @@ def test_without_the_stale_rule_the_deleted_key_is_back(make_lan):
 
 
 @pytest.mark.parametrize(("mutants", "outcome"), [((), None), (("fresh_on_list",), b"1")])
-def test_fresh_after_the_first_list_is_too_early(make_lan, mutants, outcome):
-    """The list still has the tombstone; it is purged before it is asked for."""
+def test_one_version_list_is_not_enough_to_become_fresh(make_lan, mutants, outcome):
+    """The list contains the tombstone, which is purged before it is requested."""
     lan = make_lan("a", "b", mutants=frozenset(mutants))
     lan.put("a", "k", b"1")
     lan.deliver()
@@ -110,8 +113,8 @@ def test_fresh_after_the_first_list_is_too_early(make_lan, mutants, outcome):
     assert lan.all_get("k") == [outcome] * 2
 
 
-def test_a_stale_node_passes_nothing_on(make_lan):
-    """Two backups with a deleted key, one with a newer value: told by one to the other, it must not go further."""
+def test_a_stale_node_relays_nothing(make_lan):
+    """Two backups have a deleted key. The newer value passes from one to the other, but must go no further."""
     for mutants, outcome in (((), [None] * 3), (("stale_relays",), [b"2"] * 3)):
         lan = make_lan("a", "b", "c", mutants=frozenset(mutants))
         lan.put("a", "k", b"1")
@@ -136,8 +139,8 @@ def test_a_stale_node_passes_nothing_on(make_lan):
         assert lan.all_get("k") == outcome
 
 
-def test_two_old_backups_do_not_call_back_what_each_alone_could_not(make_lan):
-    """One has an old tombstone, the other what was set after that; the tombstone that was purged is newer than both."""
+def test_two_old_backups_together_restore_no_deleted_key(make_lan):
+    """One has an old tombstone and the other a later value. The purged tombstone is newer than both."""
     lan = make_lan("a", "b", "c", "d")
     lan.put("a", "k", None)
     lan.deliver()
@@ -158,24 +161,24 @@ def test_two_old_backups_do_not_call_back_what_each_alone_could_not(make_lan):
     assert lan.is_equal()
 
 
-def test_what_a_fresh_peer_told_meanwhile_is_not_in_doubt(lan):
-    """Stale c gets a new key from a; b does not have it yet when it tells c what it has."""
+def test_an_entry_from_a_fresh_peer_is_not_set_aside(lan):
+    """The stale node c gets a new key from a, and then a version list from b that still lacks it."""
     lan.stop("c")
     lan.now += lan.settings.stale_after + 1
     lan.start("c")
     lan.lose = lambda source, target, packet: "c" in (source, target)
     lan.put("a", "new", b"1")
-    told = lan.packets("a", "c")[-1]
-    assert [entry.key for entry in told.entries] == ["new"]
-    lan.hand("a", "c", told)
-    lan.hand("b", "c", LanPacket(1, False, lan.wall("b"), described=(bucket_of("new"),)))
+    packet = lan.packets("a", "c")[-1]
+    assert [entry.key for entry in packet.entries] == ["new"]
+    lan.deliver_packet("a", "c", packet)
+    lan.deliver_packet("b", "c", LanPacket(1, False, lan.wall("b"), described=(bucket_of("new"),)))
     assert lan.status("c")["stale"]
     assert lan.get("c", "new") == b"1"
     assert lan.images["c"].found == []
 
 
-def test_a_membership_entry_is_never_in_doubt(lan):
-    """It is never purged, so who lacks it never had it."""
+def test_a_membership_entry_is_never_set_aside(lan):
+    """Membership entries are never purged, so a peer that lacks one never had it."""
     lan.cut("c")
     lan.put("c", "m/x", membership("x"))
     image = copy_image(lan.images["c"])
@@ -189,8 +192,8 @@ def test_a_membership_entry_is_never_in_doubt(lan):
 
 
 @pytest.fixture
-def night(lan):
-    """All were off for longer than A, each with an update that nobody else has."""
+def all_stale(lan):
+    """Return a network that was down for longer than `stale_after`, with one unreplicated update at each node."""
     for name in "abc":
         lan.cut(name)
         lan.put(name, f"of {name}", name.encode())
@@ -202,8 +205,8 @@ def night(lan):
     return lan
 
 
-def test_nothing_is_lost_when_all_were_away(night):
-    lan = night
+def test_nothing_is_lost_when_all_were_away(all_stale):
+    lan = all_stale
     lan.start("a", "b", "c")
     lan.run(2 * lan.settings.exchange_interval)
     assert [lan.all_get(f"of {name}") for name in "abc"] == [[b"a"] * 3, [b"b"] * 3, [b"c"] * 3]
@@ -211,9 +214,9 @@ def test_nothing_is_lost_when_all_were_away(night):
     assert not any(lan.status(name)["stale"] or lan.status(name)["former"] for name in "abc")
 
 
-def test_a_former_gives_no_orders(night):
-    """a has met all; b and c have not met each other when a, a former now, tells them what it has."""
-    lan = night
+def test_a_former_has_no_authority(all_stale):
+    """Node a has met both others, and is a former, when it sends its versions to the stale nodes b and c."""
+    lan = all_stale
     lan.lose = lambda source, target, packet: {source, target} == {"b", "c"}
     lan.start("a", "b", "c")
     lan.deliver()
@@ -226,7 +229,7 @@ def test_a_former_gives_no_orders(night):
     assert lan.all_get("of c") == [b"c"] * 3
 
 
-def test_when_formers_speak_with_authority_updates_are_lost(make_lan):
+def test_mutant_former_speaks_loses_updates(make_lan):
     lan = make_lan("a", "b", "c", mutants=frozenset({"former_speaks"}))
     for name in "abc":
         lan.cut(name)
@@ -241,8 +244,8 @@ def test_when_formers_speak_with_authority_updates_are_lost(make_lan):
     assert lan.images["c"].found or lan.images["b"].found
 
 
-def test_a_former_takes_no_updates_which_would_be_in_doubt_after_a_restart(night):
-    lan = night
+def test_a_former_refuses_updates(all_stale):
+    lan = all_stale
     lan.lose = lambda source, target, packet: {source, target} == {"b", "c"}
     lan.start("a", "b", "c")
     lan.deliver()
@@ -256,9 +259,9 @@ def test_a_former_takes_no_updates_which_would_be_in_doubt_after_a_restart(night
     assert lan.all_get("j") == [b"1"] * 3
 
 
-def test_a_former_is_still_stale_at_its_next_start_if_it_had_no_proof(night):
-    """Else it would give orders then, before the others have told it what they have."""
-    lan = night
+def test_a_former_is_not_fresh_after_a_restart(all_stale):
+    """Otherwise it would have authority before it has received the others' entries."""
+    lan = all_stale
     lan.lose = lambda source, target, packet: {source, target} == {"b", "c"}
     lan.start("a", "b", "c")
     lan.deliver()
@@ -268,7 +271,7 @@ def test_a_former_is_still_stale_at_its_next_start_if_it_had_no_proof(night):
     assert lan.status("a")["former"] or lan.status("a")["stale"]
 
 
-def test_alone_in_the_group_nobody_can_have_purged(make_lan):
+def test_a_single_member_is_never_stale(make_lan):
     lan = make_lan("a")
     lan.stop("a")
     lan.now += lan.settings.stale_after + 1
@@ -276,8 +279,8 @@ def test_alone_in_the_group_nobody_can_have_purged(make_lan):
     assert not lan.status("a")["stale"] and not lan.status("a")["former"]
 
 
-def test_the_operators_word_ends_the_wait_for_a_member_that_does_not_come(night):
-    lan = night
+def test_declare_fresh_ends_the_wait_for_a_missing_member(all_stale):
+    lan = all_stale
     lan.start("a", "b")
     lan.run(3 * lan.settings.exchange_interval)
     assert lan.status("a")["stale"] and lan.status("b")["stale"]
@@ -292,7 +295,7 @@ def test_the_operators_word_ends_the_wait_for_a_member_that_does_not_come(night)
     assert lan.all_get("j") == [b"1"] * 2
 
 
-def test_a_newcomer_gives_no_orders_to_a_stale_sponsor(make_lan):
+def test_a_joining_node_has_no_authority_over_a_stale_sponsor(make_lan):
     lan = make_lan("a")
     lan.put("a", "k", b"1")
     lan.stop("a")
@@ -308,7 +311,7 @@ def test_a_newcomer_gives_no_orders_to_a_stale_sponsor(make_lan):
     assert not lan.status("b")["former"]
 
 
-def test_a_node_that_was_away_for_less_is_not_stale(lan):
+def test_a_shorter_outage_does_not_make_a_node_stale(lan):
     lan.stop("c")
     lan.now += lan.settings.stale_after - lan.settings.exchange_interval
     lan.start("c")

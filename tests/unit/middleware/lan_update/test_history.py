@@ -1,4 +1,4 @@
-"""The local history: what held here, and which concurrent writes lost to which."""
+"""The local history of each key, and the record of concurrent writes that lost."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from roamcast.middleware.model.config_records import HISTORY_MAX
 
 
 def lines(lan, name: str, key: str = "k") -> list[tuple[bytes | None, bytes | None]]:
-    """(value, value of the entry it lost to) by version."""
+    """Return (value, value of the entry that it lost to) for each version, oldest first."""
     history = lan.images[name].history.get(key, {})
     values = {version: line.entry.value for version, line in history.items()}
     return [(history[version].entry.value, values.get(history[version].lost_to)) for version in sorted(history)]
 
 
-def test_an_overwrite_by_one_who_had_seen_it_loses_nothing(lan):
+def test_a_sequential_overwrite_records_no_loser(lan):
     lan.put("a", "k", b"1")
     lan.deliver()
     lan.put("b", "k", b"2")
@@ -20,7 +20,7 @@ def test_an_overwrite_by_one_who_had_seen_it_loses_nothing(lan):
     assert [lines(lan, name) for name in "abc"] == [[(b"1", None), (b"2", None)]] * 3
 
 
-def test_the_older_of_two_concurrent_writes_is_kept_with_what_it_lost_to_everywhere(lan):
+def test_the_loser_of_concurrent_writes_is_recorded_everywhere(lan):
     lan.cut("b")
     lan.put("a", "k", b"loser")
     lan.now += 5
@@ -32,20 +32,20 @@ def test_the_older_of_two_concurrent_writes_is_kept_with_what_it_lost_to_everywh
     assert [lines(lan, name) for name in "abc"] == [[(b"loser", b"winner"), (b"winner", None)]] * 3
 
 
-def test_when_it_came_is_kept_when_it_loses(lan):
+def test_a_losing_entry_keeps_its_arrival_time(lan):
     lan.cut("b")
     version = lan.put("a", "k", b"loser")
-    came = lan.wall("a")
+    learned_at = lan.wall("a")
     lan.deliver()
     lan.now += 5_000_000
     lan.put("b", "k", b"winner")
     lan.cut()
     lan.run(2 * lan.settings.exchange_interval)
-    assert lan.images["a"].history["k"][version].wall == came
-    assert lan.images["b"].history["k"][version].wall > came
+    assert lan.images["a"].history["k"][version].wall == learned_at
+    assert lan.images["b"].history["k"][version].wall > learned_at
 
 
-def test_own_updates_are_no_losers_when_they_are_made(lan):
+def test_successive_local_updates_record_no_loser(lan):
     lan.put("a", "k", b"1")
     lan.put("a", "k", b"2")
     assert lines(lan, "a") == [(b"1", None), (b"2", None)]
@@ -65,7 +65,7 @@ def test_a_deletion_can_lose_too(lan):
     assert lines(lan, "c")[1:] == [(None, b"kept"), (b"kept", None)]
 
 
-def test_what_was_overwritten_knowingly_elsewhere_is_not_noted_when_it_comes_late(lan):
+def test_a_late_entry_that_was_overwritten_knowingly_is_not_recorded(lan):
     lan.put("a", "k", b"1")
     first = lan.packets("a", "c")[0]
     lan.lose = lambda source, target, packet: target == "c"
@@ -75,7 +75,7 @@ def test_what_was_overwritten_knowingly_elsewhere_is_not_noted_when_it_comes_lat
     lan.cut()
     lan.run(2 * lan.settings.exchange_interval)
     before = lines(lan, "c")
-    lan.hand("a", "c", first)
+    lan.deliver_packet("a", "c", first)
     assert lines(lan, "c") == before
 
 
@@ -87,8 +87,8 @@ def test_the_history_of_a_key_is_bounded(lan):
     assert lines(lan, "a")[-1] == (b"%d" % (HISTORY_MAX + 19), None)
 
 
-def test_a_node_does_not_hold_in_memory_what_is_there_for_people_alone(lan):
-    """The versions that the author of the present one had seen; all of them are durable."""
+def test_history_that_only_operators_need_is_not_kept_in_memory(lan):
+    """Versions that the current entry's author had seen are only in the store."""
     for i in range(9):
         lan.put("a", "k", b"%d" % i)
         lan.deliver()

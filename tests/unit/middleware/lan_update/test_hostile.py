@@ -1,4 +1,4 @@
-"""Packets of a peer that says anything at all: nothing raises, nothing unsigned is taken, memory stays bounded."""
+"""Arbitrary packets raise no exception, add no unsigned entry, and leave memory bounded."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def holders(rng: Random) -> frozenset[str]:
 
 
 def entry(rng: Random, known: list[Entry]) -> Entry:
-    """Made up, or a true one, perhaps with holders that are made up."""
+    """Return a random entry, or a genuine one with random holders."""
     if known and rng.random() < 0.3:
         one = rng.choice(known)
         return Entry(one.key, one.version, one.value, one.after, one.signature, holders(rng))
@@ -47,7 +47,7 @@ def packet(rng: Random, known: list[Entry]) -> LanPacket:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_any_packets_at_all(make_lan: Any, seed: int) -> None:
+def test_arbitrary_packets_are_harmless(make_lan: Any, seed: int) -> None:
     print(f"seed {seed}")
     rng = Random(seed)
     lan = make_lan("a", "b", "c", kept_max=20)
@@ -58,7 +58,7 @@ def test_any_packets_at_all(make_lan: Any, seed: int) -> None:
     true = {(one.key, one.version): one.value for one in known}
     lan.lose = lambda source, target, packet: True
     for _ in range(300):
-        lan.hand(rng.choice(("b", "c", "x", "y")), "a", packet(rng, known))
+        lan.deliver_packet(rng.choice(("b", "c", "x", "y")), "a", packet(rng, known))
         if rng.random() < 0.1:
             lan.run(rng.choice((1, lan.settings.packet_timeout, lan.settings.exchange_interval)))
     for one in lan.images["a"].entries.values():

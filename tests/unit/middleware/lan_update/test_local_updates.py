@@ -1,4 +1,4 @@
-"""What a local update does at its own node: its version, its effects, and when it is refused."""
+"""Local updates: their versions, their effects, and the reasons for refusing them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from roamcast.middleware.model.config_records import PutEntry
 from roamcast.middleware.model.settings import SECOND
 
 
-def test_is_durable_before_it_leaves_and_told(lan):
+def test_an_update_is_durable_before_it_is_reported_or_sent(lan):
     node = lan.up["a"]
     node.begin(lan.now, lan.wall("a"))
     version = node.put("k", b"1")
@@ -23,7 +23,7 @@ def test_is_durable_before_it_leaves_and_told(lan):
     assert node.entries["k"].version == version
 
 
-def test_version_is_the_clock_and_above_what_was_there_whatever_the_clock(lan):
+def test_the_version_follows_the_clock_but_always_increases(lan):
     first = lan.put("a", "k", b"1")
     same_tick = lan.put("a", "k", b"2")
     lan.skew["a"] = -SECOND
@@ -37,7 +37,7 @@ def test_version_is_the_clock_and_above_what_was_there_whatever_the_clock(lan):
     assert first < same_tick < stepped_back < later
 
 
-def test_says_what_it_had_seen(lan):
+def test_an_entry_names_the_version_that_it_replaces(lan):
     first = lan.put("a", "k", b"1")
     assert lan.up["a"].entries["k"].after is None
     lan.deliver()
@@ -53,7 +53,7 @@ def test_a_deleted_key_is_a_tombstone_that_its_author_holds(lan):
     assert lan.of("a", Changed)[-1].entry.value is None
 
 
-def test_is_refused_where_it_would_do_harm_and_nothing_changes(make_lan):
+def test_a_refused_update_changes_nothing(make_lan):
     lan = make_lan("a", "b", "c", value_bytes_max=40, key_bytes_max=5)
     with pytest.raises(LanRefused, match="larger than 40 bytes"):
         lan.put("a", "k", bytes(41))
@@ -67,7 +67,7 @@ def test_is_refused_where_it_would_do_harm_and_nothing_changes(make_lan):
     assert list(lan.images["a"].entries) == ["m/a", "m/b", "m/c", "k"]
 
 
-def test_a_value_and_a_key_of_the_greatest_size_are_taken_and_travel(make_lan):
+def test_the_largest_key_and_value_are_accepted_and_replicated(make_lan):
     lan = make_lan("a", "b", value_bytes_max=100, key_bytes_max=5, entries_bytes_max=50)
     lan.put("a", "kkkkk", bytes(100))
     lan.deliver()

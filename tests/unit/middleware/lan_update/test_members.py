@@ -1,4 +1,4 @@
-"""Membership as keys: joins by way of one sponsor, removals, and those who come back without knowing it."""
+"""Membership entries: joins through one sponsor, removals, and removed nodes that return."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from roamcast.middleware.model.config_records import LanImage
 from roamcast.middleware.simulator.nodes.lan import membership, membership_key
 
 
-def newcomer(lan: Any, name: str, sponsor: str) -> None:
-    """Its disk has the membership entry of its sponsor; it starts, and says that it is there."""
+def join(lan: Any, name: str, sponsor: str) -> None:
+    """Start a node that knows only its sponsor, and let it write its membership entry."""
     lan.images[name] = LanImage()
     lan.introduce(sponsor, to=name)
     lan.start(name)
@@ -23,21 +23,21 @@ def remove(lan: Any, name: str, by: str) -> None:
     lan.put(by, membership_key(name), membership(name, b"removed"))
 
 
-def test_a_newcomer_needs_one_sponsor(lan):
+def test_a_joining_node_needs_only_one_sponsor(lan):
     for number in range(30):
         lan.put("b", f"k{number}", b"1")
     lan.deliver()
-    newcomer(lan, "d", sponsor="a")
+    join(lan, "d", sponsor="a")
     lan.run(lan.settings.packet_timeout)
     assert lan.is_equal()
     assert [lan.up[name].peers() for name in "ad"] == [("b", "c", "d"), ("a", "b", "c")]
 
 
 @pytest.mark.parametrize(("mutants", "joined"), [((), True), (("no_repeat",), False)])
-def test_a_newcomer_whose_sponsor_is_down_asks_until_it_is_answered(make_lan, mutants, joined):
+def test_a_joining_node_retries_until_its_sponsor_is_up(make_lan, mutants, joined):
     lan = make_lan("a", "b", mutants=frozenset(mutants))
     lan.stop("a")
-    newcomer(lan, "d", sponsor="a")
+    join(lan, "d", sponsor="a")
     lan.run(3 * lan.settings.exchange_interval)
     lan.start("a")
     lan.run(3 * lan.settings.exchange_interval)
@@ -45,19 +45,19 @@ def test_a_newcomer_whose_sponsor_is_down_asks_until_it_is_answered(make_lan, mu
     assert lan.is_equal() is joined
 
 
-def test_two_that_come_to_know_of_each_other_compare(lan):
-    """Neither starts then, but each may have what the other lacks."""
+def test_nodes_that_learn_of_each_other_exchange_digests(lan):
+    """Neither node starts at that moment, but each may have entries that the other lacks."""
     lan.cut("c")
     lan.put("c", "k", b"1")
     lan.run(lan.settings.packet_timeout)
-    newcomer(lan, "d", sponsor="a")
+    join(lan, "d", sponsor="a")
     lan.run(lan.settings.packet_timeout)
     lan.lose = lambda source, target, packet: "c" in (source, target) and "d" not in (source, target)
     lan.run(2 * lan.settings.exchange_interval)
     assert lan.get("d", "k") == b"1"
 
 
-def test_removed_while_it_was_down_it_is_told_and_its_updates_are_refused(lan):
+def test_a_node_removed_while_down_is_notified_and_its_updates_are_refused(lan):
     lan.cut("c")
     lan.put("c", "k", b"of c")
     lan.put("c", "own", b"of c")
@@ -74,8 +74,8 @@ def test_removed_while_it_was_down_it_is_told_and_its_updates_are_refused(lan):
     assert [lan.images[name].entries for name in "ab"] == before
     assert lan.status("c")["removed"]
     assert "lan-removed" in lan.events("c")
-    told = [entry.key for name in "ab" for packet in lan.packets(name, "c") for entry in packet.entries]
-    assert set(told) == {"m/c"}
+    sent_keys = [entry.key for name in "ab" for packet in lan.packets(name, "c") for entry in packet.entries]
+    assert set(sent_keys) == {"m/c"}
 
 
 def test_a_removed_node_serves_nothing_and_pushes_nothing(lan):
@@ -95,7 +95,7 @@ def test_a_removed_node_serves_nothing_and_pushes_nothing(lan):
     assert [packet for name in "ab" for packet in lan.packets(name, "c")] == []
 
 
-def test_what_a_node_says_that_does_not_know_of_the_removal_is_answered_with_it(lan):
+def test_a_peer_that_is_unaware_of_a_removal_gets_it_from_the_removed_node(lan):
     lan.lose = lambda source, target, packet: target == "b"
     remove(lan, "c", by="a")
     lan.deliver()
@@ -107,7 +107,7 @@ def test_what_a_node_says_that_does_not_know_of_the_removal_is_answered_with_it(
     assert lan.get("c", "k") is None
 
 
-def test_who_says_itself_that_it_leaves_is_heard_also_later(lan):
+def test_a_node_that_removes_itself_keeps_announcing_that(lan):
     lan.stop("b")
     remove(lan, "c", by="c")
     lan.run(2 * lan.settings.exchange_interval)
@@ -122,7 +122,7 @@ def test_who_says_itself_that_it_leaves_is_heard_also_later(lan):
     assert lan.sent == []
 
 
-def test_nothing_in_the_packet_that_tells_of_its_removal_is_lost_and_nothing_after_it_is_taken(lan):
+def test_updates_before_a_self_removal_are_kept(lan):
     lan.delay = 10
     lan.put("c", "k1", b"1")
     lan.put("c", "k2", b"2")

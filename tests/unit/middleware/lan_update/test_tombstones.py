@@ -1,4 +1,4 @@
-"""Deleted keys: every member holds the tombstone before it goes, and it does not come back."""
+"""A tombstone is purged only after every member has stored it, and the key does not return."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def holders(lan, name: str, key: str = "k") -> frozenset[str]:
 
 @pytest.fixture
 def deleted(lan):
-    """A key that was set, and deleted while c was away."""
+    """Return a network in which a key was deleted while c was down."""
     lan.put("a", "k", b"1")
     lan.deliver()
     lan.stop("c")
@@ -31,7 +31,7 @@ def test_everybody_comes_to_know_all_holders(lan):
     assert [holders(lan, name) for name in "abc"] == [ALL] * 3
 
 
-def test_a_tombstone_goes_everywhere_once_all_have_held_it_long_enough(lan):
+def test_a_tombstone_is_purged_everywhere_once_all_have_held_it_long_enough(lan):
     lan.put("a", "k", None)
     lan.deliver()
     lan.run(lan.settings.exchange_interval)
@@ -43,7 +43,7 @@ def test_a_tombstone_goes_everywhere_once_all_have_held_it_long_enough(lan):
     assert lan.is_equal()
 
 
-def test_it_stays_while_one_member_does_not_hold_it_however_long(deleted):
+def test_a_tombstone_stays_while_one_member_lacks_it(deleted):
     deleted.purge()
     deleted.purge()
     assert holders(deleted, "a") == frozenset("ab")
@@ -88,8 +88,8 @@ def test_membership_entries_are_never_purged(lan):
     assert holders(lan, "b", "m/x") == ALL
 
 
-def test_nobody_takes_back_what_was_purged_there(lan):
-    """Nodes purge one after the other and compare in between: each would bring it back to the others, for ever."""
+def test_a_purged_tombstone_is_not_accepted_again(lan):
+    """Nodes purge at different times, and would otherwise return it to each other forever."""
     lan.put("a", "k", None)
     lan.deliver()
     lan.run(lan.settings.exchange_interval)
@@ -107,7 +107,7 @@ def test_nobody_takes_back_what_was_purged_there(lan):
     assert lan.is_equal()
 
 
-def test_without_that_rule_it_comes_back(make_lan):
+def test_mutant_purged_retaken_restores_the_tombstone(make_lan):
     lan = make_lan("a", "b", mutants=frozenset({"purged_retaken"}))
     lan.put("a", "k", None)
     lan.deliver()
@@ -131,8 +131,8 @@ def test_a_clock_that_is_off_purges_nothing(lan):
     assert "k" in lan.images["a"].entries
 
 
-def test_by_age_alone_a_node_that_was_away_brings_it_back(make_lan):
-    """Holders need no clock: here that of the node that was away is wrong, so that it does not know how long it was."""
+def test_mutant_purge_by_age_restores_a_deleted_key(make_lan):
+    """Holders need no clock. Here the returning node's clock is wrong, so it does not know that it is stale."""
     for mutants, outcome in ((frozenset(), [None] * 3), (frozenset({"purge_by_age"}), [b"1"] * 3)):
         lan = make_lan("a", "b", "c", mutants=mutants)
         lan.put("a", "k", b"1")

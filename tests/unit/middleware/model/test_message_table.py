@@ -1,4 +1,4 @@
-"""The message table against a naive list of rows, and after a start on what was stored."""
+"""The message table, compared with a naive list of entries, also after a restart."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ON_TOPICS = (Kind.TOPIC, Kind.ONLINE, *CHANGES)
 
 
 class Naive:
-    """Every row that ever was, in the order of acceptance, and what the questions mean on such a list."""
+    """The reference model: a list of all entries ever accepted."""
 
     def __init__(self) -> None:
         self.rows: list[Row] = []
@@ -37,7 +37,7 @@ class Naive:
         return row.n > self.floor[row.slot]
 
     def log(self) -> list[Row]:
-        """Delivered rows from the first that is still here on, in log order."""
+        """Return the delivered entries in log order, from the first that is not garbage-collected."""
         placed = sorted((row for row in self.rows if row.position), key=lambda row: row.position or 0)
         while placed and not self.here(placed[0]):
             placed.pop(0)
@@ -76,7 +76,7 @@ def random_row(rng: Random, slot: int, n: int) -> Row:
 
 
 def step(rng: Random, table: MessageTable, naive: Naive, image: DurableState) -> None:
-    """One random change of all three."""
+    """Apply one random change to the table, the model and the store image."""
     slot = rng.choice(MEMBERS)
     origin = table.origins[slot]
     action = rng.random()
@@ -100,7 +100,7 @@ def step(rng: Random, table: MessageTable, naive: Naive, image: DurableState) ->
 
 
 def compare(rng: Random, table: MessageTable, naive: Naive, drops_counted: bool) -> None:
-    """Every question, with random arguments. `drops_counted`: rows dropped in the midst of the log still count."""
+    """Compare every query with the model. With `drops_counted`, collected entries inside the log count in totals."""
     log = naive.log()
     kept = [row for row in naive.rows if naive.here(row)]
     first = (log[0].position or 0) if log else naive.last_position + 1
@@ -118,9 +118,9 @@ def compare(rng: Random, table: MessageTable, naive: Naive, drops_counted: bool)
     here = [row for row in within if naive.here(row)]
     assert table.broadcasts(after, upto) == [(row.position, row) for row in here if row.kind is Kind.BROADCAST]
     for topic in TOPICS:
-        told = [row for row in here if row.kind in (Kind.TOPIC, Kind.ONLINE) and row.addressee == topic]
-        assert list(table.on_topic(topic, after, upto)) == [(row.position, row) for row in told]
-        assert table.has_topic_messages(topic) or not told
+        on_topic_rows = [row for row in here if row.kind in (Kind.TOPIC, Kind.ONLINE) and row.addressee == topic]
+        assert list(table.on_topic(topic, after, upto)) == [(row.position, row) for row in on_topic_rows]
+        assert table.has_topic_messages(topic) or not on_topic_rows
     counted = within if drops_counted else here
     assert table.bytes_between(after, upto) == sum(row.size for row in counted)
     for row in log:
@@ -135,7 +135,7 @@ def compare(rng: Random, table: MessageTable, naive: Naive, drops_counted: bool)
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_every_question_as_on_a_plain_list(seed):
+def test_every_query_matches_the_model(seed):
     rng = Random(seed)
     table, naive, image = MessageTable(MEMBERS, DurableState()), Naive(), DurableState()
     for _ in range(120):
@@ -144,8 +144,8 @@ def test_every_question_as_on_a_plain_list(seed):
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_a_start_finds_the_same_table(seed):
-    """Counters, floors, positions and holes survive, however far collection went."""
+def test_a_restart_rebuilds_the_same_table(seed):
+    """Counters, floors, positions and holes survive any amount of garbage collection."""
     rng = Random(seed)
     table, naive, image = MessageTable(MEMBERS, DurableState()), Naive(), DurableState()
     for _ in range(120):
@@ -163,8 +163,8 @@ def test_a_start_finds_the_same_table(seed):
     assert again.last_position == naive.last_position
 
 
-def test_an_emptied_table_goes_on_where_it_was():
-    """Without the counters beside the rows the next number would be 1 again."""
+def test_an_emptied_table_continues_its_numbering():
+    """Without separate counters, the next number would be 1 again."""
     image = DurableState()
     row = random_row(Random(1), 1, 1)
     image.apply((PutRow(row), PlaceRow(1, 1, 1, 5), DropRows(1, 1)))
@@ -175,7 +175,7 @@ def test_an_emptied_table_goes_on_where_it_was():
     assert table.place(table.rows(1, 2, 2)[0]) == 2
 
 
-def test_what_would_break_the_table_is_refused():
+def test_invalid_updates_are_refused():
     table = MessageTable(MEMBERS, DurableState())
     table.append(random_row(Random(1), 1, 1))
     with pytest.raises(InvariantError):
@@ -187,8 +187,8 @@ def test_what_would_break_the_table_is_refused():
         table.place(table.rows(1, 1, 1)[0])
 
 
-def test_a_store_that_lacks_rows_is_not_taken_for_whole():
-    """'stored' says two, one row is there: starting on it would number a message twice."""
+def test_a_store_with_missing_entries_is_refused():
+    """Starting on such a store would assign a number twice."""
     image = DurableState()
     image.apply((PutRow(random_row(Random(1), 1, 1)), PutRow(random_row(Random(1), 1, 2))))
     del image.rows[1, 2]

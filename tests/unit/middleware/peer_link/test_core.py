@@ -1,4 +1,4 @@
-"""Links between stations: introductions, renewals, stores that went back, refusals."""
+"""The link handshake: reconnects, probes, refusals, and the detection of rolled-back stores."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ CLAIMS = Claims(full=False, stored=(), stable=(), reduce=(), sent=0, hlc=0)
 
 
 class Station:
-    """A Links with its numbers; `known[slot]` = highest number known of that stream."""
+    """A `Links` object and its counters. `known[slot]` is the highest number known in that stream."""
 
     def __init__(
         self, slot: int, slots: tuple[int, ...] = (1, 2), starts: int = 1, boot: int = 7, alone: bool = False
@@ -60,8 +60,8 @@ class Station:
         return effects
 
 
-def say(station: Station, now: int = 0) -> Link:
-    """The Link that `station` says at `now` to its first peer."""
+def next_link(station: Station, now: int = 0) -> Link:
+    """Return the `Link` that `station` sends to its first peer at `now`."""
     return next(effect.frame for effect in station.links.expire(now, WALL) if isinstance(effect, SayLink))
 
 
@@ -74,44 +74,44 @@ def kinds(effects: list[LinkEffect]) -> list[str]:
 
 
 def link_pair(a: Station, b: Station, now: int = 0, channel: str = "ab") -> list[LinkEffect]:
-    """`a` introduces itself to `b` and gets the answer; returns what `a` makes of it."""
-    told = b.keep(b.links.introduced(channel, a.slot, say(a, now), now, WALL))
-    return a.keep(a.links.answered(b.slot, answer(told), now, WALL))
+    """Run the handshake from `a` to `b`, and return the effects of the answer at `a`."""
+    responses = b.keep(b.links.introduced(channel, a.slot, next_link(a, now), now, WALL))
+    return a.keep(a.links.answered(b.slot, answer(responses), now, WALL))
 
 
 def test_a_link_binds_the_channel_and_its_answer_links_the_dealer() -> None:
     a, b = Station(1), Station(2)
     assert Linked(2) in link_pair(a, b)
-    assert Linked(2) not in a.links.answered(2, say(b), 0, WALL), "told once for each time"
+    assert Linked(2) not in a.links.answered(2, next_link(b), 0, WALL), "reported once per handshake"
     assert b.links.slot_of("ab") == 1
     assert a.links.is_linked(2) and not b.links.is_linked(1)
     assert a.links.slot_of("ab") is None
     assert a.links.next_deadline() == PROBE
 
 
-def test_a_linked_peer_is_asked_again_and_again_and_answers_on_the_same_channel() -> None:
+def test_a_linked_peer_is_probed_and_answers_on_the_same_channel() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     for i in range(1, 2 * PROBES_MAX_ACTIVE):
         assert a.links.expire(i * PROBE - 1, WALL) == []
-        told = b.links.introduced("ab", 1, say(a, i * PROBE), i * PROBE, WALL)
-        assert kinds(told) == ["Answer"]
-        assert a.links.answered(2, answer(told), i * PROBE, WALL) == []
+        responses = b.links.introduced("ab", 1, next_link(a, i * PROBE), i * PROBE, WALL)
+        assert kinds(responses) == ["Answer"]
+        assert a.links.answered(2, answer(responses), i * PROBE, WALL) == []
         assert not a.links.is_unresponsive(2)
 
 
-@pytest.mark.parametrize(("heard", "most"), [(False, PROBES_MAX), (True, PROBES_MAX_ACTIVE)])
-def test_a_linked_peer_that_does_not_answer_is_called_anew(heard: bool, most: int) -> None:
-    """One that is heard on its own connection has longer: what is said to it may only be slow."""
+@pytest.mark.parametrize(("is_active", "most"), [(False, PROBES_MAX), (True, PROBES_MAX_ACTIVE)])
+def test_a_peer_that_ignores_probes_becomes_unresponsive(is_active: bool, most: int) -> None:
+    """A peer that is active on its own connection gets longer, since the outgoing one may only be slow."""
     a, b = Station(1), Station(2)
     link_pair(a, b)
     for i in range(1, most + 1):
-        if heard:
+        if is_active:
             a.links.heard(2, i * PROBE - 1)
         assert kinds(a.links.expire(i * PROBE, WALL)) == ["SayLink"]
         a.links.unsent(2, i * PROBE)
         assert not a.links.is_unresponsive(2) and a.links.is_linked(2)
-    if heard:
+    if is_active:
         a.links.heard(2, (most + 1) * PROBE - 1)
     assert a.links.expire((most + 1) * PROBE, WALL) == []
     assert a.links.is_unresponsive(2) and a.links.next_deadline() == (most + 2) * PROBE
@@ -122,7 +122,7 @@ def test_a_linked_peer_that_does_not_answer_is_called_anew(heard: bool, most: in
     assert a.links.is_linked(2)
 
 
-def test_a_pause_of_the_own_process_ends_no_link() -> None:
+def test_a_local_pause_does_not_end_a_link() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     assert kinds(a.links.expire(1_000 * PROBE, WALL)) == ["SayLink"]
@@ -141,7 +141,7 @@ def test_a_link_is_repeated_with_doubling_until_answered() -> None:
     assert gaps == [RETRY_MIN * factor for factor in (1, 2, 4, 8, 16)] + [RETRY_MAX, RETRY_MAX]
 
 
-def test_a_link_without_connection_is_tried_soon_again_and_without_doubling() -> None:
+def test_an_unsent_link_is_retried_soon_without_backoff() -> None:
     a = Station(1)
     for attempt in range(5):
         now = attempt * UNSENT_RETRY
@@ -161,7 +161,7 @@ def test_a_new_connection_is_linked_at_once() -> None:
     assert a.links.is_linked(2) and b.links.slot_of("renewed") == 1
 
 
-def test_frames_on_an_unbound_channel_get_nolink_now_and_then_and_link_is_said_again() -> None:
+def test_frames_on_an_unbound_channel_get_rate_limited_nolink_and_cause_a_handshake() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     assert b.links.slot_of("renewed") is None
@@ -187,7 +187,7 @@ def test_a_burst_of_nolinks_makes_one_link() -> None:
 def test_the_newest_two_channels_of_a_peer_stay_bound() -> None:
     a, b = Station(1), Station(2)
     for i in range(4):
-        b.links.introduced(f"c{i}", 1, say(Station(1)), 0, WALL)
+        b.links.introduced(f"c{i}", 1, next_link(Station(1)), 0, WALL)
     assert [b.links.slot_of(f"c{i}") for i in range(4)] == [None, None, 1, 1]
     assert a.links.slot_of("c3") is None
 
@@ -199,20 +199,20 @@ def test_nolink_memory_is_bounded_under_a_flood_of_channels() -> None:
     assert len(a.links._nolink_at) < 100
 
 
-def test_a_peer_restart_is_seen_by_its_link_and_makes_us_link_anew() -> None:
+def test_a_peer_restart_causes_a_new_handshake() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     b.restart(starts=2, boot=8)
-    effects = a.keep(a.links.introduced("ba", 2, say(b), SECOND, WALL))
+    effects = a.keep(a.links.introduced("ba", 2, next_link(b), SECOND, WALL))
     assert Remember(2, Seen(2, 8)) in effects
     assert not a.links.is_linked(2)
     assert kinds(a.links.expire(SECOND, WALL)) == ["SayLink"]
 
 
 @pytest.mark.parametrize("user", [None, 3])
-def test_a_link_for_another_slot_than_that_of_the_key_is_refused(user: int | None) -> None:
+def test_a_link_whose_slot_does_not_match_the_key_is_refused(user: int | None) -> None:
     b = Station(2, (1, 2, 3))
-    effects = b.links.introduced("x", user, say(Station(1)), 0, WALL)
+    effects = b.links.introduced("x", user, next_link(Station(1)), 0, WALL)
     assert isinstance(answer(effects), Refusal) and answer(effects).code == "slot"  # type: ignore[union-attr]
     assert any(isinstance(effect, Reject) for effect in effects)
     assert b.links.slot_of("x") is None
@@ -227,56 +227,56 @@ def test_a_link_for_another_slot_than_that_of_the_key_is_refused(user: int | Non
         ({"generation": 5}, "generation"),
     ],
 )
-def test_a_stranger_is_refused_on_both_sides_and_told_why(change: dict[str, object], code: str) -> None:
+def test_a_mismatched_link_is_refused_on_both_sides_with_the_reason(change: dict[str, object], code: str) -> None:
     a, b = Station(1), Station(2)
-    strange = replace(say(a), **change)  # type: ignore[arg-type]
-    effects = b.links.introduced("x", 1, strange, 0, WALL)
+    mismatched = replace(next_link(a), **change)  # type: ignore[arg-type]
+    effects = b.links.introduced("x", 1, mismatched, 0, WALL)
     refusal = answer(effects)
     assert isinstance(refusal, Refusal) and refusal.code == code
     assert "link_refused" in kinds(effects) and "Reject" in kinds(effects)
     assert b.links.slot_of("x") is None
-    told = a.links.answered(2, refusal, 0, WALL)
-    assert kinds(told) == ["link_refused", "Reject"]
-    assert kinds(a.links.answered(2, refusal, 1, WALL)) == ["Reject"], "said once, counted each time"
+    responses = a.links.answered(2, refusal, 0, WALL)
+    assert kinds(responses) == ["link_refused", "Reject"]
+    assert kinds(a.links.answered(2, refusal, 1, WALL)) == ["Reject"], "logged once, counted each time"
     assert a.links.next_deadline() == RETRY_MAX + 1
     assert str(a.links.status(0)[0]["refusal"]).startswith(code)
-    as_answer = a.links.answered(2, replace(say(b), **change), 0, WALL)  # type: ignore[arg-type]
+    as_answer = a.links.answered(2, replace(next_link(b), **change), 0, WALL)  # type: ignore[arg-type]
     assert "Reject" in kinds(as_answer) and not a.links.is_linked(2)
 
 
 def test_another_minor_version_links() -> None:
     a, b = Station(1), Station(2)
-    b.links.introduced("x", 1, replace(say(a), version=(1, 9)), 0, WALL)
+    b.links.introduced("x", 1, replace(next_link(a), version=(1, 9)), 0, WALL)
     assert b.links.slot_of("x") == 1
 
 
 def test_the_version_refusal_names_both_versions() -> None:
     b = Station(2)
-    refusal = answer(b.links.introduced("x", 1, replace(say(Station(1)), version=(3, 1)), 0, WALL))
+    refusal = answer(b.links.introduced("x", 1, replace(next_link(Station(1)), version=(3, 1)), 0, WALL))
     assert isinstance(refusal, Refusal) and "3.1" in refusal.text and "1.2" in refusal.text
 
 
-def went_back(a: Station, b: Station) -> list[LinkEffect]:
-    """`a` links to `b`, which must object; returns what `a` makes of the objection."""
-    told = b.links.introduced("again", 1, say(a, 50 * SECOND), 50 * SECOND, WALL)
-    assert isinstance(answer(told), WentBack)
-    assert "peer_store_went_back" in kinds(told)
+def report_rollback(a: Station, b: Station) -> list[LinkEffect]:
+    """Run a handshake from `a` that `b` must answer with `WentBack`, and return the effects at `a`."""
+    responses = b.links.introduced("again", 1, next_link(a, 50 * SECOND), 50 * SECOND, WALL)
+    assert isinstance(answer(responses), WentBack)
+    assert "peer_store_went_back" in kinds(responses)
     assert b.links.slot_of("again") is None
-    return a.links.answered(2, answer(told), 50 * SECOND, WALL)
+    return a.links.answered(2, answer(responses), 50 * SECOND, WALL)
 
 
 def test_a_store_with_fewer_starts_stops() -> None:
     a, b = Station(1, starts=5, boot=1), Station(2)
     link_pair(a, b)
     a.restart(starts=4, boot=2)
-    assert any(isinstance(effect, Stop) and "newer directory" in effect.text for effect in went_back(a, b))
+    assert any(isinstance(effect, Stop) and "newer directory" in effect.text for effect in report_rollback(a, b))
 
 
 def test_a_copied_directory_with_equal_starts_stops() -> None:
     a, b = Station(1, starts=5, boot=1), Station(2)
     link_pair(a, b)
     a.restart(starts=5, boot=2)
-    assert any(isinstance(effect, Stop) for effect in went_back(a, b))
+    assert any(isinstance(effect, Stop) for effect in report_rollback(a, b))
 
 
 def test_a_store_with_fewer_numbers_stops() -> None:
@@ -285,40 +285,40 @@ def test_a_store_with_fewer_numbers_stops() -> None:
     b.known[1] = 10
     a.restart(starts=6, boot=2)
     a.known[1] = 9
-    assert any(isinstance(effect, Stop) for effect in went_back(a, b))
+    assert any(isinstance(effect, Stop) for effect in report_rollback(a, b))
 
 
-def test_what_was_seen_survives_a_restart_of_the_witness() -> None:
+def test_the_rollback_check_survives_a_restart_of_the_peer() -> None:
     a, b = Station(1, starts=5, boot=1), Station(2)
     link_pair(a, b)
     b.restart(starts=2, boot=9)
     a.restart(starts=4, boot=2)
-    assert any(isinstance(effect, Stop) for effect in went_back(a, b))
+    assert any(isinstance(effect, Stop) for effect in report_rollback(a, b))
 
 
-def test_a_station_stops_by_an_answer_or_introduction_that_knows_more_of_it() -> None:
+def test_a_station_stops_if_any_link_reports_higher_counters_for_it() -> None:
     for change in ({"highest_yours": 1}, {"your_starts": 2}):
         a, b = Station(1), Station(2)
-        knowing = replace(say(b), **change)
-        assert any(isinstance(effect, Stop) for effect in a.links.answered(2, knowing, 0, WALL))
+        ahead_link = replace(next_link(b), **change)
+        assert any(isinstance(effect, Stop) for effect in a.links.answered(2, ahead_link, 0, WALL))
         assert not a.links.is_linked(2)
         a = Station(1)
-        assert any(isinstance(effect, Stop) for effect in a.links.introduced("x", 2, knowing, 0, WALL))
+        assert any(isinstance(effect, Stop) for effect in a.links.introduced("x", 2, ahead_link, 0, WALL))
 
 
-def test_an_answer_of_a_store_that_went_back_does_not_link() -> None:
+def test_an_answer_from_a_rolled_back_store_does_not_link() -> None:
     a, b = Station(1), Station(2)
     a.known[2] = 4
-    effects = a.links.answered(2, say(b), 0, WALL)
+    effects = a.links.answered(2, next_link(b), 0, WALL)
     assert kinds(effects) == ["peer_store_went_back"] and not a.links.is_linked(2)
 
 
-def test_rows_that_overtook_a_link_stop_nobody() -> None:
+def test_entries_that_overtake_a_link_do_not_stop_the_station() -> None:
     a, b = Station(1, starts=6, boot=2), Station(2)
     b.remembered[1] = Seen(5, 1)
     b.restart(1, 7)
-    overtaken = say(a)
-    a.known[1] = b.known[1] = 1  # row 1 came to b by way of a third station
+    overtaken = next_link(a)
+    a.known[1] = b.known[1] = 1  # entry 1 reached b through a third station
     objection = answer(b.links.introduced("ab", 1, overtaken, 0, WALL))
     assert isinstance(objection, WentBack)
     now = NOLINK_INTERVAL
@@ -327,9 +327,9 @@ def test_rows_that_overtook_a_link_stop_nobody() -> None:
     assert a.links.is_linked(2) and b.links.slot_of("ab") == 1
 
 
-def test_a_late_link_of_the_present_life_is_not_compared() -> None:
+def test_a_late_link_from_the_current_boot_is_not_checked() -> None:
     a, b = Station(1), Station(2)
-    late = say(a)
+    late = next_link(a)
     b.links.introduced("ab", 1, late, 0, WALL)
     a.known[1] = b.known[1] = 50
     assert isinstance(answer(b.links.introduced("ab", 1, late, 1, WALL)), Link)
@@ -339,39 +339,39 @@ def test_new_numbers_wait_for_all_answers_or_for_one_and_a_pause() -> None:
     a, b = Station(1, (1, 2, 3)), Station(2, (1, 2, 3))
     assert not a.links.may_number(0)
     a.links.expire(0, WALL)
-    assert not a.links.may_number(100 * SECOND), "no answer: never"
-    a.links.answered(2, say(b), 10, WALL)
+    assert not a.links.may_number(100 * SECOND), "never without an answer"
+    a.links.answered(2, next_link(b), 10, WALL)
     assert not a.links.may_number(SETTLE - 1)
     assert a.links.may_number(SETTLE)
-    a.links.answered(3, say(Station(3, (1, 2, 3))), 10, WALL)
+    a.links.answered(3, next_link(Station(3, (1, 2, 3))), 10, WALL)
     assert a.links.may_number(10)
     a.links.answered(2, NoLink(), 10, WALL)
-    assert a.links.may_number(10), "an answer is not taken back"
+    assert a.links.may_number(10), "an earlier answer still counts"
 
 
-def test_alone_or_without_peers_numbers_are_given_at_once() -> None:
+def test_numbering_starts_at_once_when_alone_or_without_peers() -> None:
     assert Station(1, (1,)).links.may_number(0)
     assert Station(1, alone=True).links.may_number(0)
     assert not Station(1).links.may_number(0)
 
 
-def test_what_does_not_belong_on_a_dealer_is_rejected() -> None:
+def test_an_unexpected_frame_on_a_dealer_is_rejected() -> None:
     a = Station(1)
     assert a.links.answered(2, CLAIMS, 0, WALL) == [Reject(2, "unexpected", "Claims on a DEALER")]
 
 
-def test_a_clock_far_away_is_told_once() -> None:
+def test_a_large_clock_skew_is_reported_once() -> None:
     a, b = Station(1), Station(2)
-    said = say(a)
-    for ahead, is_told in ((400, True), (500, False), (0, False), (-400, True)):
-        effects = b.links.introduced("ab", 1, replace(said, wall=WALL + ahead * SECOND), 0, WALL)
-        assert ("clock_skew" in kinds(effects)) == is_told
+    link = next_link(a)
+    for ahead, is_reported in ((400, True), (500, False), (0, False), (-400, True)):
+        effects = b.links.introduced("ab", 1, replace(link, wall=WALL + ahead * SECOND), 0, WALL)
+        assert ("clock_skew" in kinds(effects)) == is_reported
         assert b.links.status(0)[0]["skew_s"] == ahead
 
 
 def test_a_peer_that_leaves_the_configuration_loses_its_channels() -> None:
     b = Station(2, (1, 2, 3))
-    b.links.introduced("ab", 1, say(Station(1, (1, 2, 3))), 0, WALL)
+    b.links.introduced("ab", 1, next_link(Station(1, (1, 2, 3))), 0, WALL)
     b.links.set_members([Member(3, "s3", 103)], {})
     assert b.links.slot_of("ab") is None
     assert [entry["slot"] for entry in b.links.status(0)] == [3]

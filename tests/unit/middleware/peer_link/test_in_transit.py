@@ -1,4 +1,4 @@
-"""Copies of payloads in transit are dropped, and fragments make up exactly the frame that was sent."""
+"""Copies of payloads that are still in transit are dropped until their mark is echoed."""
 
 from __future__ import annotations
 

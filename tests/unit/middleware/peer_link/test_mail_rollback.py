@@ -1,4 +1,4 @@
-"""A store whose station mail went back is noticed at the link set-up, by either side, and an overtaken Link is not."""
+"""Either side of a handshake detects rolled-back station mail, and an overtaken `Link` causes no false alarm."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ WALL = 1_700_000_000 * SECOND
 
 
 class Station:
-    """One of two stations, 1 and 2: its books of mail, and its links in several lives."""
+    """Station 1 or 2, with its mail state and links across restarts."""
 
     def __init__(self, slot: int, image: MailImage | None = None) -> None:
         self.slot, self.other = slot, 3 - slot
         self.seen: dict[int, Seen] = {}
         self.starts = 0
-        self.live(image or MailImage())
+        self.start(image or MailImage())
 
-    def live(self, image: MailImage) -> None:
-        """A start on this content of the store; starts go up whatever it is, as if only the mail in it were old."""
+    def start(self, image: MailImage) -> None:
+        """Start on `image`. The start count always rises, as if only the mail had rolled back."""
         self.starts += 1
         self.image = image
         self.mail = MailStation(self.slot, {self.other}, image, MailSettings())
@@ -48,29 +48,29 @@ class Station:
         self.seen.update({effect.slot: effect.seen for effect in effects if isinstance(effect, Remember)})
         return effects
 
-    def say(self, now: int = 0) -> Link:
+    def next_link(self, now: int = 0) -> Link:
         return next(effect.frame for effect in self.links.expire(now, WALL) if isinstance(effect, SayLink))
 
     def send(self, count: int) -> list[Mail]:
-        """Send mails to the other one; nobody gets them yet."""
+        """Send `count` mails to the other station, without delivering them."""
         self.mail.begin(0)
         for _ in range(count):
             self.mail.send(self.other, b"x")
         self.mail.flush()
         return list(self.image.outgoing[self.other].values())
 
-    def take(self, *frames: Mail | MailAcks) -> None:
+    def receive_frames(self, *frames: Mail | MailAcks) -> None:
         self.mail.begin(0)
         for frame in frames:
             self.mail.receive(self.other, frame)
         self.mail.flush()
 
 
-def set_up(caller: Station, called: Station, now: int = 0) -> tuple[list[LinkEffect], list[LinkEffect]]:
-    """What the called station makes of the Link, and the caller of the answer."""
-    told = called.keep(called.links.introduced("c", caller.slot, caller.say(now), now, WALL))
-    answer = next(effect.frame for effect in told if isinstance(effect, Answer))
-    return told, caller.keep(caller.links.answered(called.slot, answer, now, WALL))
+def handshake(caller: Station, called: Station, now: int = 0) -> tuple[list[LinkEffect], list[LinkEffect]]:
+    """Run a handshake. Return the effects of the `Link` at `called`, and those of the answer at `caller`."""
+    at_called = called.keep(called.links.introduced("c", caller.slot, caller.next_link(now), now, WALL))
+    answer = next(effect.frame for effect in at_called if isinstance(effect, Answer))
+    return at_called, caller.keep(caller.links.answered(called.slot, answer, now, WALL))
 
 
 def stops(effects: list[LinkEffect]) -> list[str]:
@@ -81,89 +81,91 @@ def events(effects: list[LinkEffect]) -> list[str]:
     return [effect.event for effect in effects if isinstance(effect, Notice)]
 
 
-def test_both_say_what_they_know_and_are_linked() -> None:
+def test_both_report_their_mail_counters_and_link() -> None:
     a, b = Station(1), Station(2)
-    b.take(*a.send(3))
-    a.take(MailAcks((1, 2, 3)))
-    link = a.say()
+    b.receive_frames(*a.send(3))
+    a.receive_frames(MailAcks((1, 2, 3)))
+    link = a.next_link()
     assert (link.mail_own, link.mail_yours) == (3, 0)
-    told, heard = set_up(b, a)
-    assert Linked(1) in heard and not stops(told) + stops(heard)
+    at_called, at_caller = handshake(b, a)
+    assert Linked(1) in at_caller and not stops(at_called) + stops(at_caller)
     assert b.mail.known_of(1) == 3 and a.mail.acknowledged_by(2) == 3
 
 
-def without(change: Callable[[MailImage], object]) -> tuple[Station, Station]:
-    """Station 1 has sent 3 mails, station 2 has acknowledged them; then station 1 starts on a changed store."""
+def restarted_after(change: Callable[[MailImage], object]) -> tuple[Station, Station]:
+    """Let station 2 acknowledge three mails from station 1, then restart station 1 on a store altered by `change`."""
     a, b = Station(1), Station(2)
-    b.take(*a.send(3))
-    a.take(MailAcks((1, 2, 3)))
-    set_up(a, b)
+    b.receive_frames(*a.send(3))
+    a.receive_frames(MailAcks((1, 2, 3)))
+    handshake(a, b)
     image = a.image.copy()
     change(image)
-    a.live(image)
+    a.start(image)
     return a, b
 
 
-def test_a_sender_that_went_back_is_told_and_stops() -> None:
-    a, b = without(lambda image: image.counts.update({1: 2}))
-    told, heard = set_up(a, b)
-    assert "peer_store_went_back" in events(told)
-    assert [effect.frame for effect in told if isinstance(effect, Answer)] == [WentBack(1, 0, 3, 0)]
-    (text,) = stops(heard)
+def test_a_rolled_back_sender_is_notified_and_stops() -> None:
+    a, b = restarted_after(lambda image: image.counts.update({1: 2}))
+    at_called, at_caller = handshake(a, b)
+    assert "peer_store_went_back" in events(at_called)
+    assert [effect.frame for effect in at_called if isinstance(effect, Answer)] == [WentBack(1, 0, 3, 0)]
+    (text,) = stops(at_caller)
     assert "--rejoin" in text and "own number 0, mail 2" in text and "number 0, mail 3" in text
 
 
-def test_a_sender_that_went_back_stops_also_when_it_is_called() -> None:
-    a, b = without(lambda image: image.counts.update({1: 2}))
-    assert stops(a.links.introduced("c", 2, b.say(), 0, WALL))
+def test_a_rolled_back_sender_also_stops_on_an_incoming_link() -> None:
+    a, b = restarted_after(lambda image: image.counts.update({1: 2}))
+    assert stops(a.links.introduced("c", 2, b.next_link(), 0, WALL))
 
 
-def test_an_addressee_that_went_back_is_told_and_stops() -> None:
-    """What it had acknowledged is nowhere; only its sender knows."""
+def test_a_rolled_back_receiver_is_notified_and_stops() -> None:
+    """The acknowledged mail exists nowhere, and only its sender can detect that."""
     a, b = Station(1), Station(2)
-    b.take(*a.send(2))
+    b.receive_frames(*a.send(2))
     old = b.image.copy()
-    b.take(*a.send(1))
-    a.take(MailAcks((1, 2, 3)))
-    set_up(b, a)
-    b.live(old)
-    told, heard = set_up(b, a)
-    assert [effect.frame for effect in told if isinstance(effect, Answer)] == [WentBack(1, 0, 0, 3)]
-    (text,) = stops(heard)
+    b.receive_frames(*a.send(1))
+    a.receive_frames(MailAcks((1, 2, 3)))
+    handshake(b, a)
+    b.start(old)
+    at_called, at_caller = handshake(b, a)
+    assert [effect.frame for effect in at_called if isinstance(effect, Answer)] == [WentBack(1, 0, 0, 3)]
+    (text,) = stops(at_caller)
     assert "its mail 3 was acknowledged, but this store has 2" in text
 
 
-def test_a_link_that_mail_has_overtaken_is_said_again_and_stops_nobody() -> None:
+def test_a_link_overtaken_by_mail_is_repeated_and_stops_nobody() -> None:
     a, b = Station(1), Station(2)
-    set_up(a, b)
-    a.live(a.image)
-    link = a.say()
-    b.take(*a.send(1))
-    told = b.links.introduced("c", 1, link, 0, WALL)
-    answer = next(effect.frame for effect in told if isinstance(effect, Answer))
+    handshake(a, b)
+    a.start(a.image)
+    link = a.next_link()
+    b.receive_frames(*a.send(1))
+    at_called = b.links.introduced("c", 1, link, 0, WALL)
+    answer = next(effect.frame for effect in at_called if isinstance(effect, Answer))
     assert isinstance(answer, WentBack) and not stops(a.links.answered(2, answer, SECOND, WALL))
     again = a.links.next_deadline() or 0
-    told = b.links.introduced("c", 1, a.say(again), again, WALL)
-    assert isinstance(next(effect.frame for effect in told if isinstance(effect, Answer)), Link)
+    at_called = b.links.introduced("c", 1, a.next_link(again), again, WALL)
+    assert isinstance(next(effect.frame for effect in at_called if isinstance(effect, Answer)), Link)
 
 
-def test_a_boot_that_has_passed_is_not_compared_again() -> None:
-    """Mail overtakes the answer to a Link of its own life."""
+def test_a_boot_that_has_passed_the_check_is_not_checked_again() -> None:
+    """Mail overtakes the answer to a `Link` of the same process."""
     a, b = Station(1), Station(2)
-    answer = next(effect.frame for effect in b.links.introduced("c", 1, a.say(), 0, WALL) if isinstance(effect, Answer))
+    answer = next(
+        effect.frame for effect in b.links.introduced("c", 1, a.next_link(), 0, WALL) if isinstance(effect, Answer)
+    )
     assert isinstance(answer, Link)
-    set_up(b, a)
-    a.take(*b.send(2))
+    handshake(b, a)
+    a.receive_frames(*b.send(2))
     assert a.mail.known_of(2) > answer.mail_own
-    heard = a.links.answered(2, answer, 0, WALL)
-    assert Linked(2) in heard and "peer_store_went_back" not in events(heard)
+    at_caller = a.links.answered(2, answer, 0, WALL)
+    assert Linked(2) in at_caller and "peer_store_went_back" not in events(at_caller)
 
 
-def test_mail_that_only_waits_here_is_known_too() -> None:
+def test_held_mail_counts_as_known() -> None:
     held = Mail(1, 2, ((1, 2),), ((1, 2, 1),), b"x")
     b, a = Station(2), Station(1)
-    b.take(held)
+    b.receive_frames(held)
     assert b.image.held and not b.image.counts
     a.image.apply(PutCount(1, 1))
     a.image.apply(PutOutgoing(held))
-    assert b.say().mail_yours == 2 and stops(a.links.introduced("c", 2, b.say(SECOND), 0, WALL))
+    assert b.next_link().mail_yours == 2 and stops(a.links.introduced("c", 2, b.next_link(SECOND), 0, WALL))
