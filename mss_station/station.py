@@ -256,7 +256,7 @@ class Station:
         config, signer, metrics = self._local.config, self._local.signer, self._metrics
         own = config.info
         opened = stack.enter_context(open_store(self._path, config))
-        store, image, registry = opened.store, opened.image, opened.directory
+        store, image, registry = opened.store, opened.image, opened.registry
         check_membership(own, registry.own_record(), image.view)
         _report_faults(registry, metrics)
         starts = record_start(opened, own.slot)

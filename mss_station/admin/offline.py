@@ -40,15 +40,15 @@ class StoppedStation:
         self._node = make_node(config.info, opened.image.lan, signer)
         self._node.begin(self._clock.now(), self._clock.wall())
         self._node.start()
-        self.updates = Updates(opened.directory, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
+        self.updates = Updates(opened.registry, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
 
     def enrol(self, name: str, key: str) -> HostRecord:
         """Write a new host's record, custody record and log entry. Raises SchemaError, LanRefused."""
         opened, slot = self._opened, self._config.info.slot
-        core = make_core(opened.directory, slot, opened.image)
+        core = make_core(opened.registry, slot, opened.image)
         check_serving(core.view)
         core.begin(self._clock.now(), self._clock.wall())
-        prime_core(opened.directory, core)
+        prime_core(opened.registry, core)
         core.set_linked()
         numbers = core.host_numbers()
         card = self.updates.new_host(slot, name, key, numbers)
@@ -83,7 +83,7 @@ def stopped_station(path: Path) -> Iterator[StoppedStation]:
         datadir.check_not_rolled_back(path)
         config = read_station(path)
         with open_store(path, config) as opened:
-            check_membership(config.info, opened.directory.own_record(), opened.image.view)
+            check_membership(config.info, opened.registry.own_record(), opened.image.view)
             station = StoppedStation(path, config, opened)
             yield station
             station.commit()

@@ -105,8 +105,8 @@ def message(options: argparse.Namespace) -> int:
     failure = "the station does not answer"
     with closing(_connect(options.dir, "nothing was sent")) as station:
         try:
-            station.say(request)
-            answer = station.hear(options.timeout + ANSWER_TIMEOUT_S)
+            station.send(request)
+            answer = station.receive(options.timeout + ANSWER_TIMEOUT_S)
         except ControlError as error:
             failure = str(error)
         except KeyboardInterrupt:
@@ -161,9 +161,9 @@ def _stop_signals() -> Iterator[list[int]]:
 
 def _request(station: Conversation, request: Json, signals: list[int] | None) -> Json | None:
     """Return the answer to `request`, or None as soon as `signals` is not empty. Raises Error."""
-    station.say(request)
+    station.send(request)
     while not signals:
-        answer = station.hear(SIGNAL_POLL_S)
+        answer = station.receive(SIGNAL_POLL_S)
         if answer is not None:
             return check_answer(answer)
     return None

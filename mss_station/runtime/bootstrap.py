@@ -49,7 +49,7 @@ class Opened:
 
     store: Store
     image: DurableState
-    directory: ConfigRegistry
+    registry: ConfigRegistry
 
 
 @contextmanager
@@ -84,7 +84,7 @@ def record_start(opened: Opened, slot: int) -> int:
     starts = image.starts + 1
     writes: list[Write] = [PutStart(starts)]
     if image.view is None:
-        image.view = View(_founders(opened.directory, slot))
+        image.view = View(_founders(opened.registry, slot))
         writes.append(PutView(image.view))
     try:
         store.commit(writes)

@@ -278,7 +278,7 @@ class Conversation:
         except OSError as error:
             raise ControlError(f"{directory / SOCKET_NAME}: {error.strerror or error}") from error
 
-    def say(self, request: Json) -> None:
+    def send(self, request: Json) -> None:
         """Send a request.
 
         Raises:
@@ -292,7 +292,7 @@ class Conversation:
         except OSError as error:
             raise ControlError(f"the station on {self._directory} does not answer ({error})") from error
 
-    def hear(self, timeout_s: float | None = None) -> Json | None:
+    def receive(self, timeout_s: float | None = None) -> Json | None:
         """Return the next answer, or None if none arrives within `timeout_s` (by default `ANSWER_TIMEOUT_S`).
 
         Raises:
@@ -331,8 +331,8 @@ def ask(directory: Path, request: Json) -> Json:
         ControlError: The station does not answer, or the socket cannot be opened.
     """
     with closing(Conversation(directory)) as conversation:
-        conversation.say(request)
-        answer = conversation.hear()
+        conversation.send(request)
+        answer = conversation.receive()
     if answer is None:
         raise ControlError(f"the station on {directory} does not answer (timed out)")
     return answer

@@ -27,7 +27,7 @@ def test_a_first_station_has_only_its_own_record(tmp_path: Path) -> None:
     create_first_store(tmp_path, WALL)
     assert list(read_lan(tmp_path).entries) == ["stations/s1"]
     with DirectoryLock(tmp_path), open_store(tmp_path, config) as opened:
-        assert opened.image.view is None and opened.directory.own_record() is not None
+        assert opened.image.view is None and opened.registry.own_record() is not None
     with pytest.raises(StoreExists):
         create_first_store(tmp_path, WALL)
 
