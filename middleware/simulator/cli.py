@@ -23,7 +23,7 @@ from roamcast.middleware.simulator.studies.lan import study_theorems, study_wind
 from roamcast.middleware.simulator.studies.max_cb import study_max_cb
 from roamcast.middleware.simulator.studies.s_records import study_records
 
-EXIT_CODES = "exit codes: 0 no violation, 1 violation found, 2 usage error, 3 interrupted or I/O error"
+EXIT_CODES = "Exit codes: 0 no violation, 1 violation found, 2 usage error, 3 interrupted or I/O error."
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,9 +50,8 @@ class _Stopped(BaseException):
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    parser = _parser()
     try:
-        options = parser.parse_args(arguments)
+        options = parser().parse_args(arguments)
         overrides = dict(_override(text) for text in options.set)
         draw(options.scenario, options.seed, overrides)
         if options.count < 1 or options.jobs < 1:
@@ -78,28 +77,29 @@ def main(arguments: Sequence[str] | None = None) -> int:
             signal.signal(number, handler)
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+def parser() -> argparse.ArgumentParser:
+    """Return the parser of the command line. The manual's command reference is generated from it."""
+    top = argparse.ArgumentParser(
         "roamcast-simulate",
         description="Run the protocol cores under simulated faults and check their guarantees.",
         epilog=_listing("scenarios", {name: scenario.summary for name, scenario in TABLE.items()}),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument(
+    top.add_argument(
         "--scenario", choices=SCENARIOS, default="mixed", metavar="NAME", help="scenario to run (default: mixed)"
     )
-    parser.add_argument("--seed", type=int, default=1, help="first seed (default: 1)")
-    parser.add_argument("--count", type=int, default=1, help="number of consecutive seeds (default: 1)")
-    parser.add_argument("--jobs", type=int, default=1, help="number of processes (default: 1)")
-    parser.add_argument(
+    top.add_argument("--seed", type=int, default=1, help="first seed (default: 1)")
+    top.add_argument("--count", type=int, default=1, help="number of consecutive seeds (default: 1)")
+    top.add_argument("--jobs", type=int, default=1, help="number of processes (default: 1)")
+    top.add_argument(
         "--set",
         action="append",
         default=[],
         metavar="OPTION=VALUE",
         help="override an option of the scenario with a number, True or False; may be repeated",
     )
-    parser.add_argument("--quiet", action="store_true", help="print only failures and the summary")
-    commands = parser.add_subparsers(dest="command", metavar="study NAME")
+    top.add_argument("--quiet", action="store_true", help="print only failures and the summary")
+    commands = top.add_subparsers(dest="command", metavar="study NAME")
     study = commands.add_parser(
         "study",
         help=f"run a measurement: {', '.join(STUDIES)}",
@@ -111,7 +111,7 @@ def _parser() -> argparse.ArgumentParser:
     study.add_argument("--out", type=Path, default=Path(), metavar="DIR", help="directory for NAME.svg (default: .)")
     defaults = ", ".join(f"{study.default_seeds} for {name}" for name, study in STUDIES.items())
     study.add_argument("--seeds", type=int, metavar="N", help=f"use seeds 1 to N (default: {defaults})")
-    return parser
+    return top
 
 
 def _listing(title: str, summaries: dict[str, str]) -> str:

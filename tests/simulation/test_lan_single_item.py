@@ -1,4 +1,4 @@
-"""The single-item algorithm of Saitoh et al. among nodes that stop: its theorems hold, and its mutants are killed."""
+"""The single-item algorithm of Saitoh et al. among nodes that stop: its theorems, and directed counterexamples."""
 
 from __future__ import annotations
 
@@ -12,29 +12,11 @@ from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.reference.single_item import INITIAL, Message
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions, draw_single_item
 from roamcast.middleware.simulator.scenarios.lan.single_item_run import SingleItemRun, run_single_item
-from tests.mutation.harness import mutated, use_mutants
+from tests.mutation.harness import use_mutants
 
 TW = 1_000
 FOREVER = 10**9
 NEW = Message(100, 0, "new")
-
-KILLED: dict[str, tuple[int, dict[str, Any]]] = {
-    "no_recovery": (10, {}),
-    "no_answer": (15, {}),
-    "not_loaded": (10, {}),
-    "single_item_raw_clock": (30, {"skew": 1_000_000}),
-    "stamp_alone": (30, {"kind": "chain", "updates": 12, "skew": 10**9}),
-}
-"""Mutant -> (number of seeds among which one kills it, options)."""
-
-SURVIVORS = {
-    "no_relay": "recovery and answers alone carry theorem 1 in these schedules",
-    "sender_told": "one send too many",
-    "source_left_out": "no store is rolled back here",
-    "range_late": "the next recovery compensates for lost answers",
-    "fixed_order": "nodes do not come up in the one order that makes it late",
-}
-"""Mutant -> the reason why only directed tests kill it, here and in test_single_item_core.py."""
 
 
 def directed(runs: tuple[Runs, ...], stored: list[Message], *mutants: str, end: int, **changes: Any) -> SingleItemRun:
@@ -96,24 +78,6 @@ def test_a_run_depends_only_on_its_seed_and_unknown_options_are_rejected() -> No
     assert len({draw_single_item(seed).banner() for seed in range(20)}) == 20
     with pytest.raises(ValueError, match="no option 'colour'"):
         draw_single_item(1, {"colour": 1})
-
-
-@pytest.mark.parametrize("mutant", KILLED)
-def test_random_schedules_kill_the_mutant(mutant: str) -> None:
-    count, options = KILLED[mutant]
-    with mutated(mutant):
-        rules = [run_single_item(seed, options).rule for seed in range(1, count + 1)]
-    assert "exception" not in rules
-    assert any(rules), f"{mutant} is not noticed in seeds 1 .. {count}, {options}"
-    failed = [seed for seed in range(1, count + 1) if run_single_item(seed, options).rule]
-    assert not failed, f"without {mutant}: seeds {failed}, {options}"
-
-
-@pytest.mark.parametrize("mutant", SURVIVORS)
-def test_the_mutant_survives_random_schedules(mutant: str) -> None:
-    with mutated(mutant):
-        failed = [seed for seed in range(1, 21) if run_single_item(seed).rule]
-    assert not failed, SURVIVORS[mutant]
 
 
 def test_windows_that_are_too_short_are_noticed() -> None:

@@ -69,9 +69,9 @@ def presence_differs(group: Group) -> list[str]:
     for host in group.hosts:
         value = values.get(PRESENCE | host.number)
         attached = host.connection is not None and host.radio_on and not host.left
-        says = value is not None and not value.order[2]
-        if value is not None and says != attached:
-            left.append(f"{host.name} is published as {'attached' if says else 'away'} ({value.order})")
+        online = value is not None and not value.order[2]
+        if value is not None and online != attached:
+            left.append(f"{host.name} is published as {'attached' if online else 'away'} ({value.order})")
         if value is None and attached:
             left.append(f"no station has published that {host.name} is attached")
     return left

@@ -9,6 +9,8 @@ from typing import Any
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Item, Kind
 
+TRACED_FIELDS = ("epoch", "last", "last_epoch", "cursor", "last_number", "number", "at")
+
 
 def encode_item(item: Item) -> bytes:
     """Encode a payload. Version 2 of marshal is used because it gives equal bytes for equal values."""
@@ -30,9 +32,5 @@ def brief(frame: Any) -> str:
         case Msg(prev, last, entries):
             return f"MSG({prev},{last}]x{len(entries)}"
         case _:
-            shown = [
-                name
-                for name in ("epoch", "last", "last_epoch", "cursor", "last_number", "number", "at")
-                if hasattr(frame, name)
-            ]
+            shown = [name for name in TRACED_FIELDS if hasattr(frame, name)]
             return f"{type(frame).__name__}({','.join(f'{name}={getattr(frame, name)}' for name in shown)})"

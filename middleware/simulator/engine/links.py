@@ -328,9 +328,9 @@ def on_the_wire(frame: PeerFrame, load: Callable[[int, int], bytes]) -> PeerFram
     match frame:
         case DataBatch(rows=rows):
             return replace(frame, rows=tuple(copy_row(row, load) for row in rows))
-        case SpoolPart(host_id, e, i, k, entries) if any(entry.item is None for entry in entries):
+        case SpoolPart(host_id, epoch, index, count, entries) if any(entry.item is None for entry in entries):
             filled = [entry if entry.item else replace(entry, item=load(entry.slot, entry.n)) for entry in entries]
-            return SpoolPart(host_id, e, i, k, tuple(filled))
+            return SpoolPart(host_id, epoch, index, count, tuple(filled))
         case AdoptPart(entries=entries):
             there = [(p, one if one.item else replace(one, item=load(one.slot, one.n))) for p, one in entries]
             return replace(frame, entries=tuple(there))
