@@ -1,8 +1,8 @@
-"""CPU of one broadcast frame between stations: on a DEALER to each peer, and by PUB/SUB (station-link.md).
+"""The CPU cost of one broadcast frame between stations: by unicast on DEALER sockets, and by PUB/SUB.
 
-The sockets and ports of a station on loopback, with CURVE and ZAP, without its core: one sender in this process, all
-its peers in another. Both ways go in turn over the same connections, in bursts that fit into the queues. Each peer
-publishes too, so that the sender polls one SUB socket more for each peer than without.
+The benchmark uses a station's sockets and ports on loopback, with CURVE and ZAP but without a core. The sender runs in
+this process, and all peers in another. The two transports alternate over the same connections, in bursts that fit in
+the queues. Each peer publishes too, so with PUB/SUB the sender polls one more SUB socket per peer.
 """
 
 from __future__ import annotations
@@ -32,28 +32,28 @@ POLLS = 300
 BODY_BYTES = 256
 DEALERS, PUBLISHED = "DEALERs", "PUB/SUB"
 IDLE_S = 0.01
-"""Between two looks of the peers' process: short beside what a burst costs it."""
+"""The pause between two polls of the peers' process; short compared with the cost of a burst."""
 READY_S, BURST_S = 30.0, 20.0
-ALONE = 1_000
-"""More peers than any group has: nobody publishes."""
+NEVER_PUBLISH = 1_000
+"""A publishing threshold that no group reaches."""
 
 
 def measure(home: Path, plan: Plan) -> Json:
-    """By number of peers."""
+    """Measure both transports for each number of peers."""
     return {"publish": [_measure(peers, plan) for peers in PEERS]}
 
 
 def _measure(peers: int, plan: Plan) -> Json:
     plan.progress(f"broadcasts to {peers} peers")
     spawned = multiprocessing.get_context("spawn")
-    heard, cpu, done = spawned.Value("q", 0), spawned.Value("d", 0.0), spawned.Event()
+    received, cpu, done = spawned.Value("q", 0), spawned.Value("d", 0.0), spawned.Event()
     ours, theirs = spawned.Pipe()
-    sender = Rig(1, threshold=ALONE)
-    told = sender.endpoint, sender.keys.public, peers
-    child = spawned.Process(target=receive, args=(theirs, *told, heard, cpu, done), daemon=True)
+    sender = Rig(1, threshold=NEVER_PUBLISH)
+    result = sender.endpoint, sender.keys.public, peers
+    child = spawned.Process(target=receive, args=(theirs, *result, received, cpu, done), daemon=True)
     child.start()
     try:
-        return {"peers": peers, **_rounds(sender, ours.recv(), heard, cpu, plan)}
+        return {"peers": peers, **_rounds(sender, ours.recv(), received, cpu, plan)}
     finally:
         done.set()
         child.join(10)
@@ -62,7 +62,7 @@ def _measure(peers: int, plan: Plan) -> Json:
 
 
 def _rounds(
-    sender: Rig, peers: dict[int, tuple[str, str]], heard: Synchronized[int], cpu: Synchronized[float], plan: Plan
+    sender: Rig, peers: dict[int, tuple[str, str]], received: Synchronized[int], cpu: Synchronized[float], plan: Plan
 ) -> Json:
     sender.meet(peers)
     _until(sender, lambda: all(sender.links.is_linked(slot) for slot in peers), "not all are linked")
@@ -76,7 +76,7 @@ def _rounds(
     data = encode_peer(DataBatch(1, (row,)))
     for _ in range(2 * plan.repeats):
         for way in (DEALERS, PUBLISHED):
-            found[way].append(_round(sender, way == PUBLISHED, data, len(peers), heard, cpu))
+            found[way].append(_round(sender, way == PUBLISHED, data, len(peers), received, cpu))
     best = {
         way: {what: min(one[what] for one in found[way]) for what in ("thread_us", "process_us", "peer_us")}
         for way in found
@@ -85,14 +85,14 @@ def _rounds(
 
 
 def _round(
-    sender: Rig, publishes: bool, data: bytes, peers: int, heard: Synchronized[int], cpu: Synchronized[float]
+    sender: Rig, publishes: bool, data: bytes, peers: int, received: Synchronized[int], cpu: Synchronized[float]
 ) -> Json:
-    """Microseconds per frame: the thread that sends, its process, and each peer."""
+    """Return the CPU microseconds per frame of the sending thread, its process, and each peer."""
     gc.collect()
     thread_s = process_s = 0.0
     peer_s = cpu.value
     for _ in range(BURSTS):
-        aim = heard.value + BURST * peers
+        aim = received.value + BURST * peers
         begun, process = time.thread_time(), time.process_time()
         for _ in range(BURST):
             if publishes:
@@ -102,10 +102,10 @@ def _round(
                     sender.port.send(slot, data)
         thread_s += time.thread_time() - begun
         end = time.monotonic() + BURST_S
-        while heard.value < aim:
+        while received.value < aim:
             time.sleep(0.002)
             if time.monotonic() > end:
-                raise ChildFailed(f"peers have heard {heard.value} frames of {aim}")
+                raise ChildFailed(f"peers have heard {received.value} frames of {aim}")
         process_s += time.process_time() - process
         sender.turn(0)
     frames = BURST * BURSTS
@@ -117,7 +117,7 @@ def _round(
 
 
 def _poll_us(sender: Rig) -> float:
-    """One look at all sockets, nothing being there."""
+    """Return the median CPU microseconds of one poll of all sockets while they are idle."""
     times = []
     for _ in range(POLLS):
         begun = time.thread_time()
@@ -139,11 +139,11 @@ def receive(
     endpoint: str,
     key: str,
     peers: int,
-    heard: Synchronized[int],
+    received: Synchronized[int],
     cpu: Synchronized[float],
     done: Event,
 ) -> None:
-    """All peers, in a process of their own."""
+    """Run all peers. This is the main function of the child process."""
     rigs = [Rig(slot) for slot in range(2, peers + 2)]
     pipe.send({rig.slot: (rig.endpoint, rig.keys.public) for rig in rigs})
     for rig in rigs:
@@ -151,7 +151,7 @@ def receive(
     while not done.is_set():
         for rig in rigs:
             rig.turn(0)
-        heard.value += sum(len(rig.fed) for rig in rigs)
+        received.value += sum(len(rig.fed) for rig in rigs)
         for rig in rigs:
             rig.fed.clear()
         usage = resource.getrusage(resource.RUSAGE_SELF)
@@ -160,7 +160,7 @@ def receive(
 
 
 def report(found: Json) -> str:
-    """The table."""
+    """Format the results as a table."""
     rows = []
     for one in found["publish"]:
         for way in (DEALERS, PUBLISHED):

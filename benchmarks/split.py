@@ -1,4 +1,4 @@
-"""Where the main thread of a station spends its CPU: timers around its parts, each without the parts inside it."""
+"""A breakdown of the CPU time of a station's main thread, by timers around its parts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ RECEIVE, SEND, CODEC, CORE, STORE, PEERS, LOOP = (
     "loop",
 )
 POLL = "poll"
-"""What no timer covers: the poller, and the clock."""
+"""The time that no timer covers: the event loop, the poller and the clock."""
 
 ENCODE_PEER, DECODE_PEER = "encode_peer", "decode_peer"
 
@@ -54,11 +54,11 @@ PARTS: list[tuple[Any, str, str]] = [
     (PeerPort, "send", PEERS),
     (PeerPort, "expire", PEERS),
 ]
-"""(owner, name, part) of everything timed. All are looked up at each call, so they can be replaced while it runs."""
+"""(owner, name, part) of each timed function. Each is looked up per call, so it can be replaced at run time."""
 
 
 class Split:
-    """CPU seconds of the calling thread by part, exclusive: an inner part's time is not its caller's."""
+    """CPU seconds of the calling thread by part. The time of an inner part is not charged to its caller."""
 
     def __init__(self, parts: Sequence[tuple[Any, str, str]] = PARTS) -> None:
         self._parts = parts
@@ -68,7 +68,7 @@ class Split:
         self._begun = 0.0
 
     def begin(self) -> Json:
-        """Put the timers in."""
+        """Install the timers."""
         self._spent = {part: [0.0, 0] for _, _, part in self._parts}
         for owner, name, part in self._parts:
             original = getattr(owner, name)
@@ -78,7 +78,7 @@ class Split:
         return {}
 
     def end(self) -> Json:
-        """Take them out. Returns {part: [seconds, calls]}; `poll` is the rest of the thread."""
+        """Remove the timers. Return the seconds and calls of each part, and the thread's total."""
         total = time.thread_time() - self._begun
         for owner, name, original in self._replaced:
             setattr(owner, name, original)
@@ -104,10 +104,10 @@ class Split:
 
 
 class PeerFrames:
-    """Count and bytes of the frames that a station encodes for its peers, or decodes of theirs, by kind."""
+    """Counters of the peer frames that a station encodes or decodes, and their bytes, by frame type."""
 
     def __init__(self, name: str = ENCODE_PEER, *modules: ModuleType) -> None:
-        """name, modules (outputs): the function that encodes or decodes them, as it is looked up there at each call."""
+        """Count the calls of the function `name` in `modules`, by default the dispatcher's encoder."""
         self._name, self._modules = name, modules or (dispatch,)
         self._counted: dict[str, list[int]] = {}
         self._counting = False
@@ -126,10 +126,10 @@ class PeerFrames:
         setattr(module, self._name, counted)
 
     def take(self) -> Json:
-        """{kind: [frames, bytes]} since the last call; the first one begins to count."""
+        """Return {type: [frames, bytes]} since the last call. The first call starts counting."""
         if not self._counting:
             self._counting = True
             for module in self._modules:
                 self._count(module)
-        told, self._counted = self._counted, {}
-        return dict(told)
+        result, self._counted = self._counted, {}
+        return dict(result)

@@ -1,6 +1,7 @@
-"""One station process under measure: ``python -m bench.station DIR [--alone]`` is `mss-station run` with a meter.
+"""A station process under measurement: `python -m benchmarks.station DIR [--alone]` is `mss-station run` with a meter.
 
-`split` puts timers around the parts of the main thread (see split.py); without it nothing is added to the station.
+The `split` request installs timers around the parts of the main thread (see split.py). Until then the station runs
+unchanged.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from roamcast.mss_station.net import peers, pubsub
 
 
 class Meter:
-    """Answers what a station used, counted and spent where."""
+    """The handlers of the benchmark's requests about the station's resource use and counters."""
 
     def __init__(self, station: Station) -> None:
         self._metrics = station._metrics
@@ -31,17 +32,17 @@ class Meter:
         self._profile: cProfile.Profile | None = None
 
     def usage(self) -> Json:
-        """CPU, and the station's own counters."""
+        """Return the CPU use and the station's counters."""
         return {**usage(), "counters": dict(self._metrics.counters)}
 
     def live(self) -> Json:
-        """What became of live messages so far: what the status says of them."""
+        """Return the counters of live messages."""
         named = {name: count for name, count in self._metrics.counters.items() if name.startswith("live_")}
         engine = self._station._engine
         return {**(engine.core.live.counts if engine else {}), **named}
 
     def commits(self) -> Json:
-        """Durations of the commits since the last call (at most the last 1,024), milliseconds."""
+        """Return percentiles, in milliseconds, of the commits since the last call (at most the last 1,024)."""
         count = self._metrics.counters.get("commits", 0)
         kept = list(self._metrics._commits)[-(count - self._commits) :] if count > self._commits else []
         self._commits = count
@@ -49,11 +50,11 @@ class Meter:
         return {"count": len(taken), "p50_ms": percentile(taken, 0.5), "p99_ms": percentile(taken, 0.99)}
 
     def split(self, on: bool) -> Json:
-        """Begin or end to time the parts of the main thread; the end tells CPU seconds and calls of each."""
+        """Start or stop timing the parts of the main thread. Stopping returns the CPU seconds and calls of each."""
         return self._split.begin() if on else self._split.end()
 
     def profile(self, file: str | None = None) -> Json:
-        """Begin to profile the main thread's CPU by function (it costs a multiple); with a file: end, write it."""
+        """Start profiling the main thread, which slows it severalfold; with `file`, stop and write the profile."""
         if file is None:
             self._profile = cProfile.Profile(time.thread_time)
             self._profile.enable()
@@ -63,11 +64,11 @@ class Meter:
         return {}
 
     def peer_frames(self) -> Json:
-        """Count and bytes of frames to peers by kind since the last call; the first call begins to count."""
+        """Return the count and bytes of frames sent to peers, by type, since the last call."""
         return self._frames.take()
 
     def received_frames(self) -> Json:
-        """The same of those that come from peers."""
+        """Return the count and bytes of frames received from peers, by type, since the last call."""
         return self._received.take()
 
 

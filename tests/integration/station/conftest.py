@@ -1,4 +1,4 @@
-"""Stations in threads of the test's process, and hosts that say exactly what a test wants."""
+"""Stations in threads of the test process, and scripted hosts that send exactly the frames a test wants."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
+import zmq
 
 from examples.support.founding import found_group
 from examples.support.relay import free_port
 from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, UpFrame, Welcome
 from roamcast.middleware.model.rows import Item
+from roamcast.middleware.model.settings import MS
 from roamcast.mss_station import Station
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.credential import read_credential
@@ -34,7 +37,7 @@ class RawHost:
     """One connection of a host to one station: sends frames, waits for frames."""
 
     def __init__(self, credential: Path, slot: int, where: StationInfo | None = None) -> None:
-        """where: the station, if the credential does not know it."""
+        """`where` describes the station if the credential does not list it."""
         card = read_credential(credential)
         known = {station.slot: (station.endpoint, station.key) for station in card.stations}
         endpoint, key = known[slot] if where is None else (where.hosts, where.key)
@@ -42,43 +45,43 @@ class RawHost:
         self._context = new_context()
         self._socket, self.monitor = connect_host(self._context, endpoint, card.keys, key)
 
-    def say(self, frame: UpFrame) -> None:
+    def send(self, frame: UpFrame) -> None:
         """Send one frame, as soon as the handshake is done."""
-        self.say_bytes(encode_up(frame))
+        self.send_bytes(encode_up(frame))
 
-    def say_bytes(self, data: bytes) -> None:
-        self._socket.setsockopt(28, int(1_000 * PATIENCE_S))  # SNDTIMEO
+    def send_bytes(self, data: bytes) -> None:
+        self._socket.setsockopt(zmq.SNDTIMEO, int(1_000 * PATIENCE_S))
         self._socket.send(data)
 
     def hello(
         self, e: int = 1, name: str | None = None, last_epoch: int = 0, c: int = 0, last: int | None = None
     ) -> None:
         last = self._enrolled_at if last is None else last
-        self.say(Hello((1, 0), name or self.name, 77, False, e, last, last_epoch, c, 1, 5))
+        self.send(Hello((1, 0), name or self.name, 77, False, e, last, last_epoch, c, 1, 5))
 
-    def hear(self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
-        """The next frame of this kind; others before it are passed over."""
+    def receive(self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
+        """Return the next frame of this kind, skipping others."""
         end = time.monotonic() + timeout_s
-        heard: list[DownFrame] = []
+        received: list[DownFrame] = []
         while self._socket.poll(max(0, int(1_000 * (end - time.monotonic())))):
             frame = decode_down(self._socket.recv())
             if isinstance(frame, kind):
                 return frame
-            heard.append(frame)
-        raise AssertionError(f"no {kind.__name__} within {timeout_s:g} s; heard {heard}")
+            received.append(frame)
+        raise AssertionError(f"no {kind.__name__} within {timeout_s:g} s; received {received}")
 
-    def given(self) -> tuple[tuple[int, Item], ...]:
-        """Entries of the next MSG that has any."""
-        while not (entries := self.hear(Msg).entries):
+    def next_entries(self) -> tuple[tuple[int, Item], ...]:
+        """Return the entries of the next non-empty MSG."""
+        while not (entries := self.receive(Msg).entries):
             pass
         return entries
 
-    def attach(self, e: int = 1, **words: Any) -> Welcome:
-        self.hello(e, **words)
-        return self.hear(Welcome)
+    def attach(self, e: int = 1, **fields: Any) -> Welcome:
+        self.hello(e, **fields)
+        return self.receive(Welcome)
 
     def broadcast(self, number: int, body: bytes, e: int = 1) -> None:
-        self.say(Data(e, number, 0, None, body))
+        self.send(Data(e, number, 0, None, body))
 
     def close(self) -> None:
         self.monitor.close()
@@ -86,7 +89,7 @@ class RawHost:
 
 
 class Group:
-    """Directories of the stations s1, s2, ... that know each other, and what runs on them."""
+    """The directories of a founded group s1, s2, ..., and the stations that run in them."""
 
     def __init__(self, home: Path, stations: int, stack: ExitStack) -> None:
         self._home = home
@@ -147,20 +150,24 @@ class Running:
         answer: dict[str, Any] = ask(self.path, {"command": "status"})["status"]
         return answer
 
-    def execute(self, statement: str) -> int:
-        """Run SQL on the station's own connection, in its thread; returns the first value."""
-        loop, result = self.station._engine.loop, Future()
+    def call(self, function: Callable[[Engine], F]) -> F:
+        """Run `function` with the engine in the station's thread, and return its result."""
+        engine, result = self.station._engine, Future()
 
         def once() -> None:
             if not result.done():
-                result.set_result(self.station._engine._store._connection.execute(statement).fetchone()[0])
+                result.set_result(function(engine))
 
-        loop.after_poll(once)
-        loop.wake()
+        engine.loop.after_poll(once)
+        engine.loop.wake()
         return result.result(PATIENCE_S)
 
+    def execute(self, statement: str) -> int:
+        """Run SQL on the station's own connection, and return the first value."""
+        return self.call(lambda engine: engine._store._connection.execute(statement).fetchone()[0])
+
     def join(self) -> BaseException | None:
-        """Wait for its end; returns the error that ended it."""
+        """Wait for the station to stop, and return its error, if any."""
         self._thread.join(PATIENCE_S)
         assert not self._thread.is_alive()
         return self.error
@@ -171,7 +178,7 @@ class Running:
 
 
 def until(condition: Callable[[], Any], timeout_s: float = PATIENCE_S) -> Any:
-    """The first true value of `condition`, which is asked again and again."""
+    """Poll `condition`, and return its first true value."""
     end = time.monotonic() + timeout_s
     while not (value := condition()):
         assert time.monotonic() < end, "the condition did not come true"
@@ -182,6 +189,18 @@ def until(condition: Callable[[], Any], timeout_s: float = PATIENCE_S) -> Any:
 @pytest.fixture(name="until")
 def until_fixture() -> Callable[..., Any]:
     return until
+
+
+@pytest.fixture
+def short_timers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Speed up the stations' once-a-second work and their pauses between attempts."""
+    for name, value in {
+        "system.loop.TIMER_INTERVAL": 200 * MS,
+        "net.dialer.PAUSE": 400 * MS,
+        "net.live.INTERVAL": 400 * MS,
+        "services.key_rotation.PAUSE": 400 * MS,
+    }.items():
+        monkeypatch.setattr(f"roamcast.mss_station.{name}", value)
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from roamcast.transport.errors import CannotBind
 from tests.support.harness import until
 from tests.support.joining import invite
 
-pytestmark = pytest.mark.usefixtures("dns")
+pytestmark = pytest.mark.usefixtures("dns", "short_timers")
 MakeGroup = Callable[[int], Any]
 
 
@@ -110,7 +110,7 @@ def test_a_slow_lookup_blocks_nothing_and_a_new_address_is_followed(
     ann = group.host(group.enrol("ann"), 1)
     ann.attach()
     ann.broadcast(1, b"stored during the lookup")
-    ann.hear(Uack)
+    ann.receive(Uack)
     assert link(s1)["reason"] == "waiting for the name lookup"
     dns.answering.set()
     until(lambda: "name lookup failed for 'south.test'" in link(s1)["reason"], "the failure is in the status")

@@ -1,4 +1,4 @@
-"""Clusters whose gateway is lost for good: an alarm, and one flat cluster until somebody writes others."""
+"""Clusters that lose their only gateway: an alarm, and one flat cluster until the setting is replaced."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def test_clusters_that_lose_their_only_gateway(
     sender.attach()
     reader.attach()
     sender.broadcast(1, b"by the gateway")
-    assert [item.body for _, item in reader.given()] == [b"by the gateway"]
+    assert [item.body for _, item in reader.next_entries()] == [b"by the gateway"]
 
     two.stop()
     until(lambda: one.status()["clusters"]["joints"][0]["forwards"] is None)
     sender.broadcast(2, b"past it")
-    assert [item.body for _, item in reader.given()] == [b"past it"]
+    assert [item.body for _, item in reader.next_entries()] == [b"past it"]
     capsys.readouterr()
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
     assert "s2 is the last gateway between two clusters" in capsys.readouterr().out
@@ -51,11 +51,11 @@ def test_clusters_that_lose_their_only_gateway(
     assert "alarm: north and south have no gateway left" in shown
     assert re.search(r"notice\.clusters-parted +1", shown)
     sender.broadcast(3, b"flat")
-    assert [item.body for _, item in reader.given()] == [b"flat"]
+    assert [item.body for _, item in reader.next_entries()] == [b"flat"]
 
     assert main(["config", "set", str(group.path("s3")), "settings/clusters", NO_STANDBY]) == 2
     assert "s2 is lost and not a member; remove it from the setting" in capsys.readouterr().err
     configure(group, clusters="north: s1 s3 / south: s3")
     until(lambda: [each.status()["clusters"]["parted"] for each in (one, three)] == [[], []])
     sender.broadcast(4, b"other clusters")
-    assert [item.body for _, item in reader.given()] == [b"other clusters"]
+    assert [item.body for _, item in reader.next_entries()] == [b"other clusters"]

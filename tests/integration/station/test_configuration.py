@@ -1,4 +1,4 @@
-"""The shared configuration over real sockets: one change, every station, without a restart (BL-46, BL-48, BL-54)."""
+"""The replicated configuration over real sockets: one change reaches every station without a restart."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def linked(running: Any) -> bool:
 
 
 def move(group: Any, name: str) -> tuple[str, str]:
-    """Give a stopped station other endpoints, as an operator does; returns them."""
+    """Assign new endpoints to a stopped station, as an operator does, and return them."""
     file = group.path(name) / "station.toml"
     hosts, stations = (f"tcp://127.0.0.1:{free_port()}" for _ in range(2))
     text = re.sub(r"(?m)^hosts = .*$", f'hosts = "{hosts}"', file.read_text())
@@ -73,8 +73,8 @@ def test_a_setting_holds_at_every_station_at_once(
         group.start(name)
     until(lambda: all(group.knows(name, "ann") for name in group.names))
     assert group.host(ann, 3).attach().window_entries == 512
-    said = told(capsys, group, "s1", "config set", WINDOW, "7")
-    assert said.splitlines()[0] == f"{WINDOW} is 7"
+    text = told(capsys, group, "s1", "config set", WINDOW, "7")
+    assert text.splitlines()[0] == f"{WINDOW} is 7"
     until(lambda: equal(group))
     assert group.host(ann, 3).attach(2).window_entries == 7
     told(capsys, group, "s2", "config delete", WINDOW)
@@ -103,10 +103,10 @@ def test_a_host_revoked_at_one_station_is_out_at_the_other(make_group: MakeGroup
     second = group.start("s2")
     until(lambda: group.knows("s1", "ann"))
     host = group.host(ann, 2)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     until(lambda: second.status()["attached"] == ["ann"])
     assert main(["hosts", "revoke", str(group.path("s1")), "ann"]) == 0
-    assert host.hear(Refused).code == "revoked"
+    assert host.receive(Refused).code == "revoked"
     assert second.status()["attached"] == []
     group.host(ann, 2)
     until(lambda: second.status()["refused_keys"].get("hosts"))
@@ -120,7 +120,7 @@ def test_a_host_with_a_new_key_loses_the_sessions_under_the_old_one(
     first = group.start("s1")
     group.start("s2")
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     until(lambda: first.status()["attached"] == ["ann"] and group.knows("s2", "ann"))
     card = json.loads(told(capsys, group, "s2", "config get", "hosts/ann", "--json"))["value"]
     told(capsys, group, "s2", "config set", "hosts/ann", json.dumps({**card, "key": generate().public}))
@@ -147,7 +147,9 @@ def test_the_log_level_follows_the_setting(
     until(lambda: package_log.level == logging.NOTSET)
 
 
-def test_settings_of_the_next_start_hold_then(make_group: MakeGroup, capsys: pytest.CaptureFixture[str]) -> None:
+def test_settings_for_the_next_start_apply_after_a_restart(
+    make_group: MakeGroup, capsys: pytest.CaptureFixture[str]
+) -> None:
     group = make_group(1)
     running = group.start("s1")
     assert running.execute("PRAGMA synchronous") == 2
@@ -159,13 +161,13 @@ def test_settings_of_the_next_start_hold_then(make_group: MakeGroup, capsys: pyt
     again.stop()
     with (group.path("s1") / "station.toml").open("a") as file:
         file.write('durability = "power"\n')
-    assert group.start("s1").execute("PRAGMA synchronous") == 2, "what its own file says goes before"
+    assert group.start("s1").execute("PRAGMA synchronous") == 2, "station.toml takes precedence"
 
 
-def test_what_was_written_while_a_station_was_down_reaches_it(
+def test_changes_made_while_a_station_was_down_reach_it(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Deletions too (BL-55); at a stopped station as well as at a running one."""
+    """This includes deletions, and changes made at stopped as well as at running stations."""
     group = make_group(2)
     told(capsys, group, "s1", "config set", WINDOW, "7")
     told(capsys, group, "s2", "config set", "settings/attach-burst", "9")
@@ -195,15 +197,15 @@ def test_two_writes_at_once_have_one_winner_and_the_loser_is_shown(
     )
     lines = json.loads(told(capsys, group, "s1", "config history", WINDOW, "--json"))
     assert [(line["value"], line["by"], line["state"]) for line in lines] == [(9, "s2", "holds"), (7, "s1", "lost")]
-    said = told(capsys, group, "s1", "config set", WINDOW, "11")
-    assert "it replaces 9, written at s2" in said and "which overrode the concurrent write 7, written at s1" in said
+    text = told(capsys, group, "s1", "config set", WINDOW, "11")
+    assert "it replaces 9, written at s2" in text and "which overrode the concurrent write 7, written at s1" in text
 
 
 @pytest.mark.parametrize("stations", [2, 3])
 def test_a_station_at_a_new_address_is_found_by_all_without_a_manual_step(
     make_group: MakeGroup, until: Until, stations: int
 ) -> None:
-    """Also by a peer that was down meanwhile, although the mover itself starts again before (BL-48)."""
+    """A peer that was down finds it too, even if the moved station has restarted meanwhile."""
     group = make_group(stations)
     for name in group.names:
         group.start(name)
@@ -221,7 +223,7 @@ def test_a_station_at_a_new_address_is_found_by_all_without_a_manual_step(
 
 
 def test_a_new_station_is_linked_by_running_ones_without_a_restart(make_group: MakeGroup, until: Until) -> None:
-    """Its record came to one of them; the other one had refused its key until then."""
+    """Its record reached one of them first; the other refused its key until it had the record too."""
     group = make_group(3)
     with open_store(group.path("s2"), read_station(group.path("s2"))) as opened:
         opened.store.commit((DropEntry("stations/s3"),))
@@ -239,7 +241,7 @@ def test_a_new_station_is_linked_by_running_ones_without_a_restart(make_group: M
 
 
 def retire(group: Any, name: str, author: str) -> None:
-    """What another station's command writes; both are stopped."""
+    """Write a record as another station's command would. Both stations are stopped."""
     config = read_station(group.path(author))
     before = read_lan(group.path(author)).entries[schema.station_key(name)]
     assert before.value is not None
@@ -252,8 +254,8 @@ def retire(group: Any, name: str, author: str) -> None:
         opened.store.commit((PutEntry(told), PutHistory(told, 1)))
 
 
-def test_a_station_that_was_retired_while_it_was_away_is_told_and_ends(make_group: MakeGroup, until: Until) -> None:
-    """It changes nothing (BL-46), and its next start says so without a connection."""
+def test_a_station_retired_in_its_absence_is_informed_and_stops(make_group: MakeGroup, until: Until) -> None:
+    """It changes nothing, and its next start fails without a connection."""
     group = make_group(3)
     for name in group.names:
         group.start(name)
@@ -296,7 +298,7 @@ def test_two_enrolments_of_one_name_end_in_one_host(make_group: MakeGroup, until
     until(lambda: group.running["s1"].status()["refused_keys"].get("hosts"))
 
 
-def test_a_full_store_takes_no_change_and_says_so(
+def test_a_full_store_refuses_changes_with_the_reason(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(1)

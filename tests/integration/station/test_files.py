@@ -1,4 +1,4 @@
-"""A station short of file descriptors refuses the surplus, says so, and takes others when some leave (BL-34)."""
+"""A station short of file descriptors refuses further hosts, logs it, and accepts others when some leave."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from roamcast.middleware.model.settings import SECOND
+from roamcast.mss_station.net.auth import COUNT_INTERVAL
 from roamcast.mss_station.system.control import ask
-from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY
+from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY, UP
 
 FILES = 120
 HOSTS = 70
@@ -22,19 +24,30 @@ def attached(path: Path) -> int:
     return len(ask(path, {"command": "status"})["status"]["attached"])
 
 
-def say_hello(hosts: list[Any], greeted: set[int], seconds: float) -> set[str]:
-    """HELLO on every connection that comes up within `seconds`. Returns all outcomes of the handshakes."""
-    outcomes: set[str] = set()
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
+def send_hellos(hosts: list[Any], until: Callable[..., Any]) -> dict[int, str]:
+    """Wait for the outcome of every handshake, send HELLO where it succeeds, and return the outcomes by index."""
+    outcomes: dict[int, str] = {}
+
+    def all_decided() -> bool:
         for i, host in enumerate(hosts):
-            changes = host.monitor.changes()
-            outcomes.update(changes)
-            if i not in greeted and "up" in changes:
-                greeted.add(i)
-                host.hello()
-        time.sleep(0.02)
+            for change in host.monitor.changes():
+                if i not in outcomes and change in (UP, NOT_NOW, UNKNOWN_KEY):
+                    outcomes[i] = change
+                    if change == UP:
+                        host.hello()
+        return len(outcomes) == len(hosts)
+
+    until(all_decided)
     return outcomes
+
+
+def is_admitted(host: Any, until: Callable[..., Any]) -> bool:
+    """Return whether a handshake succeeds. It fails until the station has counted its descriptors again."""
+    if send_hellos([host], until) == {0: UP}:
+        return True
+    host.close()
+    time.sleep(COUNT_INTERVAL / SECOND)
+    return False
 
 
 def test_the_surplus_is_refused_and_the_rest_is_served(
@@ -51,19 +64,18 @@ def test_the_surplus_is_refused_and_the_rest_is_served(
         )
     try:
         until(lambda: "running" in log.read_text())
-        hosts, greeted = [group.host(credential, 1) for credential in credentials], set[int]()
-        outcomes = say_hello(hosts, greeted, 3)
-        assert NOT_NOW in outcomes and UNKNOWN_KEY not in outcomes
+        hosts = [group.host(credential, 1) for credential in credentials]
+        outcomes = send_hellos(hosts, until)
+        assert set(outcomes.values()) == {UP, NOT_NOW}
+        greeted = {i for i, outcome in outcomes.items() if outcome == UP}
         served = len(greeted)
         assert 10 < served < HOSTS
         until(lambda: attached(path) == served)
         assert "out_of_files" in log.read_text()
         for i in sorted(greeted)[:10]:
             hosts[i].close()
-        refused = [credentials[i] for i in range(HOSTS) if i not in greeted][:5]
-        again, taken = [group.host(credential, 1) for credential in refused], set[int]()
-        say_hello(again, taken, 3)
-        assert len(taken) == len(again)
+        for credential in [credentials[i] for i in range(HOSTS) if i not in greeted][:5]:
+            until(lambda credential=credential: is_admitted(group.host(credential, 1), until))
         assert station.poll() is None
     finally:
         station.send_signal(signal.SIGTERM)

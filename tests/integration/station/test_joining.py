@@ -1,4 +1,4 @@
-"""Stations that join a group over real sockets: whatever is interrupted, whoever is away, whoever has the token."""
+"""Joining a group over real sockets: interruptions, absent members, and misuse of tokens."""
 
 from __future__ import annotations
 
@@ -35,23 +35,23 @@ def members(group: Any, at: str) -> dict[str, int]:
     return {record.id: record.slot for record in read_configuration(group.path(at))[2].members()}
 
 
-# ---- counted in ----
+# ---- admission ----
 
 
-def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGroup, until: Until) -> None:
-    """A message that was sent before it was there reaches a host that comes to it, and its own go everywhere."""
+def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: MakeGroup, until: Until) -> None:
+    """A message sent before the join reaches a host at the new station, whose own messages reach everyone."""
     group = make_group(1)
     ann, bob = group.enrol("ann"), group.enrol("bob")
     first = group.start("s1")
     asleep = group.host(bob, 1)
     at = asleep.attach().at
-    asleep.say(Ack(1, at))
+    asleep.send(Ack(1, at))
     until(lambda: first.status()["attached"] == ["bob"])
     asleep.close()
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     host.broadcast(1, b"before")
-    assert host.hear(Uack).last_number == 1
+    assert host.receive(Uack).last_number == 1
     newcomer = JoiningStation(group, "s2").join(invite(group))
     assert newcomer.done().info.slot == 2
     assert newcomer.told == ["connected to s1, asking to join"]
@@ -59,19 +59,19 @@ def test_a_newcomer_has_what_the_group_has_and_serves_hosts(make_group: MakeGrou
     until(lambda: serving(second))
     assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
     there = group.host(bob, 2, newcomer.done().info)
-    there.say(Ack(2, there.attach(2, last_epoch=1, c=at).at))
-    assert [item.body for _, item in there.given()] == [b"before"]
+    there.send(Ack(2, there.attach(2, last_epoch=1, c=at).at))
+    assert [item.body for _, item in there.next_entries()] == [b"before"]
     there.broadcast(1, b"after", e=2)
-    assert [item.body for _, item in [*host.given(), *host.given()]] == [b"before", b"after"]
+    assert [item.body for _, item in [*host.next_entries(), *host.next_entries()]] == [b"before", b"after"]
     second.stop()
     logs = [read_segment(file.read_bytes()) for file in sorted((newcomer.path / "logs").glob("*.rclog"))]
     orders = [log.columns("order") for log in logs]
     kinds = [(slot, kind) for order in orders for slot, kind in zip(order["slot"], order["kind"], strict=True)]
     told = [slot for slot, kind in kinds if kind == Kind.BROADCAST]
-    assert told == [1, 2], "its log begins with what it was given in the snapshot"
+    assert told == [1, 2], "its log begins with the contents of the snapshot"
 
 
-def test_a_newcomer_takes_hosts_only_when_all_count_it(make_group: MakeGroup, until: Until) -> None:
+def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     for name in group.names:
         group.start(name)
@@ -116,7 +116,7 @@ def test_two_that_join_at_once_at_two_stations_get_two_slots(make_group: MakeGro
     until(lambda: all(link["linked"] for running in group.running.values() for link in running.status()["links"]))
     tokens = {name: invite(group, at) for name, at in (("s3", "s1"), ("s4", "s2"))}
     newcomers = [JoiningStation(group, name).begin(token) for name, token in tokens.items()]
-    for _ in newcomers:  # who is counted in first must confirm the slot of the other one
+    for _ in newcomers:  # the station admitted first must confirm the slot of the other
         ready = until(lambda: [one for one in newcomers if one.config and one.name not in group.running])
         group.start(ready[0].name)
     slots = [newcomer.done().info.slot for newcomer in newcomers]
@@ -125,8 +125,8 @@ def test_two_that_join_at_once_at_two_stations_get_two_slots(make_group: MakeGro
     until(lambda: all(len(members(group, name)) == 4 for name in group.running))
 
 
-def test_one_that_never_starts_is_named_and_given_up(make_group: MakeGroup, until: Until) -> None:
-    """Its directory is gone before its first start: it counts, and nobody else gets in until it is retired."""
+def test_a_station_that_never_starts_is_named_and_can_be_declared_lost(make_group: MakeGroup, until: Until) -> None:
+    """Its directory is deleted before its first start. It is a member, so it blocks joins until it is retired."""
     group = make_group(2)
     for name in group.names:
         group.start(name)
@@ -147,9 +147,7 @@ def test_one_that_never_starts_is_named_and_given_up(make_group: MakeGroup, unti
 
 
 @pytest.mark.parametrize("stage", STAGES)
-def test_wherever_the_command_is_killed_it_goes_on_when_it_is_given_again(
-    make_group: MakeGroup, until: Until, stage: str
-) -> None:
+def test_the_command_resumes_after_being_killed_at_any_stage(make_group: MakeGroup, until: Until, stage: str) -> None:
     group = make_group(2)
     for name in group.names:
         group.start(name)
@@ -176,8 +174,8 @@ def test_the_sponsor_may_be_down_in_between(make_group: MakeGroup, until: Until)
     assert newcomer.done().info.slot == 4
 
 
-def test_a_sponsor_that_cannot_write_its_store_lets_in_as_soon_as_it_can(make_group: MakeGroup, until: Until) -> None:
-    """What was not committed is forgotten with its tick, also that the invitation is used."""
+def test_a_sponsor_with_a_failing_store_admits_once_it_recovers(make_group: MakeGroup, until: Until) -> None:
+    """A rolled-back tick is forgotten completely, including the use of the invitation."""
     group = make_group(1)
     running = group.start("s1")
     token = invite(group)
@@ -195,38 +193,38 @@ def test_a_sponsor_that_cannot_write_its_store_lets_in_as_soon_as_it_can(make_gr
 # ---- tokens ----
 
 
-def said(capsys: pytest.CaptureFixture[str], arguments: list[str]) -> tuple[int, str, str]:
+def text(capsys: pytest.CaptureFixture[str], arguments: list[str]) -> tuple[int, str, str]:
     capsys.readouterr()
     code = main(arguments)
     told = capsys.readouterr()
     return code, told.out, told.err
 
 
-def test_the_commands_say_what_they_do(
+def test_the_commands_report_their_progress(
     make_group: MakeGroup, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     group = make_group(1)
     path = str(group.path("s1"))
-    code, out, err = said(capsys, ["invite", path])
+    code, out, err = text(capsys, ["invite", path])
     assert (code, out) == (3, "") and "no station runs" in err
     running = group.start("s1")
-    code, token, err = said(capsys, ["invite", path, "--valid", "90min"])
+    code, token, err = text(capsys, ["invite", path, "--valid", "90min"])
     assert (code, err) == (0, "") and token.count("\n") == 1 and token.startswith("rci1.")
-    told = json.loads(said(capsys, ["invite", path, "--json"])[1])
+    told = json.loads(text(capsys, ["invite", path, "--json"])[1])
     assert told["token"].startswith("rci1.") and told["until"].endswith("UTC")
     for wrong in ("7", "59s", "8d", "soon"):
-        assert said(capsys, ["invite", path, "--valid", wrong])[0] == 2
+        assert text(capsys, ["invite", path, "--valid", wrong])[0] == 2
     assert len(running.status()["invitations"]) == 2
-    table = said(capsys, ["status", path])[1]
+    table = text(capsys, ["status", path])[1]
     assert table.count("invitation open, until ") == 2
     newcomer = JoiningStation(group, "s2")
-    code, out, err = said(capsys, ["join", str(newcomer.path), token, *newcomer.options()])
+    code, out, err = text(capsys, ["join", str(newcomer.path), token, *newcomer.options()])
     assert (code, err) == (0, "connected to s1, asking to join\n") and "joined group g in slot 2" in out
     for arguments in (["--rejoin", "--hosts", newcomer.hosts], ["--id", "s3"], []):
-        assert said(capsys, ["join", str(newcomer.path), token, *arguments])[0] == 2
+        assert text(capsys, ["join", str(newcomer.path), token, *arguments])[0] == 2
 
 
-def test_a_token_is_good_once_for_its_time_and_whole(
+def test_a_token_is_valid_once_unexpired_and_unaltered(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     group = make_group(1)
@@ -234,27 +232,27 @@ def test_a_token_is_good_once_for_its_time_and_whole(
     token = invite(group)
     first, other = JoiningStation(group, "s2"), JoiningStation(group, "s3")
     command = ["join", str(other.path), "TOKEN", *other.options()]
-    code, _, err = said(capsys, [token[:-7] if word == "TOKEN" else word for word in command])
+    code, _, err = text(capsys, [token[:-7] if word == "TOKEN" else word for word in command])
     assert code == 2 and "cut off" in err
-    code, _, err = said(capsys, [token.replace("r", "R") if word == "TOKEN" else word for word in command])
+    code, _, err = text(capsys, [token.replace("r", "R") if word == "TOKEN" else word for word in command])
     assert code == 2 and token[5:20] not in err
     first.join(token).done()
-    code, _, err = said(capsys, [token if word == "TOKEN" else word for word in command])
+    code, _, err = text(capsys, [token if word == "TOKEN" else word for word in command])
     assert code == 3 and "another station has used this token" in err
     group.start("s2")
     until(lambda: running.status()["invitations"] == [])
-    code, _, err = said(capsys, [token if word == "TOKEN" else word for word in command])
+    code, _, err = text(capsys, [token if word == "TOKEN" else word for word in command])
     assert code == 3 and "rejects this token" in err
     short = invite(group, valid_us=MINUTE_US)
     now = Clock.wall
     monkeypatch.setattr(Clock, "wall", lambda self: now(self) + 2 * MINUTE_US)
     until(lambda: running.status()["invitations"] == [])
-    shutil.rmtree(other.path)  # a join that has begun leaves the time to its sponsor
-    code, _, err = said(capsys, [short if word == "TOKEN" else word for word in command])
+    shutil.rmtree(other.path)  # once a join has begun, only the sponsor checks the expiry
+    code, _, err = text(capsys, [short if word == "TOKEN" else word for word in command])
     assert code == 2 and "the token expired at" in err
 
 
-def test_a_retiring_station_lets_nobody_in(make_group: MakeGroup, until: Until) -> None:
+def test_a_retiring_station_admits_nobody(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     for name in group.names:
         group.start(name)
@@ -268,13 +266,13 @@ def test_a_retiring_station_lets_nobody_in(make_group: MakeGroup, until: Until) 
     assert refused.error is not None and "it is being retired; ask another station" in str(refused.error)
 
 
-# ---- lost, and here again ----
+# ---- rejoining after a loss ----
 
 
-def test_a_station_whose_store_went_back_comes_back_as_another_one(
+def test_a_station_with_a_rolled_back_store_rejoins_under_another_id(
     make_group: MakeGroup, until: Until, tmp_path: Path
 ) -> None:
-    """The remedy that it names itself; until it is given up it cannot be taken for another (BL-80)."""
+    """The test follows the remedy in the error. Until the station is declared lost, no other can replace it."""
     group = make_group(2)
     for name in group.names:
         group.start(name)
@@ -302,16 +300,16 @@ def test_a_station_whose_store_went_back_comes_back_as_another_one(
 
 
 def test_a_wiped_station_is_a_new_one_and_the_old_directory_stays_out(make_group: MakeGroup, until: Until) -> None:
-    """Its peers owe it everything again, and not what they thought that it had (BL-06, BL-80)."""
+    """Its peers send it everything again, whatever the old station had acknowledged."""
     group = make_group(2)
     ann = group.enrol("ann")
     for name in group.names:
         group.start(name)
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     for number in range(1, 6):
         host.broadcast(number, b"%d" % number)
-    assert until(lambda: host.hear(Uack).last_number == 5)
+    assert until(lambda: host.receive(Uack).last_number == 5)
     group.running["s2"].stop()
     former = group.path("former")
     group.path("s2").rename(former)

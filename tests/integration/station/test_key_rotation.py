@@ -1,4 +1,4 @@
-"""Other keys for a running station: nobody waits but for who is away, and the old keys are worth nothing then."""
+"""Key rotation at running stations: only absent peers delay it, and the old keys become useless."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from roamcast.transport.sockets.agent import connect_host
 from roamcast.transport.sockets.common import new_context
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP, WRONG_KEY
 
+pytestmark = pytest.mark.usefixtures("short_timers")
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]
 
@@ -30,8 +31,8 @@ def known_keys(group: Any, seen_by: str, of: str) -> tuple[str, ...]:
     return read_configuration(group.path(seen_by))[2].keys(of)
 
 
-def what_becomes(endpoint: str, keys: CurveKeys, server_key: str, until: Until) -> str:
-    """Of a connection under these keys."""
+def handshake_outcome(endpoint: str, keys: CurveKeys, server_key: str, until: Until) -> str:
+    """Return the outcome of a handshake with these keys."""
     context = new_context()
     socket, monitor = connect_host(context, endpoint, keys, server_key)
     found: str = until(lambda: next(iter(monitor.changes()), ""))
@@ -42,14 +43,14 @@ def what_becomes(endpoint: str, keys: CurveKeys, server_key: str, until: Until) 
 
 
 def started(group: Any, until: Until) -> StationConfig:
-    """Start all; what s1 was before."""
+    """Start all stations, and return the initial configuration of s1."""
     for name in group.names:
         group.start(name)
     until(lambda: linked(group))
     return read_station(group.path("s1"))
 
 
-def test_new_keys_take_over_and_the_old_ones_open_no_door(make_group: MakeGroup, until: Until) -> None:
+def test_new_keys_take_over_and_the_old_ones_are_refused(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     ann = group.enrol("ann", "s2")
     old = started(group, until)
@@ -61,13 +62,13 @@ def test_new_keys_take_over_and_the_old_ones_open_no_door(make_group: MakeGroup,
     until(lambda: linked(group))
     assert group.running["s1"].status()["rotation_waits_for"] is None
     second = read_station(group.path("s2")).info
-    assert what_becomes(second.stations, old.keys, second.key, until) == UNKNOWN_KEY
-    assert what_becomes(second.stations, new.keys, second.key, until) == UP
-    assert what_becomes(old.info.stations, new.keys, old.info.key, until) == WRONG_KEY
+    assert handshake_outcome(second.stations, old.keys, second.key, until) == UNKNOWN_KEY
+    assert handshake_outcome(second.stations, new.keys, second.key, until) == UP
+    assert handshake_outcome(old.info.stations, new.keys, old.info.key, until) == WRONG_KEY
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     host.broadcast(1, b"hosts see nothing of it")
-    assert host.hear(Uack).last_number == 1
+    assert host.receive(Uack).last_number == 1
     assert main(["config", "set", str(group.path("s1")), "settings/window-entries", "7"]) == 0
     until(lambda: read_configuration(group.path("s3"))[2].settings().window_entries == 7)
     group.running["s1"].stop()
@@ -119,14 +120,14 @@ def test_a_stopped_station_gets_its_keys_when_it_runs(make_group: MakeGroup, unt
     until(lambda: linked(group))
 
 
-def test_the_key_for_hosts_is_another_one_at_once_and_the_links_stay(
+def test_the_host_key_changes_at_once_and_the_links_stay(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(2)
     ann = group.enrol("ann")
     old = started(group, until)
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     assert main(["keys", "rotate", str(group.path("s1")), "--hosts"]) == 0
     assert "needs a new credential" in capsys.readouterr().out
     key = read_host_keys(group.path("s1")).public

@@ -1,4 +1,4 @@
-"""Live messages at running stations: over connections of their own, by clocks that are compared, with one delta."""
+"""Live messages at running stations: separate connections, clock comparison, and a common delta."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from roamcast.mss_station.cli import main
 
 HOUR = 3_600 * SECOND
 DEADLINE = 2 * SECOND
-"""The tests' group has a delta of this, for a machine that is busy."""
+"""The group's delta, long enough for a busy machine."""
 
 
 class Talker:
@@ -25,18 +25,18 @@ class Talker:
     def __init__(self, host: Any) -> None:
         self.host = host
         welcome: Welcome = host.attach()
-        host.say(Ack(1, welcome.at))
+        host.send(Ack(1, welcome.at))
         self.number = 0
 
     def live(self, body: bytes, to: str | None = None) -> None:
-        self.host.say(LiveData(1, self.number, to, False, DEADLINE, body))
+        self.host.send(LiveData(1, self.number, to, False, DEADLINE, body))
 
     def broadcast(self, body: bytes) -> None:
         self.number += 1
         self.host.broadcast(self.number, body)
 
     def next(self, *kinds: type) -> Any:
-        return self.host.hear(kinds if len(kinds) > 1 else kinds[0])
+        return self.host.receive(kinds if len(kinds) > 1 else kinds[0])
 
 
 @pytest.fixture
@@ -56,23 +56,23 @@ def group(make_group: Callable[[int], Any], until: Callable[..., Any]) -> Any:
 
 
 def compared(running: Any) -> int:
-    """Peers whose clocks the station has compared with its own."""
-    return len(running.station._engine.core.live.skew._samples)
+    """Return the number of peers whose clock the station has compared with its own."""
+    return len(running.station._engine.core.live.gate._found)
 
 
-def heard(sender: Talker, hearer: Talker, body: bytes) -> LiveMsg:
-    """Send until one comes: the first ones may meet the pause of a start, or of a new delta."""
+def received(sender: Talker, hearer: Talker, body: bytes) -> LiveMsg:
+    """Send until a message arrives. The first ones may meet the pause after a start or a new delta."""
     for _ in range(60):
         sender.live(body)
         try:
-            return hearer.host.hear(LiveMsg, 0.5)
+            return hearer.host.receive(LiveMsg, 0.5)
         except AssertionError:
             continue
     raise AssertionError("no live message has come in half a minute")
 
 
-def test_they_come_to_other_stations_within_delta(group: Any) -> None:
-    frame = heard(group.ann, group.bob, b"here")
+def test_live_messages_reach_other_stations_within_delta(group: Any) -> None:
+    frame = received(group.ann, group.bob, b"here")
     assert (frame.sender, frame.kind, frame.body, frame.topic) == ("ann", Kind.BROADCAST, b"here", "")
     assert 0 < frame.left <= DEADLINE
     group.ann.live(b"to cat", to="cat")
@@ -85,26 +85,26 @@ def test_they_come_to_other_stations_within_delta(group: Any) -> None:
 
 
 def test_a_durable_message_that_was_sent_before_comes_before(group: Any) -> None:
-    heard(group.ann, group.bob, b"warm")
+    received(group.ann, group.bob, b"warm")
     group.ann.broadcast(b"durable")
     group.ann.live(b"live")
     seen = []
     while seen[-1:] != [b"live"]:
-        frame = group.bob.host.hear(object)
+        frame = group.bob.host.receive(object)
         seen += [frame.body] if isinstance(frame, LiveMsg) else [item.body for _, item in getattr(frame, "entries", ())]
     assert [body for body in seen if body in (b"durable", b"live")] == [b"durable", b"live"]
 
 
-def test_a_station_whose_clock_is_off_has_no_live_service_and_all_else(
+def test_a_station_with_a_wrong_clock_refuses_only_live_messages(
     group: Any, until: Callable[..., Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    heard(group.ann, group.bob, b"warm")
+    received(group.ann, group.bob, b"warm")
     one = group.running["s1"]
     clock = one.station._engine.clock
     right = clock.wall
     clock.wall = lambda: right() + HOUR
     group.ann.live(b"x")
-    while (refused := group.ann.next(LiveRefused)).code == "quiet":  # of before
+    while (refused := group.ann.next(LiveRefused)).code == "quiet":  # refusals of earlier messages
         pass
     jump = re.search(r"has jumped ahead by (\d+) ms, or the machine has slept", refused.text)
     assert refused.code == "clock" and jump, refused
@@ -113,11 +113,11 @@ def test_a_station_whose_clock_is_off_has_no_live_service_and_all_else(
     capsys.readouterr()
     assert main(["status", str(one.path)]) == 0
     assert "live messages are refused: the clock of this station is " in capsys.readouterr().out
-    heard(group.bob, group.cat, b"theirs")
+    received(group.bob, group.cat, b"theirs")
     group.ann.broadcast(b"durable")
-    until(lambda: any(item.body == b"durable" for _, item in group.cat.host.given()))
+    until(lambda: any(item.body == b"durable" for _, item in group.cat.host.next_entries()))
     clock.wall = right
-    assert heard(group.ann, group.bob, b"again").body in (b"again", b"warm", b"theirs")
+    assert received(group.ann, group.bob, b"again").body in (b"again", b"warm", b"theirs")
     assert one.status()["live_refused"] is None
 
 
@@ -125,17 +125,17 @@ def test_clocks_that_differ_little_do_no_harm(group: Any, until: Callable[..., A
     clock = group.running["s1"].station._engine.clock
     right = clock.wall
     clock.wall = lambda: right() + 20 * MS
-    skew = group.running["s2"].station._engine.core.live.skew
-    until(lambda: len(skew._samples) == 2 and 15 * MS < skew._samples[1].ahead - skew._samples[3].ahead < 25 * MS)
-    heard(group.ann, group.bob, b"a")
-    heard(group.bob, group.ann, b"b")
+    gate = group.running["s2"].station._engine.core.live.gate
+    until(lambda: len(gate._found) == 2 and 15 * MS < gate._found[1].ahead - gate._found[3].ahead < 25 * MS)
+    received(group.ann, group.bob, b"a")
+    received(group.bob, group.ann, b"b")
 
 
-def test_a_station_whose_machine_has_slept_is_not_accused_and_accuses_nobody(
+def test_a_suspended_machine_is_not_mistaken_for_a_wrong_clock(
     group: Any, until: Callable[..., Any], caplog: pytest.LogCaptureFixture
 ) -> None:
     """Its monotonic clock stands still for a second, UTC is right."""
-    heard(group.ann, group.bob, b"warm")
+    received(group.ann, group.bob, b"warm")
     one = group.running["s1"]
     clock = one.station._engine.clock
     going = clock.now
@@ -146,5 +146,5 @@ def test_a_station_whose_machine_has_slept_is_not_accused_and_accuses_nobody(
     clock.now = lambda: going() - lost
     until(lambda: "or the machine has slept" in (one.status()["live_refused"] or ""))
     until(lambda: one.status()["live_refused"] is None)
-    assert heard(group.ann, group.bob, b"again").body in (b"again", b"warm")
+    assert received(group.ann, group.bob, b"again").body in (b"again", b"warm")
     assert "live-refused" not in caplog.text and "live-begins-anew" in caplog.text

@@ -1,4 +1,4 @@
-"""Station mail over real sockets: a program's calls, the commands, stations that end, a store whose mail went back."""
+"""Station mail over real sockets: the API, the commands, ending stations, and a rolled-back store."""
 
 from __future__ import annotations
 
@@ -26,15 +26,13 @@ def linked(group: Any, until: Until) -> None:
 
 
 def bodies(station: Any, count: int) -> list[bytes]:
-    """The next mails; the last one is acknowledged too."""
+    """Receive the next mails, and acknowledge the last one too."""
     taken = [station.receive(20) for _ in range(count)]
     taken[-1].ack()
     return [message.body for message in taken]
 
 
-def test_programs_send_and_receive_in_causal_order_and_what_waits_outlives_its_stations(
-    make_group: MakeGroup, until: Until
-) -> None:
+def test_programs_exchange_mail_in_causal_order_across_restarts(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     a, b, c = (group.start(name).station for name in group.names)
     threads = [threading.Thread(target=a.send, args=("s2", b"%d" % n)) for n in range(20)]
@@ -70,9 +68,9 @@ def test_the_commands_send_print_and_acknowledge(
     group = make_group(2)
     first, second = str(group.path("s1")), str(group.path("s2"))
 
-    def run(*words: str) -> tuple[int, str, str]:
+    def run(*fields: str) -> tuple[int, str, str]:
         capsys.readouterr()
-        code = main([*words])
+        code = main([*fields])
         told = capsys.readouterr()
         return code, told.out, told.err
 
@@ -110,12 +108,12 @@ def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: 
     group = make_group(1)
     running = group.start("s1")
     command = Conversation(group.path("s1"))
-    command.say({"command": "messages", "after": 0, "follow": True, "keep": False, "process": 4711})
+    command.send({"command": "messages", "after": 0, "follow": True, "keep": False, "process": 4711})
     until(lambda: running.status()["mail"]["reader"])
     with pytest.raises(MailReaderBusy, match="process 4711"):
         running.station.receive(0)
     running.station.send("s1", b"x")
-    answer = command.hear()
+    answer = command.receive()
     assert answer is not None and [mail["number"] for mail in answer["mails"]] == [1]
     command.close()
     until(lambda: running.status()["mail"]["reader"] is None)
@@ -123,8 +121,8 @@ def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: 
     assert isinstance(message, StationMessage) and message.body == b"x", "it was not acknowledged"
 
 
-def test_a_station_whose_mail_went_back_is_refused_by_its_peers(make_group: MakeGroup, until: Until) -> None:
-    """Its rows and its count of starts are as they were: only station mail tells."""
+def test_a_station_whose_mail_was_rolled_back_is_refused_by_its_peers(make_group: MakeGroup, until: Until) -> None:
+    """Its log entries and start count are current, so only station mail reveals the rollback."""
     group = make_group(2)
     a, b = (group.start(name).station for name in group.names)
     linked(group, until)
@@ -147,11 +145,11 @@ def test_a_station_whose_mail_went_back_is_refused_by_its_peers(make_group: Make
     assert b.receive(0) is None
 
 
-def retire(group: Any, at: str, *words: str) -> None:
-    assert main(["stations", "retire", str(group.path(at)), *words]) == 0
+def retire(group: Any, at: str, *fields: str) -> None:
+    assert main(["stations", "retire", str(group.path(at)), *fields]) == 0
 
 
-def test_a_station_is_retired_once_its_mail_is_where_it_belongs(make_group: MakeGroup, until: Until) -> None:
+def test_a_station_retires_only_once_its_mail_is_delivered(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     a, b = (group.start(name).station for name in group.names)
     linked(group, until)
@@ -173,7 +171,7 @@ def test_a_station_is_retired_once_its_mail_is_where_it_belongs(make_group: Make
     assert isinstance(group.running["s2"].join(), RetirementDone)
 
 
-def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
+def test_mail_to_a_lost_station_is_reported_to_its_sender_as_lost(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(3)
@@ -200,10 +198,10 @@ def test_mail_to_a_lost_station_is_given_up_and_its_sender_told(
     told = capsys.readouterr()
     assert told.out == "s1\tgo on\n" and "lost 1 message to s3" in told.err
     group.running["s1"].stop()
-    assert group.start("s1").station.receive(0.1) is None, "it was told and does not come again"
+    assert group.start("s1").station.receive(0.1) is None, "the acknowledged report is not repeated"
 
 
-def test_a_newcomer_gets_mail_and_sends_some(make_group: MakeGroup, until: Until) -> None:
+def test_a_new_station_receives_and_sends_mail(make_group: MakeGroup, until: Until) -> None:
     from tests.support.joining import JoiningStation, invite
 
     group = make_group(1)
@@ -219,8 +217,8 @@ def test_a_newcomer_gets_mail_and_sends_some(make_group: MakeGroup, until: Until
     assert bodies(a, 2) == [b"before", b"thanks"]
 
 
-def test_a_full_mailbox_is_told_and_nothing_is_lost(make_group: MakeGroup, until: Until, tmp_path: Path) -> None:
-    """BL-21: what is beyond the limit is refused to its sender; all that was taken arrives."""
+def test_a_full_mailbox_refuses_mail_and_loses_nothing(make_group: MakeGroup, until: Until, tmp_path: Path) -> None:
+    """Mail beyond the limit is refused, and all accepted mail arrives."""
     group = make_group(2)
     running = group.start("s1", alone=True)
     assert main(["config", "set", str(group.path("s1")), "settings/mail-bytes", "1MiB"]) == 0

@@ -1,4 +1,4 @@
-"""Stations that come and go, at one of them: commands, what is shown, what a start makes of what the store says."""
+"""Membership at running stations: the retire command, status output, and starts from stored state."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def start(group: Any, until: Until, *names: str) -> list[Any]:
 
 
 def owe(group: Any, until: Until, at: str, sender: str) -> None:
-    """Every other host is owed a message, which is not spooled in the next seconds; `sender` is enrolled at `at`."""
+    """Leave a message pending for every other host, unspooled for some seconds. `sender` is enrolled at `at`."""
     credential, slot = group.enrol(sender, at), group.running[at].status()["station"]["slot"]
 
     def delivered(running: Any) -> int:
@@ -65,10 +65,10 @@ def listed(group: Any, at: str, capsys: Capture) -> dict[str, Any]:
     return {station["id"]: station for station in json.loads(capsys.readouterr().out)}
 
 
-# ---- hosts are told ----
+# ---- the station list for hosts ----
 
 
-def test_a_host_is_told_of_all_stations_that_serve(make_group: MakeGroup, until: Until) -> None:
+def test_a_host_learns_of_all_serving_stations(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     ann = group.enrol("ann", "s1")
     start(group, until)
@@ -99,15 +99,15 @@ def test_a_host_is_told_of_all_stations_that_serve(make_group: MakeGroup, until:
     ],
     ids=str,
 )
-def test_what_cannot_be_meant_is_refused_and_changes_nothing(
-    arguments: list[str], said: str, make_group: MakeGroup, until: Until, capsys: Capture
+def test_an_invalid_request_is_refused_and_changes_nothing(
+    arguments: list[str], text: str, make_group: MakeGroup, until: Until, capsys: Capture
 ) -> None:
     group = make_group(2)
     start(group, until)
     before = read_lan(group.path("s1")).entries
     capsys.readouterr()
     assert retire(group, "s1", *arguments) == 2
-    assert said in capsys.readouterr().err
+    assert text in capsys.readouterr().err
     assert read_lan(group.path("s1")).entries == before
 
 
@@ -124,7 +124,7 @@ def test_the_last_station_is_not_retired(make_group: MakeGroup, until: Until, ca
     assert record(group, "s1", "s2").released is True
 
 
-def test_it_is_said_to_a_station_that_runs(make_group: MakeGroup, capsys: Capture) -> None:
+def test_the_command_needs_a_running_station(make_group: MakeGroup, capsys: Capture) -> None:
     group = make_group(2)
     assert retire(group, "s1", "s2") == 3
     assert "run this command at a running station of the group" in capsys.readouterr().err
@@ -141,7 +141,7 @@ def test_a_station_that_is_down_begins_when_it_runs(make_group: MakeGroup, until
     until(lambda: listed(group, "s2", capsys)["s3"]["end"] == "final")
 
 
-# ---- what is shown ----
+# ---- status ----
 
 
 def test_list_and_status_show_what_an_orderly_retirement_waits_for(
@@ -198,10 +198,8 @@ def test_hosts_of_a_lost_station_are_waited_for_no_longer_than_for_others(
     assert record(group, "s1", "s2").released is None
 
 
-def test_an_end_is_said_again_over_a_record_whose_author_had_not_heard_of_it(
-    make_group: MakeGroup, until: Until, capsys: Capture
-) -> None:
-    """The lost station lived, apart, and wrote its record later than the operator did."""
+def test_an_ending_is_republished_over_an_outdated_record(make_group: MakeGroup, until: Until, capsys: Capture) -> None:
+    """The lost station was only partitioned, and wrote its record after the operator did."""
     group = make_group(3)
     start(group, until, "s1", "s2")
     assert retire(group, "s1", "s3", "--lost") == 0
@@ -215,7 +213,7 @@ def test_an_end_is_said_again_over_a_record_whose_author_had_not_heard_of_it(
     assert record(group, "s1", "s3").hosts == "tcp://127.0.0.1:1"
 
 
-def test_a_slot_is_not_closed_for_the_sake_of_a_station_that_never_had_it(make_group: MakeGroup, until: Until) -> None:
+def test_a_slot_is_not_closed_for_a_station_that_never_had_it(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     write(group, "s1", PutReservation(3, record(group, "s1", "s3").generation + 1))
     (first,) = start(group, until, "s1")
@@ -223,10 +221,10 @@ def test_a_slot_is_not_closed_for_the_sake_of_a_station_that_never_had_it(make_g
     until(lambda: [end["id"] for end in first.status()["group"]["ended"]] == ["s2"])
 
 
-# ---- heirs ----
+# ---- successors ----
 
 
-def test_an_heir_that_is_lost_is_replaced(make_group: MakeGroup, until: Until) -> None:
+def test_a_lost_successor_is_replaced(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     group.enrol("ann", "s3")
     _, _, third = start(group, until)
@@ -240,9 +238,7 @@ def test_an_heir_that_is_lost_is_replaced(make_group: MakeGroup, until: Until) -
     assert record(group, "s2", "s3").state == "retiring"
 
 
-def test_two_stations_that_are_to_take_each_others_place_go_one_after_the_other(
-    make_group: MakeGroup, until: Until
-) -> None:
+def test_two_stations_that_name_each_other_as_successor_retire_in_turn(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     group.enrol("ann", "s2")
     group.enrol("bob", "s3")
@@ -265,7 +261,7 @@ def write(group: Any, name: str, *writes: Any) -> None:
 
 
 def own_entry(group: Any, name: str, **changed: Any) -> Entry:
-    """The record of a station, changed and signed by itself."""
+    """Change a station's record, signed by that station."""
     before = read_lan(group.path(name)).entries[schema.station_key(name)]
     value = schema.station_value(replace(record(group, name, name), **changed), before.value)
     version = before.version._replace(time=before.version.time + HOUR_US)
@@ -274,10 +270,10 @@ def own_entry(group: Any, name: str, **changed: Any) -> Entry:
     return replace(later, signature=signer.sign(later))
 
 
-def test_a_station_that_died_after_its_last_word_says_it_again(
+def test_a_station_that_crashed_after_its_handover_announces_it_again(
     make_group: MakeGroup, until: Until, capsys: Capture, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It had handed over and was heard by nobody: it runs, serves nobody, and ends when it was heard."""
+    """No peer knows of the handover. The station runs without serving hosts, and stops once a peer confirms."""
     group = make_group(2)
     start(group, until)
     for running in group.running.values():
@@ -295,7 +291,9 @@ def test_a_station_that_died_after_its_last_word_says_it_again(
     assert "ended the membership of s2: it is retired" in caplog.text
 
 
-def test_a_newcomer_takes_the_snapshot_and_is_a_member(make_group: MakeGroup, until: Until, capsys: Capture) -> None:
+def test_a_new_station_fetches_the_snapshot_and_becomes_a_member(
+    make_group: MakeGroup, until: Until, capsys: Capture
+) -> None:
     group = make_group(2)
     ann, bob = group.enrol("ann", "s1"), group.enrol("bob", "s1")
     first = group.start("s1", alone=True)
@@ -314,7 +312,7 @@ def test_a_newcomer_takes_the_snapshot_and_is_a_member(make_group: MakeGroup, un
     until(lambda: second.status()["attached"] == ["bob"])
 
 
-def test_a_newcomer_without_its_sponsor_says_whom_it_waits_for(make_group: MakeGroup, capsys: Capture) -> None:
+def test_a_new_station_without_its_sponsor_reports_that_it_waits(make_group: MakeGroup, capsys: Capture) -> None:
     group = make_group(2)
     write(group, "s2", PutView(View((1, 2), serving=False, sponsor=1)))
     second = group.start("s2")
@@ -324,7 +322,7 @@ def test_a_newcomer_without_its_sponsor_says_whom_it_waits_for(make_group: MakeG
     assert "joining: 0 log entries copied from s1 so far" in capsys.readouterr().out
 
 
-def test_who_has_founded_the_group_is_kept_from_the_first_start_on(make_group: MakeGroup, until: Until) -> None:
+def test_the_founders_are_stored_at_the_first_start(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     start(group, until)
     for running in group.running.values():

@@ -1,4 +1,4 @@
-"""What a command or a station tells its operator to do, done: it helps."""
+"""The remedies that errors recommend to the operator actually work."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]
 
 
-def said(capsys: pytest.CaptureFixture[str], command: list[str]) -> tuple[int, str]:
-    """Exit code and all that it said."""
+def text(capsys: pytest.CaptureFixture[str], command: list[str]) -> tuple[int, str]:
+    """Run a command, and return its exit code and all its output."""
     capsys.readouterr()
     code = main(command)
     told = capsys.readouterr()
@@ -56,44 +56,44 @@ def test_a_station_without_its_store_joins_again_as_its_error_says(
     first = "mss-station stations retire DIR ID --lost"
     then = "mss-station join DIR TOKEN --rejoin"
     assert str(caught.value).index(first) < str(caught.value).index(then)
-    assert said(capsys, ["stations", "retire", str(group.path("s1")), "s2", "--lost"])[0] == 0
-    code, told = said(capsys, ["join", str(group.path("s2")), invite(group), "--rejoin"])
+    assert text(capsys, ["stations", "retire", str(group.path("s1")), "s2", "--lost"])[0] == 0
+    code, told = text(capsys, ["join", str(group.path("s2")), invite(group), "--rejoin"])
     assert code == 0 and "station s2.2" in told
     again = group.start("s2")
     until(lambda: again.status()["group"]["serving"])
 
 
-def test_a_join_that_is_done_is_told_so_when_it_is_given_again(
+def test_repeating_a_finished_join_reports_that_it_is_done(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before it runs and while it runs, after the token's time too; the command changes nothing."""
+    """This holds before and while the station runs, and after the token has expired. Nothing changes."""
     group = make_group(1)
     group.start("s1")
     newcomer = JoiningStation(group, "s2")
     token = invite(group, valid_us=MINUTE_US)
     command = ["join", str(newcomer.path), token, *newcomer.options()]
     done = f"station s2 joined group g in slot 2; start it with: mss-station run {newcomer.path}\n"
-    code, told = said(capsys, command)
+    code, told = text(capsys, command)
     assert code == 0 and told.startswith(done)
-    assert said(capsys, command) == (0, done)
+    assert text(capsys, command) == (0, done)
     second = group.start("s2")
     until(lambda: second.status()["group"]["serving"])
     now = Clock.wall
     monkeypatch.setattr(Clock, "wall", lambda self: now(self) + 2 * MINUTE_US)
-    assert said(capsys, command) == (0, done)
+    assert text(capsys, command) == (0, done)
     other = [*command[:-1], "tcp://127.0.0.1:9"]
-    assert said(capsys, other)[0] == 2
+    assert text(capsys, other)[0] == 2
     monkeypatch.undo()
-    code, told = said(capsys, ["join", str(newcomer.path), invite(group), *other[3:]])
+    code, told = text(capsys, ["join", str(newcomer.path), invite(group), *other[3:]])
     assert code == 3 and "in use" in told
 
 
-def test_the_founder_of_another_group_of_that_name_is_not_taken_for_a_member(
+def test_the_founder_of_another_group_of_that_name_is_not_mistaken_for_a_member(
     make_group: MakeGroup, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(1)
     group.start("s1")
     alone = JoiningStation(group, "s2")
     assert main(["init", str(alone.path), "--group", "g", *alone.options()]) == 0
-    code, told = said(capsys, ["join", str(alone.path), invite(group), *alone.options()])
+    code, told = text(capsys, ["join", str(alone.path), invite(group), *alone.options()])
     assert code == 2 and "already contains a station" in told

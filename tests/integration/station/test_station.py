@@ -1,4 +1,4 @@
-"""A station as a whole, over real sockets with CURVE: sessions, membership while it runs, a failing store, links."""
+"""A whole station over real sockets with CURVE: sessions, enrolment, a failing store, and links."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import shutil
 import socket
 import sqlite3
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,8 @@ from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.admin.offline import stopped_station
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import StoreWentBack
+from roamcast.mss_station.net.live import ClockOffset
+from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.datadir import PeersSeen
@@ -38,44 +41,44 @@ def test_a_message_reaches_hosts_at_both_stations(make_group: MakeGroup, until: 
     until(lambda: group.knows("s2", "ann") and group.knows("s1", "bob"))
     first, second = group.host(ann, 1), group.host(bob, 2)
     for host in (first, second):
-        host.say(Ack(1, host.attach().at))
+        host.send(Ack(1, host.attach().at))
     first.broadcast(1, b"hello")
-    assert first.hear(Uack).last_number == 1
+    assert first.receive(Uack).last_number == 1
     for host in (first, second):
-        ((_, item),) = host.given()
+        ((_, item),) = host.next_entries()
         assert (item.sender, item.number, item.body) == ("ann", 1, b"hello")
 
 
-def test_a_station_alone_takes_messages_after_a_restart(make_group: MakeGroup) -> None:
+def test_a_single_station_accepts_messages_after_a_restart(make_group: MakeGroup) -> None:
     group = make_group(1)
     ann = group.enrol("ann")
     group.start("s1")
     host = group.host(ann, 1)
     at = host.attach().at
-    host.say(Ack(1, at))
+    host.send(Ack(1, at))
     host.broadcast(1, b"one")
-    ((position, _),) = host.given()
+    ((position, _),) = host.next_entries()
     group.running["s1"].stop()
     group.start("s1")
     again = group.host(ann, 1)
     welcome = again.attach(2, last_epoch=1, c=at)
-    assert welcome.last_number == 1, "what was acknowledged is durable"
-    again.say(Ack(2, welcome.at))
-    assert [item.body for _, item in again.given()] == [b"one"]
+    assert welcome.last_number == 1, "acknowledged messages are durable"
+    again.send(Ack(2, welcome.at))
+    assert [item.body for _, item in again.next_entries()] == [b"one"]
     assert position == 3, "after the rows of the enrolment and of the binding"
-    again.say(Ping(2, welcome.at + 1))
-    assert again.hear(Pong)
-    again.say(Leave(2))
-    assert again.hear(Left)
+    again.send(Ping(2, welcome.at + 1))
+    assert again.receive(Pong)
+    again.send(Leave(2))
+    assert again.receive(Left)
 
 
-def test_without_a_peers_answer_no_message_is_taken_unless_alone(make_group: MakeGroup, until: Until) -> None:
+def test_without_a_peers_answer_no_message_is_accepted_unless_alone(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     ann = group.enrol("ann")
     running = group.start("s1")
     host = group.host(ann, 1)
     host.hello()
-    assert "no peer" in host.hear(Wait).reason
+    assert "no peer" in host.receive(Wait).reason
     assert main(["hosts", "enrol", str(group.path("s1")), "eve", "--out", str(group.path("eve.toml"))]) == 3
     assert not group.path("eve.toml").exists()
     running.stop()
@@ -89,12 +92,12 @@ def test_membership_changes_while_the_station_runs(make_group: MakeGroup, until:
     running = group.start("s1")
     ann = group.enrol("ann")
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     until(lambda: running.status()["attached"] == ["ann"])
     assert main(["hosts", "enrol", str(group.path("s1")), "ann", "--out", str(group.path("x.toml"))]) == 2
     assert not group.path("x.toml").exists()
     assert main(["hosts", "revoke", str(group.path("s1")), "ann"]) == 0
-    assert host.hear(Refused).code == "revoked"
+    assert host.receive(Refused).code == "revoked"
     assert running.status()["attached"] == []
     group.host(ann, 1)
     until(lambda: running.status()["refused_keys"].get("hosts"))
@@ -117,7 +120,7 @@ def test_another_hosts_name_and_unknown_keys_are_refused_and_seen(make_group: Ma
     running = group.start("s1")
     host = group.host(ann, 1)
     host.hello(name="bob")
-    assert host.hear(Refused).code == "name"
+    assert host.receive(Refused).code == "name"
     assert running.status()["counters"]["reject.name"] == 1
     assert running.status()["attached"] == []
 
@@ -128,7 +131,7 @@ def test_hostile_frames_end_in_a_ban_and_others_are_served(make_group: MakeGroup
     running = group.start("s1")
     hostile = group.host(ann, 1)
     for _ in range(20):
-        hostile.say_bytes(b"\x9b" + b"\xff" * 8)
+        hostile.send_bytes(b"\x9b" + b"\xff" * 8)
     until(lambda: running.status()["counters"].get("channels_closed_for_bad_frames"))
     banned = group.host(ann, 1)
     until(lambda: running.status()["counters"].get("refused.banned"))
@@ -136,15 +139,15 @@ def test_hostile_frames_end_in_a_ban_and_others_are_served(make_group: MakeGroup
     assert group.host(bob, 1).attach().epoch == 1
 
 
-def test_a_full_store_takes_nothing_says_so_and_goes_on_by_itself(make_group: MakeGroup, until: Until) -> None:
+def test_a_full_store_refuses_messages_with_the_reason_and_recovers(make_group: MakeGroup, until: Until) -> None:
     group = make_group(1)
     ann = group.enrol("ann")
     running = group.start("s1")
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     running.execute(f"PRAGMA max_page_count = {running.execute('PRAGMA page_count')}")
     host.broadcast(1, b"x" * 200_000)
-    assert host.hear(NoSession), "the core was made anew: the message was not acknowledged"
+    assert host.receive(NoSession), "the core was rebuilt, and the message was not acknowledged"
     until(lambda: running.status()["store"]["state"] != "open")
     assert "full" in running.status()["store"]["reason"]
     running.execute("PRAGMA max_page_count = 1000000")
@@ -152,9 +155,9 @@ def test_a_full_store_takes_nothing_says_so_and_goes_on_by_itself(make_group: Ma
     again = group.host(ann, 1)
     welcome = again.attach(2, last_epoch=1, c=0)
     assert welcome.last_number == 0
-    again.say(Ack(2, welcome.at))
+    again.send(Ack(2, welcome.at))
     again.broadcast(1, b"x" * 200_000, e=2)
-    assert again.hear(Uack).last_number == 1
+    assert again.receive(Uack).last_number == 1
 
 
 def test_a_store_locked_by_others_makes_hosts_wait(make_group: MakeGroup, until: Until) -> None:
@@ -162,28 +165,56 @@ def test_a_store_locked_by_others_makes_hosts_wait(make_group: MakeGroup, until:
     ann = group.enrol("ann")
     running = group.start("s1")
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     other = sqlite3.connect(group.path("s1") / "station.db", isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     host.broadcast(1, b"one")
     until(lambda: running.status()["store"]["state"] == "closed")
     waiting = group.host(ann, 1)
     waiting.hello(2, last_epoch=1)
-    assert "lock" in waiting.hear(Wait).reason
+    assert "lock" in waiting.receive(Wait).reason
     other.execute("ROLLBACK")
     other.close()
-    assert waiting.hear(NoSession), "called again as soon as it works"
+    assert waiting.receive(NoSession), "the host is released as soon as the store works"
     waiting.hello(2, last_epoch=1)
-    assert waiting.hear(Welcome).last_number == 0
+    assert waiting.receive(Welcome).last_number == 0
 
 
-def test_a_store_that_went_back_ends_with_the_remedy(make_group: MakeGroup, until: Until) -> None:
+def test_a_station_with_a_closed_store_sleeps_between_probes(
+    make_group: MakeGroup, until: Until, short_timers: None
+) -> None:
+    """A peer's clock reading is discarded. A tick that is open anyway cannot close, and must not cause a busy loop."""
+    group = make_group(1)
+    running = group.start("s1")
+    polls, timers = [], []
+
+    def begin_counting(engine: Engine) -> bool:
+        engine.feed_peer(2, ClockOffset(0))
+        opened = engine._tick_open
+        engine.open_tick()
+        engine.loop.before_poll(lambda: polls.append(True))
+        engine.loop.every_second(lambda: timers.append(True))
+        return opened
+
+    with closing(sqlite3.connect(group.path("s1") / "station.db", isolation_level=None)) as other:
+        other.execute("BEGIN IMMEDIATE")
+        update = {"command": "config set", "key": "settings/window-entries", "text": "7"}
+        assert not ask(running.path, update)["ok"]
+        assert running.status()["store"]["state"] == "closed"
+        assert not running.call(begin_counting)
+        until(lambda: len(timers) >= 3)
+        assert len(polls) < 10 * len(timers)
+    until(lambda: running.status()["store"]["state"] == "open")
+    assert ask(running.path, update)["ok"]
+
+
+def test_a_rolled_back_store_stops_the_station_with_the_remedy(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     ann = group.enrol("ann")
     shutil.copytree(group.path("s1"), group.path("old"))
     first, second = group.start("s1"), group.start("s2")
     host = group.host(ann, 1)
-    host.say(Ack(1, host.attach().at))
+    host.send(Ack(1, host.attach().at))
     host.broadcast(1, b"one")
     until(lambda: second.status()["streams"][0]["stored"] == 3)
     first.stop()
@@ -198,13 +229,13 @@ def test_a_store_that_went_back_ends_with_the_remedy(make_group: MakeGroup, unti
     second.stop()
     note = group.path("s1") / "went-back"
     with pytest.raises(StoreWentBack, match=f"remove {note}"), Station(group.path("s1")) as station:
-        station.run()  # it would look newer now, for the first start has counted itself
+        station.run()  # the store would look newer now, because the first start incremented the start count
     note.unlink()
     group.start("s1")
     until(lambda: group.running["s1"].status())
 
 
-def test_a_copied_directory_ends_by_its_starts_alone(make_group: MakeGroup, until: Until) -> None:
+def test_a_copied_directory_is_detected_by_its_start_count_alone(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     group.start("s2")
     until(lambda: group.running["s2"].status())
@@ -228,7 +259,7 @@ NASTY = [
 
 
 @pytest.mark.parametrize("line", NASTY, ids=range(len(NASTY)))
-def test_a_request_that_is_none_ends_nothing(make_group: MakeGroup, line: bytes) -> None:
+def test_a_malformed_request_does_not_stop_the_station(make_group: MakeGroup, line: bytes) -> None:
     group = make_group(1)
     station = group.start("s1")
     with socket.socket(socket.AF_UNIX) as client:
@@ -238,7 +269,7 @@ def test_a_request_that_is_none_ends_nothing(make_group: MakeGroup, line: bytes)
     assert station.status()["uplinks"] == "open"
 
 
-def test_a_peer_of_another_major_version_is_told_so(make_group: MakeGroup) -> None:
+def test_a_peer_of_another_major_version_is_refused(make_group: MakeGroup) -> None:
     group = make_group(2)
     running = group.start("s1")
     keys = read_station(group.path("s2")).keys
@@ -257,7 +288,7 @@ def test_a_peer_of_another_major_version_is_told_so(make_group: MakeGroup) -> No
     context.destroy(0)
 
 
-def test_status_is_told_as_json_and_as_a_table(make_group: MakeGroup, capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_is_available_as_json_and_as_a_table(make_group: MakeGroup, capsys: pytest.CaptureFixture[str]) -> None:
     group = make_group(2)
     ann = group.enrol("ann")
     assert main(["status", str(group.path("s1"))]) == 3
@@ -276,7 +307,7 @@ def test_status_is_told_as_json_and_as_a_table(make_group: MakeGroup, capsys: py
     assert "station s1 (slot 1) of group g" in shown and "ann" in shown and "s2 (2)" in shown
 
 
-def test_what_the_station_does_not_know_is_refused(make_group: MakeGroup) -> None:
+def test_unknown_requests_are_refused(make_group: MakeGroup) -> None:
     group = make_group(1)
     group.start("s1")
     for request in ({"command": "dance"}, {}, {"command": "hosts enrol"}, {"command": "config set", "key": "x"}):
@@ -302,14 +333,14 @@ def test_a_second_station_on_a_directory_is_refused(make_group: MakeGroup, capsy
         ["init", "DIR", "--id", "s1", "--slot", "1", "--group", "g", "--hosts", "tcp://x:1", "--stations", "tcp://x:2"],
     ],
 )
-def test_wrong_use_is_told_without_a_trace(
+def test_a_usage_error_is_reported_without_a_traceback(
     arguments: list[str], make_group: MakeGroup, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(1)
     capsys.readouterr()
-    words = {"DIR": str(group.path("s1")), "OUT": str(tmp_path / "out.toml")}
-    said = [word.replace("DIR", words["DIR"]) if word != "OUT" else words["OUT"] for word in arguments]
-    assert main(said) == 2
+    fields = {"DIR": str(group.path("s1")), "OUT": str(tmp_path / "out.toml")}
+    text = [word.replace("DIR", fields["DIR"]) if word != "OUT" else fields["OUT"] for word in arguments]
+    assert main(text) == 2
     error = capsys.readouterr().err
     assert error.startswith("mss-station: ") and error.count("\n") == 1
     assert not (tmp_path / "out.toml").exists()
@@ -323,7 +354,7 @@ def test_a_host_with_its_own_pair_gets_a_credential_without_secret(make_group: M
     assert "secret" not in out.read_text() and key in out.read_text()
 
 
-def test_a_fault_of_the_operator_at_the_start_ends_with_3(make_group: MakeGroup, tmp_path: Path) -> None:
+def test_an_operator_error_at_the_start_exits_with_3(make_group: MakeGroup, tmp_path: Path) -> None:
     group = make_group(1)
     assert main(["run", str(tmp_path / "nowhere")]) == 3
     (group.path("s1") / "curve.key").chmod(0o644)

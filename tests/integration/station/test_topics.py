@@ -1,4 +1,4 @@
-"""Topics at running stations: rights by command at one of them, obeyed by all, on hosts that are attached."""
+"""Topics at running stations: permissions set at one station apply at all of them, to attached hosts too."""
 
 from __future__ import annotations
 
@@ -16,44 +16,44 @@ from roamcast.mss_station.config.stored import read_configuration
 
 
 class Talker:
-    """An attached host that sends on topics and keeps what it is given."""
+    """An attached host that sends on topics and keeps the messages that it receives."""
 
-    def __init__(self, host: Any, e: int = 1, **words: Any) -> None:
+    def __init__(self, host: Any, e: int = 1, **fields: Any) -> None:
         self.host, self.epoch = host, e
-        self.welcome: Welcome = host.attach(e, **words)
+        self.welcome: Welcome = host.attach(e, **fields)
         self.number = self.welcome.last_number
-        host.say(Ack(e, self.welcome.at))
+        host.send(Ack(e, self.welcome.at))
 
-    def say(self, kind: Kind, topic: str, body: bytes = b"") -> None:
+    def send(self, kind: Kind, topic: str, body: bytes = b"") -> None:
         self.number += 1
-        self.host.say(TopicData(self.epoch, self.number, 0, kind, topic, body))
+        self.host.send(TopicData(self.epoch, self.number, 0, kind, topic, body))
 
     def broadcast(self, body: bytes) -> None:
         self.number += 1
         self.host.broadcast(self.number, body, self.epoch)
 
     def next(self, *kinds: Kind) -> Item:
-        """The next item of one of these kinds; others are passed over."""
+        """Return the next item of one of these kinds, skipping others."""
         while True:
-            for _, item in self.host.hear(Msg).entries:
+            for _, item in self.host.receive(Msg).entries:
                 if item.kind in kinds:
                     return item
 
 
 @pytest.fixture
 def command(capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
-    """Give a command to the station in a directory; what it says."""
+    """Return a function that runs a command on a station directory and returns its output."""
 
     def give(path: Path, line: str) -> str:
-        words = line.split()
+        fields = line.split()
         capsys.readouterr()
-        assert main([*words[:2], str(path), *words[2:]]) == 0, capsys.readouterr().err
+        assert main([*fields[:2], str(path), *fields[2:]]) == 0, capsys.readouterr().err
         return capsys.readouterr().out
 
     return give
 
 
-def test_a_right_that_is_taken_back_at_one_station_ends_the_subscription_at_another(
+def test_a_permission_revoked_at_one_station_ends_the_subscription_at_another(
     make_group: Callable[[int], Any], command: Callable[..., str], until: Callable[..., Any]
 ) -> None:
     group = make_group(2)
@@ -65,13 +65,13 @@ def test_a_right_that_is_taken_back_at_one_station_ends_the_subscription_at_anot
     command(one, "topics add weather --send ann --receive @crew,ann")
     until(lambda: group.knows("s1", "bob") and "weather" in read_configuration(two)[2].topic_registry.names())
     ann, bob = Talker(group.host(ann_file, 1)), Talker(group.host(bob_file, 2))
-    ann.say(Kind.RETAINED, "weather", b"sun")
+    ann.send(Kind.RETAINED, "weather", b"sun")
     until(lambda: json.loads(command(two, "topics list --json"))[0]["last_value"])
-    bob.say(Kind.SUB, "weather")
+    bob.send(Kind.SUB, "weather")
     assert bob.next(Kind.SUB).topic == "weather"
-    bob.say(Kind.TOPIC, "weather", b"rain")
+    bob.send(Kind.TOPIC, "weather", b"rain")
     assert b"no right to send on 'weather'" in bob.next(Kind.REFUSED).body
-    ann.say(Kind.TOPIC, "weather", b"wind")
+    ann.send(Kind.TOPIC, "weather", b"wind")
     assert bob.next(Kind.TOPIC).body == b"wind"
     (listed,) = json.loads(command(two, "topics list --json"))
     assert listed["subscribers"] == 1 and listed["receive"] == ["@crew", "ann"]
@@ -80,12 +80,12 @@ def test_a_right_that_is_taken_back_at_one_station_ends_the_subscription_at_anot
     assert "1 retained message, 1 subscription of attached hosts" in command(two, "status")
 
     command(one, "groups drop crew bob")
-    ended = bob.host.hear(Unsubscribed).ended
+    ended = bob.host.receive(Unsubscribed).ended
     assert [topic for _, _, topic in ended] == ["weather"]
-    ann.say(Kind.TOPIC, "weather", b"hail")
+    ann.send(Kind.TOPIC, "weather", b"hail")
     ann.broadcast(b"after that")
     assert bob.next(Kind.BROADCAST, Kind.TOPIC, Kind.RETAINED).body == b"after that"
-    bob.say(Kind.SUB, "weather")
+    bob.send(Kind.SUB, "weather")
     assert bob.next(Kind.SUB, Kind.NOSUB).kind is Kind.NOSUB
     assert json.loads(command(two, "topics list --json"))[0]["subscribers"] == 0
     command(one, "topics remove weather")
@@ -93,27 +93,25 @@ def test_a_right_that_is_taken_back_at_one_station_ends_the_subscription_at_anot
     until(lambda: group.running["s2"].status()["topics"]["last_values"] == 0)
 
 
-def test_rights_hold_from_the_first_tick_of_a_start(
-    make_group: Callable[[int], Any], command: Callable[..., str]
-) -> None:
+def test_permissions_apply_from_the_first_tick(make_group: Callable[[int], Any], command: Callable[..., str]) -> None:
     group = make_group(1)
     file, path = group.enrol("ann"), group.path("s1")
     command(path, "topics add weather")
     running = group.start("s1", alone=True)
     ann = Talker(group.host(file, 1))
-    ann.say(Kind.SUB, "weather")
+    ann.send(Kind.SUB, "weather")
     sub = ann.next(Kind.SUB)
     running.stop()
     command(path, "topics grant weather receive bob --only")
     group.start("s1", alone=True)
     again = Talker(group.host(file, 1), e=2, last_epoch=1, c=0)
     assert again.welcome.ended == ((sub.slot, sub.n, "weather"),)
-    again.say(Kind.TOPIC, "weather", b"not to me")
+    again.send(Kind.TOPIC, "weather", b"not to me")
     again.broadcast(b"after that")
     assert again.next(Kind.BROADCAST, Kind.TOPIC).body == b"after that"
 
 
-def test_presence_is_told_as_soon_as_the_group_wants_it(
+def test_presence_is_published_as_soon_as_it_is_enabled(
     make_group: Callable[[int], Any], command: Callable[..., str], until: Callable[..., Any]
 ) -> None:
     group = make_group(1)
@@ -121,14 +119,14 @@ def test_presence_is_told_as_soon_as_the_group_wants_it(
     path = group.path("s1")
     running = group.start("s1", alone=True)
     ann, bob = Talker(group.host(ann_file, 1)), Talker(group.host(bob_file, 1))
-    ann.say(Kind.SUB, "$presence/bob")
+    ann.send(Kind.SUB, "$presence/bob")
     assert ann.next(Kind.SUB, Kind.NOSUB).kind is Kind.NOSUB
     command(path, "config set settings/presence-grace 100ms")
     command(path, "config set settings/presence on")
     until(lambda: running.status()["topics"]["presence"])
-    ann.say(Kind.SUB, "$presence/bob")
+    ann.send(Kind.SUB, "$presence/bob")
     assert ann.next(Kind.ONLINE).topic == "$presence/bob"
-    bob.host.say(Detach(bob.epoch))
+    bob.host.send(Detach(bob.epoch))
     assert ann.next(Kind.OFFLINE).sender == "bob"
 
 
@@ -138,12 +136,17 @@ def test_all_requests_of_topics_are_answered_by_a_running_station(
     group = make_group(1)
     path = group.path("s1")
     group.start("s1", alone=True)
-    for line, said in (
-        ("topics add news --send x", "topic news is created"), ("topics grant news send y", "who may send on news: x, y"),
-        ("topics revoke news send x", "who may send on news: y"), ("groups set crew x", "hosts of group crew: x"),
-        ("groups add crew y", "hosts of group crew: x, y"), ("groups drop crew x", "hosts of group crew: y"),
-        ("config set topics/news/receive @crew", "topics/news/receive is @crew"), ("groups delete crew", "is deleted"),
-        ("topics list", "news   y         @crew"), ("topics remove news", "topic news is deleted"),
-    ):  # fmt: skip
-        assert said in command(path, line)
+    for line, text in (
+        ("topics add news --send x", "topic news is created"),
+        ("topics grant news send y", "who may send on news: x, y"),
+        ("topics revoke news send x", "who may send on news: y"),
+        ("groups set crew x", "hosts of group crew: x"),
+        ("groups add crew y", "hosts of group crew: x, y"),
+        ("groups drop crew x", "hosts of group crew: y"),
+        ("config set topics/news/receive @crew", "topics/news/receive is @crew"),
+        ("groups delete crew", "is deleted"),
+        ("topics list", "news   y         @crew"),
+        ("topics remove news", "topic news is deleted"),
+    ):
+        assert text in command(path, line)
     assert main(["topics", "remove", str(path), "news"]) == 2

@@ -1,4 +1,4 @@
-"""A ROUTER or DEALER as the ports use it, without a network: messages wait, sends meet full or gone channels."""
+"""Fake ROUTER and DEALER sockets for the ports: queued input, and sends that can meet full or closed channels."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Part:
 
 
 class Router:
-    """Whole messages wait to be received; `full` and `gone` channels take nothing."""
+    """A fake ROUTER. Sends to the channels in `full` and `gone` fail."""
 
     def __init__(self) -> None:
         self.waiting: deque[Part] = deque()
@@ -36,7 +36,7 @@ class Router:
         self._to = b""
 
     def arrive(self, channel: bytes, user: str | None, *parts: bytes, identity: str = "") -> None:
-        """identity: the routing id that ZAP gave the connection."""
+        """Queue a message. `identity` is the routing id that ZAP assigned to its connection."""
         everything = (channel, *parts)
         for i, data in enumerate(everything):
             self.waiting.append(Part(data, user, i + 1 < len(everything), identity))
@@ -59,7 +59,7 @@ class Router:
 
 
 class Dealer:
-    """Messages of the one peer wait to be received; it takes nothing while `full`."""
+    """A fake DEALER. Sends fail while `full` is set."""
 
     def __init__(self) -> None:
         self.waiting: deque[Part] = deque()
@@ -85,15 +85,15 @@ class Dealer:
 
 
 class Monitor:
-    """What became of a DEALER's connection, as a test says it."""
+    """A fake connection monitor that reports the events set by the test."""
 
     def __init__(self) -> None:
-        self.told: list[str] = []
+        self.events: list[str] = []
         self.closed = False
         self.socket = object()
 
     def changes(self) -> list[str]:
-        told, self.told = self.told, []
+        told, self.events = self.events, []
         return told
 
     def close(self) -> None:

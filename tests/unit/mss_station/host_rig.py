@@ -1,4 +1,4 @@
-"""A HostPort with its surroundings, and two hosts that it knows."""
+"""A HostPort on a fake socket, with two enrolled hosts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ A, B, C = b"\0aaaa", b"\0bbbb", b"\0cccc"
 
 
 class Port:
-    """A HostPort with its surroundings."""
+    """A HostPort with a manual clock, and records of its bans and of the frames that it feeds."""
 
     def __init__(self, router: Any, **settings: int) -> None:
         self.router = router
@@ -39,12 +39,12 @@ class Port:
         return list(self.fed)
 
     def live(self, now: int = 0) -> list[tuple[bytes, int, UpFrame]]:
-        """Live messages that are taken in one tick."""
+        """Return the live messages that one tick feeds."""
         self.fed.clear()
         self.port.feed_live(now, lambda *fed: self.fed.append(fed))
         return list(self.fed)
 
-    def told(self) -> list[tuple[bytes, DownFrame]]:
+    def sent_frames(self) -> list[tuple[bytes, DownFrame]]:
         return [(channel, decode_down(data)) for channel, data in self.router.sent]
 
 

@@ -1,4 +1,4 @@
-"""When hosts' messages are not taken, what they are told, and how it goes on (overview 7, 8, 10; Q3)."""
+"""Backpressure in the station core: its causes, the replies to hosts, and recovery; also clocks and status."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def waits(words) -> list[str]:
 # ---- closed by the driver ----
 
 
-def test_closed_uplinks_take_nothing_and_say_why(duo):
+def test_closed_uplinks_accept_nothing_and_give_the_reason(duo):
     net, a, w = duo()
     net.tick(1, lambda core: core.set_uplinks("disk full"))
     assert waits(w.send(b"x")) == ["disk full"]
@@ -38,7 +38,7 @@ def test_the_reason_is_repeated_but_not_for_every_frame(duo):
 
 
 def test_closed_uplinks_close_nothing_else(duo):
-    """Acknowledgements, attachments, custody and what comes from elsewhere go on."""
+    """Acknowledgements, attachments, handoffs and messages from peers continue."""
     net, a, w = duo()
     w.arrive(2)
     net.tick(1, lambda core: core.set_uplinks("disk full"))
@@ -59,7 +59,7 @@ def test_closed_uplinks_close_nothing_else(duo):
 
 
 def test_no_number_before_a_peer_has_answered(make_net):
-    """This store may have gone back in time: numbers that a peer knows must not be given twice."""
+    """The store may have been rolled back, and numbers that a peer knows must not be assigned twice."""
     net = make_net(1, 2)
     a = net.enrol("a")
     a.arrive(1)
@@ -80,7 +80,7 @@ def test_no_number_before_a_peer_has_answered(make_net):
 
 
 def test_a_first_attach_waits_for_a_number(make_net):
-    """Its BIND row needs one: held, told to wait, welcomed when a peer has answered."""
+    """Its BIND entry needs a number. The host gets WAIT, and WELCOME once a peer has answered."""
     net = make_net(1, 2)
     a = net.enrol("a")
     net.crash(1)
@@ -88,7 +88,7 @@ def test_a_first_attach_waits_for_a_number(make_net):
     a.hello(1)
     assert not a.words(Welcome) and len(waits(a.heard)) == 1
     net.run(11 * SECOND)
-    assert len(waits(a.heard)) == 3, "told again every five seconds"
+    assert len(waits(a.heard)) == 3, "WAIT is repeated every five seconds"
     net.tick(1, lambda core: core.set_linked())
     assert a.words(Welcome)
     a.ack()
@@ -112,7 +112,7 @@ def test_a_held_hello_goes_with_its_channel(make_net):
 
 
 def test_a_full_log_makes_hosts_wait_for_the_station_that_holds_it(duo):
-    """Rows kept for a station that is down fill the log; hosts are told which one; with its return all goes on."""
+    """Entries retained for a stopped station fill the log. WAIT names that station, and its return ends the wait."""
     net, a, w = duo(retain_rows=20)
     net.crash(2)
     for i in range(40):
@@ -170,7 +170,7 @@ def test_a_slow_former_station_is_asked_again_with_growing_pauses(duo):
 # ---- silence ----
 
 
-def test_a_silent_channel_is_hung_up(duo):
+def test_a_silent_channel_is_closed(duo):
     """After twice its ping interval and ten seconds; custody stays."""
     net, a, _ = duo()
     a.ping_s = 5
@@ -188,7 +188,7 @@ def test_a_silent_channel_is_hung_up(duo):
 
 
 def test_a_tick_that_could_not_be_stored_is_as_if_it_had_not_been(duo):
-    """A full disk: the core is built again from the store; its inputs were not acknowledged and come again."""
+    """After a failed commit the core is rebuilt from the store, and the unacknowledged input is retransmitted."""
     net, a, w = duo()
     core = net.cores[1]
     core.begin(net.now, net.now)
@@ -204,7 +204,7 @@ def test_a_tick_that_could_not_be_stored_is_as_if_it_had_not_been(duo):
 
 
 def test_a_start_on_an_emptied_log(duo):
-    """All rows collected, then a restart of both stations: numbers and positions go on, nothing comes twice."""
+    """Both stations restart after all entries were collected. Numbers and positions continue without duplicates."""
     net, a, w = duo()
     w.send(b"1")
     a.ack()
@@ -222,7 +222,7 @@ def test_a_start_on_an_emptied_log(duo):
     assert net.disks[1].last_position == position + 1
 
 
-def test_the_hybrid_clock_never_falls(duo):
+def test_the_hybrid_clock_never_decreases(duo):
     """A wall clock that is set back makes no row older than the one before."""
     net, _a, w = duo()
     w.send(b"1")
@@ -235,7 +235,7 @@ def test_the_hybrid_clock_never_falls(duo):
     assert [row.hlc for row in rows] == sorted({row.hlc for row in rows})
 
 
-def test_the_hybrid_clock_follows_what_is_delivered(duo):
+def test_the_hybrid_clock_follows_delivered_messages(duo):
     """A row is not older than what its station had delivered, however far its clock is behind."""
     net, a, w = duo()
     net.skews[2] = -3_600 * SECOND
@@ -247,7 +247,7 @@ def test_the_hybrid_clock_follows_what_is_delivered(duo):
 
 
 def test_the_hybrid_clock_travels_with_custody(duo):
-    """What a host sends at a station whose clock is behind is not older than what it sent before."""
+    """A message sent at a station with a slow clock is not older than the host's previous one."""
     net, a, _ = duo()
     net.skews[2] = -3_600 * SECOND
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -262,7 +262,7 @@ def test_the_hybrid_clock_travels_with_custody(duo):
 
 
 def test_status_names_what_an_operator_asks(make_net):
-    """Plain data: attached hosts, records, queues, what the oldest undelivered message waits for, who holds rows."""
+    """The status is plain data: attached hosts, records, streams, the oldest undelivered message and retention."""
     net = make_net(1, 2, 3)
     a, w = net.enrol("a"), net.enrol("w", 2)
     a.arrive(1)
@@ -287,8 +287,8 @@ def test_status_names_what_an_operator_asks(make_net):
     assert status["collection_held_by"] in (1, 2, 3)
 
 
-def test_idle_stations_only_claim(duo):
-    """The idle promise at the station: nothing but one CLAIMS per heartbeat, though hosts are away and spooled."""
+def test_idle_stations_send_only_heartbeats(duo):
+    """An idle station sends one CLAIMS per heartbeat and nothing else, even with absent, spooled hosts."""
     net, a, w = duo()
     a.cut()
     w.send(b"m")

@@ -1,4 +1,4 @@
-"""The group's record of this station: true after every start, and never revived once it is over."""
+"""This station's record: up to date after every start, and never revived after its membership ends."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def home(tmp_path: Path) -> Home:
     return Home(tmp_path / "hill")
 
 
-def test_a_first_record_says_what_the_files_say(home: Home) -> None:
+def test_the_first_record_matches_the_files(home: Home) -> None:
     home.own.publish()
     record, card = home.record(), home.config.info
     assert (record.id, record.slot, record.generation, record.state) == ("hill", 3, card.generation, "active")
@@ -65,7 +65,7 @@ def test_a_first_record_says_what_the_files_say(home: Home) -> None:
     assert (record.keys, record.signing, record.host_key) == ((card.key,), (card.signing_key,), card.key)
 
 
-def test_nothing_is_put_while_it_is_true(home: Home) -> None:
+def test_a_current_record_is_not_rewritten(home: Home) -> None:
     home.own.publish()
     home.own.invalidate()
     home.own.publish()
@@ -73,7 +73,7 @@ def test_nothing_is_put_while_it_is_true(home: Home) -> None:
     assert home.puts == 1
 
 
-def test_a_new_address_is_told_and_the_rest_is_kept(home: Home) -> None:
+def test_a_new_address_is_published_and_other_fields_are_kept(home: Home) -> None:
     home.own.publish()
     assert home.value is not None
     moved = decode_map(home.value) | {"stations": "tcp://old:2", "clusters": [1], "heir": None}
@@ -120,7 +120,7 @@ def test_a_station_whose_membership_is_over_must_not_run(home: Home, changed: di
         check_membership(home.config.info, replace(home.record(), **changed))  # type: ignore[arg-type]
 
 
-def test_a_station_that_has_handed_over_runs_until_it_was_heard(home: Home) -> None:
+def test_a_station_that_has_handed_over_runs_until_a_peer_confirms(home: Home) -> None:
     home.own.publish()
     card, record = home.config.info, replace(home.record(), state="retired", heir="dale")
     handed = View((3, 4), retiring=4, handing=True)
@@ -132,7 +132,7 @@ def test_a_station_that_has_handed_over_runs_until_it_was_heard(home: Home) -> N
 
 
 @pytest.mark.parametrize(("state", "said"), [("retired", "it is retired"), ("active", "it is no longer a member")])
-def test_a_station_that_was_told_of_its_end_must_not_run(home: Home, state: str, said: str) -> None:
+def test_a_station_that_has_stored_its_end_must_not_run(home: Home, state: str, said: str) -> None:
     home.own.publish()
     told = View((3, 4), {3: (4, ())}, retiring=4, handing=True)
     with pytest.raises(StationRetired, match=said):

@@ -1,4 +1,4 @@
-"""The LAN update layer in the station's ticks: one transaction, sends behind it, what happens when they fail."""
+"""Configuration replication in the tick: one transaction, sends after it, and failures of either."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def record(id: str) -> Entry:
 
 
 class Station:
-    """One station's port over an image that is its disk; frames that it sends wait in `sent`."""
+    """One station's replicator, with an image as its disk. Sent frames collect in `sent`."""
 
     def __init__(self, id: str) -> None:
         self.slot = SLOTS[id]
@@ -88,7 +88,7 @@ class Station:
             self.port.committed(self)
         return writes, changes
 
-    def hear(self, slot: int, frame: LanPacket | LanAck, commit: bool = True) -> tuple[list[LanWrite], list[Change]]:
+    def receive(self, slot: int, frame: LanPacket | LanAck, commit: bool = True) -> tuple[list[LanWrite], list[Change]]:
         return self.tick(lambda port: port.receive(slot, frame), commit=commit)
 
     def roll_back(self) -> list[Change]:
@@ -102,18 +102,18 @@ class Station:
 
 
 class Pair:
-    """Two stations whose frames are carried by hand."""
+    """Two stations whose frames the test carries."""
 
     def __init__(self) -> None:
         self.one, self.other = Station("s1"), Station("s2")
 
     def settle(self) -> list[Change]:
-        """Carry frames until none is under way; returns what the other station has learned."""
+        """Carry frames until none is left. Return the changes at the second station."""
         learned: list[Change] = []
         while self.one.sent or self.other.sent:
             for source, target in ((self.one, self.other), (self.other, self.one)):
                 for frame in source.taken():
-                    _, changes = target.hear(source.slot, frame)
+                    _, changes = target.receive(source.slot, frame)
                     learned += changes if target is self.other else []
         return learned
 
@@ -127,7 +127,7 @@ def pair() -> Pair:
     return pair
 
 
-def test_what_is_put_at_one_station_is_learned_by_the_other(pair: Pair) -> None:
+def test_an_entry_written_at_one_station_reaches_the_other(pair: Pair) -> None:
     writes, changes = pair.one.tick(lambda port: port.put("hosts/ann", schema.host_value(ANN)))
     assert writes and changes == [HostKnown(ANN)]
     assert pair.settle() == [HostKnown(ANN)]
@@ -152,10 +152,10 @@ def test_a_packet_does_not_time_out_while_it_is_in_transit(pair: Pair) -> None:
 def test_a_packet_is_acknowledged_only_when_it_is_durable(pair: Pair) -> None:
     pair.one.tick(lambda port: port.put("hosts/ann", schema.host_value(ANN)))
     (packet,) = pair.one.taken()
-    _, changes = pair.other.hear(1, packet, commit=False)
+    _, changes = pair.other.receive(1, packet, commit=False)
     assert changes == [HostKnown(ANN)] and pair.other.taken() == []
     pair.other.roll_back()
-    assert pair.other.directory.hosts() == [], "unlearned"
+    assert pair.other.directory.hosts() == [], "the change is undone"
     pair.other.tick()
     assert not any(isinstance(frame, LanAck) for frame in pair.other.sent)
     pair.one.now += 3 * SECOND
@@ -163,7 +163,7 @@ def test_a_packet_is_acknowledged_only_when_it_is_durable(pair: Pair) -> None:
     assert HostKnown(ANN) in pair.settle(), "and learned again"
 
 
-def test_a_put_of_a_tick_that_was_rolled_back_never_was(pair: Pair) -> None:
+def test_a_rolled_back_write_has_no_effect(pair: Pair) -> None:
     pair.one.tick(lambda port: port.put("settings/window-entries", schema.setting_value(7)), commit=False)
     assert pair.one.directory.settings().window_entries == 7
     (change,) = pair.one.roll_back()
@@ -181,7 +181,7 @@ def test_a_packet_for_a_peer_that_is_not_linked_waits_for_the_link(pair: Pair) -
     assert HostKnown(ANN) in pair.settle()
 
 
-def test_a_packet_that_a_full_link_did_not_take_has_failed_and_comes_again(pair: Pair) -> None:
+def test_a_packet_refused_by_a_full_link_is_retransmitted(pair: Pair) -> None:
     pair.one.takes = False
     pair.one.tick(lambda port: port.put("hosts/ann", schema.host_value(ANN)))
     assert pair.one.port.next_deadline() == 0
@@ -193,18 +193,18 @@ def test_a_packet_that_a_full_link_did_not_take_has_failed_and_comes_again(pair:
     assert HostKnown(ANN) in pair.settle() and pair.one.port.lapsed() == []
 
 
-def test_an_entry_whose_signature_is_not_the_authors_is_refused_and_told(pair: Pair) -> None:
+def test_an_entry_with_a_wrong_signature_is_refused_and_counted(pair: Pair) -> None:
     pair.one.tick(lambda port: port.put("hosts/ann", schema.host_value(ANN)))
     (packet,) = pair.one.taken()
     assert isinstance(packet, LanPacket)
     (entry,) = packet.entries
     forged = replace(entry, value=schema.host_value(replace(ANN, key=generate().public)))
-    _, changes = pair.other.hear(1, replace(packet, entries=(forged,)))
+    _, changes = pair.other.receive(1, replace(packet, entries=(forged,)))
     assert changes == [] and "hosts/ann" not in pair.other.disk.entries
     assert pair.other.port.status()["dropped"] == {"bad-signature": 1}
 
 
-def test_a_concurrent_write_that_lost_is_told_and_kept(pair: Pair) -> None:
+def test_a_lost_concurrent_write_is_logged_and_kept_in_the_history(pair: Pair) -> None:
     key = "settings/window-entries"
     pair.one.tick(lambda port: port.put(key, schema.setting_value(7)))
     pair.other.now += SECOND
@@ -217,7 +217,7 @@ def test_a_concurrent_write_that_lost_is_told_and_kept(pair: Pair) -> None:
         assert [line.entry.version.node for line in lost] == ["s1"]
 
 
-def test_the_status_names_what_is_wrong_with_the_configuration(pair: Pair) -> None:
+def test_the_status_lists_configuration_faults(pair: Pair) -> None:
     pair.one.tick(lambda port: port.put("settings/window-entries", b"\xff"))
     pair.settle()
     for station in (pair.one, pair.other):

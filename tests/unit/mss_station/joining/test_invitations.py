@@ -1,4 +1,4 @@
-"""Invitations at the sponsor: who may come in, until when, what is durable, and whom the group cannot take."""
+"""Invitations at the sponsor: admission, expiry, durability, and conflicts with existing members."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ DALE = StationRecord("dale", 4, 77, JOIN.hosts, JOIN.stations, (KEY,), (JOIN.sig
 
 
 class Sponsor:
-    """Invitations over a disk that has every write that was returned."""
+    """Invitations with a disk that commits every returned write."""
 
     def __init__(self) -> None:
         self.disk = InvitationImage()
@@ -63,14 +63,14 @@ def sponsor() -> Sponsor:
     return Sponsor()
 
 
-def test_a_token_says_where_its_sponsor_is_and_the_secret_is_kept_nowhere(sponsor: Sponsor) -> None:
+def test_a_token_names_its_sponsor_and_its_secret_is_not_stored(sponsor: Sponsor) -> None:
     token = sponsor.issue()
     assert (token.group, token.sponsor, token.endpoint) == ("fleet", "hill", SPONSOR.stations)
     assert (token.key, token.signing_key, token.expires_s) == (SPONSOR.key, "aa" * 32, (NOW + VALID) // SECOND)
     assert token.keys.secret not in repr(sponsor.disk)
 
 
-def test_the_one_time_key_opens_the_door_until_its_time_is_over(sponsor: Sponsor) -> None:
+def test_the_one_time_key_is_admitted_until_it_expires(sponsor: Sponsor) -> None:
     token = sponsor.issue()
     sponsor.restart()
     key = token.keys.public
@@ -82,7 +82,7 @@ def test_the_one_time_key_opens_the_door_until_its_time_is_over(sponsor: Sponsor
     assert sponsor.disk.invitations == {}
 
 
-def test_a_used_token_is_its_newcomers_alone_also_after_a_restart_and_its_time(sponsor: Sponsor) -> None:
+def test_a_used_token_stays_bound_to_its_station_after_a_restart_and_its_expiry(sponsor: Sponsor) -> None:
     token = sponsor.issue()
     key = token.keys.public
     assert sponsor.code(token) is None
@@ -97,7 +97,7 @@ def test_a_used_token_is_its_newcomers_alone_also_after_a_restart_and_its_time(s
     assert not sponsor.invitations.admits(key, late + 1)
 
 
-def test_the_door_is_shut_as_soon_as_the_newcomer_is_there(sponsor: Sponsor) -> None:
+def test_the_invitation_ends_when_its_station_has_linked(sponsor: Sponsor) -> None:
     used, unused = sponsor.issue(), sponsor.issue()
     sponsor.commit(sponsor.invitations.use(used.keys.public, JOIN))
     assert sponsor.commit(sponsor.invitations.arrived([77, 78])) == (DropInvitation(used.keys.public),)
@@ -114,20 +114,20 @@ def test_no_two_open_invitations_propose_one_slot(sponsor: Sponsor) -> None:
         sponsor.issue(highest=1023)
 
 
-def test_few_invitations_are_open_at_once_and_those_that_are_over_make_room(sponsor: Sponsor) -> None:
+def test_open_invitations_are_limited_and_expired_ones_make_room(sponsor: Sponsor) -> None:
     tokens = [sponsor.issue() for _ in range(OPEN_MAX)]
     with pytest.raises(CannotInvite, match="16 invitations are open; the first of them ends at 2025-11-28"):
         sponsor.issue()
     end = tokens[0].expires_s * SECOND
     assert sponsor.issue(wall=end).slot == 2
-    assert len(sponsor.disk.invitations) == 1, "what is over went with the same writes"
+    assert len(sponsor.disk.invitations) == 1, "the same writes drop the expired invitations"
 
 
 def test_a_token_is_good_for_a_week_at_most(sponsor: Sponsor) -> None:
     assert sponsor.issue(valid=100 * VALID_MAX).expires_s == (NOW + VALID_MAX) // SECOND
 
 
-def test_a_newcomer_that_speaks_another_protocol_is_told_both_versions(sponsor: Sponsor) -> None:
+def test_another_protocol_version_is_refused_with_both_versions(sponsor: Sponsor) -> None:
     token = sponsor.issue()
     refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(9, 0)), NOW)
     assert refused == JoinRefused(
@@ -138,12 +138,18 @@ def test_a_newcomer_that_speaks_another_protocol_is_told_both_versions(sponsor: 
 @pytest.mark.parametrize(
     "wrong",
     [
-        {"id": "a/b"}, {"hosts": "tcp://nowhere"}, {"stations": JOIN.hosts}, {"key": "short"}, {"host_key": "~" * 40},
-        {"signing_key": "AA" * 32}, {"generation": 0}, {"generation": 1 << 63},
+        {"id": "a/b"},
+        {"hosts": "tcp://nowhere"},
+        {"stations": JOIN.hosts},
+        {"key": "short"},
+        {"host_key": "~" * 40},
+        {"signing_key": "AA" * 32},
+        {"generation": 0},
+        {"generation": 1 << 63},
     ],
     ids=str,
-)  # fmt: skip
-def test_what_is_no_station_is_not_counted_in(sponsor: Sponsor, wrong: dict[str, object]) -> None:
+)
+def test_a_malformed_join_is_refused(sponsor: Sponsor, wrong: dict[str, object]) -> None:
     assert sponsor.code(sponsor.issue(), replace(JOIN, **wrong)) == "form"  # type: ignore[arg-type]
 
 
@@ -152,7 +158,7 @@ def refused(*stations: StationRecord, join: Join = JOIN) -> str | None:
     return found and found.code
 
 
-def test_a_newcomer_of_its_own_and_one_that_asks_again_are_taken() -> None:
+def test_a_new_station_and_a_repeated_request_are_accepted() -> None:
     assert refused() is None
     assert refused(DALE) is None
 
@@ -168,7 +174,7 @@ def test_a_directory_is_one_station_for_ever() -> None:
     assert refused(DALE, join=replace(JOIN, key=OTHER)) == "generation"
 
 
-def test_keys_and_endpoints_are_nobody_elses() -> None:
+def test_keys_and_endpoints_of_members_cannot_be_reused() -> None:
     glen = StationRecord("glen", 5, 3, "tcp://10.0.0.5:7001", "tcp://10.0.0.5:7002", (OTHER,), ("cc" * 32,))
     assert refused(replace(glen, keys=(OTHER, KEY), state=LOST)) == "key"
     assert refused(replace(glen, signing=(JOIN.signing_key,))) == "key"
@@ -177,11 +183,11 @@ def test_keys_and_endpoints_are_nobody_elses() -> None:
     assert refused(glen) is None
 
 
-def test_a_lost_store_is_named_as_what_stands_behind_a_taken_endpoint() -> None:
+def test_an_endpoint_conflict_suggests_a_lost_store() -> None:
     found = refusal(replace(JOIN, id="dale.2"), [replace(DALE, generation=5, keys=(OTHER,), signing=("cc" * 32,))])
     assert found is not None and found.code == "endpoint" and "stations retire DIR dale --lost" in found.text
 
 
-def test_the_record_of_a_newcomer_says_what_it_has_said() -> None:
+def test_the_record_of_a_new_station_matches_its_join() -> None:
     assert record_of(JOIN, 4) == replace(DALE, host_key=KEY)
     assert record_of(replace(JOIN, host_key=OTHER), 4).key_for_hosts == OTHER

@@ -1,4 +1,4 @@
-"""What a newcomer checks in its sponsor's answer: that a true sponsor gives it, and to this newcomer."""
+"""A joining station's checks of the answer: it comes from the real sponsor, and is meant for this station."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HOSTS, STATIONS = "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002"
 
 
 class Answer:
-    """A true answer, to be made wrong."""
+    """A valid answer, for tests to corrupt."""
 
     def __init__(self, group: Any) -> None:
         self.group = group
@@ -43,13 +43,13 @@ def answer(group: Any) -> Answer:
     return Answer(group)
 
 
-def test_a_true_answer_is_taken_with_other_stations_and_former_ones(answer: Answer) -> None:
+def test_a_valid_answer_is_accepted_with_current_and_former_stations(answer: Answer) -> None:
     answer.check()
     glen = replace(answer.own, id="glen", slot=2, generation=3, state=LOST)
     answer.check(*answer.group.entries(), answer.group.entry(glen))
 
 
-def test_an_answer_for_another_group_slot_or_newcomer_is_refused(answer: Answer) -> None:
+def test_an_answer_for_another_group_slot_or_station_is_refused(answer: Answer) -> None:
     with pytest.raises(JoinError, match="for group 'convoy'"):
         answer.check(group="convoy")
     with pytest.raises(JoinError, match="has not admitted dale"):
@@ -73,7 +73,7 @@ def test_records_that_contradict_the_token_or_each_other_are_refused(answer: Ans
         answer.check(hill, dale, answer.group.entry(replace(answer.own, id="glen")))
 
 
-def test_what_is_no_signed_record_of_a_station_is_refused(answer: Answer) -> None:
+def test_entries_that_are_not_signed_station_records_are_refused(answer: Answer) -> None:
     hill, dale = answer.group.entries()
     with pytest.raises(JoinError, match="is not signed by hill"):
         answer.check(hill, replace(dale, signature=bytes(64)))

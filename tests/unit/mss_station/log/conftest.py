@@ -21,7 +21,7 @@ from roamcast.mss_station.system.metrics import Metrics
 
 @pytest.fixture
 def home(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Path:
-    """A station with three closed segments, the last of which all know of."""
+    """A station with three closed segments, whose head is in the configuration."""
     path = tmp_path / "s1"
     ends = ["--hosts", "tcp://10.0.0.1:1", "--stations", "tcp://10.0.0.1:2"]
     assert main(["init", str(path), "--id", "s1", "--group", "g", *ends]) == 0

@@ -1,4 +1,4 @@
-"""What has happened to logs of others: ends cut off, read while written, rotated under load, cut by other tools."""
+"""Failures known from other systems' logs: truncation, concurrent reads, rotation under load, outside tools."""
 
 from __future__ import annotations
 
@@ -19,158 +19,158 @@ from roamcast.transport.segment import read_segment, writer
 from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.format import scan
 from roamcast.transport.segment.tail import decode_tail
-from tests.unit.mss_station.log.log_life import CARD, SECRET, Life, verify
+from tests.unit.mss_station.log.log_rig import CARD, SECRET, LogRig, verify
 
 PUBLIC = SECRET.public_key().public_bytes_raw()
 
 
 @pytest.fixture
-def life(tmp_path: Path) -> Life:
-    return Life(tmp_path)
+def rig(tmp_path: Path) -> LogRig:
+    return LogRig(tmp_path)
 
 
-def verdicts(life: Life) -> list[SegmentReport]:
-    """What `mss-station logs verify` says now."""
-    reach = max((decode_tail(each.events).reach for each in life.tail[:1]), default=(0, 0))
-    return list(verify_log(life.directory, CARD, [PUBLIC], life.heads.get(3), reach, lambda _: None))
+def verdicts(rig: LogRig) -> list[SegmentReport]:
+    """Return the current result of `mss-station logs verify`."""
+    reach = max((decode_tail(each.events).reach for each in rig.tail[:1]), default=(0, 0))
+    return list(verify_log(rig.directory, CARD, [PUBLIC], rig.heads.get(3), reach, lambda _: None))
 
 
-def problems(life: Life) -> dict[int, str]:
-    return {one.seq: one.problem for one in verdicts(life) if one.problem}
+def problems(rig: LogRig) -> dict[int, str]:
+    return {one.seq: one.problem for one in verdicts(rig) if one.problem}
 
 
-def blocks(life: Life, *numbers: int) -> None:
-    """Each number a block of its own; and a commit without events behind it."""
+def blocks(rig: LogRig, *numbers: int) -> None:
+    """Write one block per number, each followed by a commit without events."""
     for number in numbers:
-        life.tick(number)
-        life.time += 2 * SECOND
-        life.log.maintain()
-    life.tick()
+        rig.tick(number)
+        rig.time += 2 * SECOND
+        rig.log.maintain()
+    rig.tick()
 
 
-def stop(life: Life) -> None:
-    """As a station ends: the log is closed, and the store told how far it has come."""
-    life._commit(life.log.close())
+def stop(rig: LogRig) -> None:
+    """Close the log and commit its final tail writes, as a stopping station does."""
+    rig._commit(rig.log.close())
 
 
 def without_last(data: bytes, count: int) -> bytes:
-    """A file without its last data blocks."""
+    """Remove the last data blocks of a file."""
     ends = [end for _, end, _ in scan(data)]
     return data[: ends[-1 - count]]
 
 
-# ---- BL-69 ----
+# ---- lost ends ----
 
 
 @pytest.mark.parametrize("gone", [1, 10, 20])
 @pytest.mark.parametrize("goes_on", [False, True])
-def test_the_last_entries_of_a_killed_station_are_missed(life: Life, gone: int, goes_on: bool) -> None:
-    """The last 1, 10, all blocks of the segment that was open; seen by the store, and then by everybody."""
-    blocks(life, *range(20))
-    path = segment_path(life.directory, 1)
+def test_the_last_entries_of_a_killed_station_are_missed(rig: LogRig, gone: int, goes_on: bool) -> None:
+    """The last 1, 10 or all blocks of the open segment are lost. The next segment records the gap."""
+    blocks(rig, *range(20))
+    path = segment_path(rig.directory, 1)
     if gone == 20:
         path.unlink()
     else:
         path.write_bytes(without_last(path.read_bytes(), gone))
     if not goes_on:
         told = {1: "the file is missing"} if gone == 20 else {1: f"events {20 - gone} to 19 are missing"}
-        assert problems(life) == told
+        assert problems(rig) == told
         return
-    life.start()
-    assert life.metrics.counters["notice.log_incomplete"] == 1
-    life.tick(100)
-    life.time += 2 * SECOND
-    life.log.maintain()
-    second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
+    rig.start()
+    assert rig.metrics.counters["notice.log_incomplete"] == 1
+    rig.tick(100)
+    rig.time += 2 * SECOND
+    rig.log.maintain()
+    second = read_segment(segment_path(rig.directory, 2).read_bytes(), verify)
     assert second.header.note == f"segment 1: events {20 - gone} to 19 are missing"
     if gone < 20:
-        assert problems(life)[1].startswith("it was not closed: intact up to byte")
-    assert list(second.columns("closed")["slot"]) == [100] and set(problems(life)) <= {1, 2}
+        assert problems(rig)[1].startswith("it was not closed: intact up to byte")
+    assert list(second.columns("closed")["slot"]) == [100] and set(problems(rig)) <= {1, 2}
 
 
 @pytest.mark.parametrize("gone", [1, 10, 20])
 @pytest.mark.parametrize("goes_on", [False, True])
-def test_the_last_segments_of_a_stopped_station_are_missed(life: Life, gone: int, goes_on: bool) -> None:
-    """Also those of which the others have not heard."""
+def test_the_last_segments_of_a_stopped_station_are_missed(rig: LogRig, gone: int, goes_on: bool) -> None:
+    """This includes segments whose head was never published."""
     for number in range(20):
-        life.tick(number)
-        stop(life)
-        life.start()
-    stop(life)
+        rig.tick(number)
+        stop(rig)
+        rig.start()
+    stop(rig)
     for seq in range(21 - gone, 21):
-        segment_path(life.directory, seq).unlink()
+        segment_path(rig.directory, seq).unlink()
     if goes_on:
-        life.start()
-        life.tick(100)
-        stop(life)
-        assert segments(life.directory)[-1] == 21
+        rig.start()
+        rig.tick(100)
+        stop(rig)
+        assert segments(rig.directory)[-1] == 21
     if gone == 20 and goes_on:
-        assert problems(life) == {21: "it is not chained to segment 20"}
+        assert problems(rig) == {21: "it is not chained to segment 20"}
     else:
-        assert problems(life) == dict.fromkeys(range(21 - gone, 21), "the file is missing")
-    assert life.metrics.counters.get("notice.log_incomplete", 0) == goes_on
+        assert problems(rig) == dict.fromkeys(range(21 - gone, 21), "the file is missing")
+    assert rig.metrics.counters.get("notice.log_incomplete", 0) == goes_on
 
 
-def test_a_segment_that_ended_by_its_age_is_missed_too(life: Life) -> None:
-    blocks(life, 1)
-    life.time += SEGMENT_AGE
-    life.log.maintain()
-    life.tick()
-    segment_path(life.directory, 1).unlink()
-    assert problems(life) == {1: "the file is missing"}
+def test_a_segment_that_ended_by_its_age_is_missed_too(rig: LogRig) -> None:
+    blocks(rig, 1)
+    rig.time += SEGMENT_AGE
+    rig.log.maintain()
+    rig.tick()
+    segment_path(rig.directory, 1).unlink()
+    assert problems(rig) == {1: "the file is missing"}
 
 
-# ---- BL-71 ----
+# ---- verification during writes ----
 
 
-def test_a_log_that_is_written_killed_or_started_again_is_never_called_damaged(life: Life, tmp_path: Path) -> None:
+def test_a_log_that_is_written_killed_or_started_again_is_never_called_damaged(rig: LogRig, tmp_path: Path) -> None:
     (tmp_path / "to").mkdir()
 
     def fine() -> list[str]:
-        told = verdicts(life)
+        told = verdicts(rig)
         assert not [one for one in told if one.problem], told
-        states = [one.state for one in upload(life.directory, CARD, str(tmp_path / "to"), "{}", lambda _: None)]
+        states = [one.state for one in upload(rig.directory, CARD, str(tmp_path / "to"), "{}", lambda _: None)]
         assert all((one.status == "closed") == (state != "not closed") for one, state in zip(told, states, strict=True))
         return [one.status for one in told]
 
-    blocks(life, 1, 2)
-    assert fine() == ["open"] and verdicts(life)[0].note.startswith("incomplete: intact up to byte ")
-    path = segment_path(life.directory, 1)
+    blocks(rig, 1, 2)
+    assert fine() == ["open"] and verdicts(rig)[0].note.startswith("incomplete: intact up to byte ")
+    path = segment_path(rig.directory, 1)
     whole = path.read_bytes()
     for cut in (1, 5, 9, 40):  # killed within a block
         path.write_bytes(whole + whole[-50 : -50 + cut])
-        assert fine() in (["torn"], ["open"]) and "incomplete" in verdicts(life)[0].note
-    life.start()
+        assert fine() in (["torn"], ["open"]) and "incomplete" in verdicts(rig)[0].note
+    rig.start()
     assert fine() == ["open"]
-    blocks(life, 3)
-    stop(life)
+    blocks(rig, 3)
+    stop(rig)
     assert fine() == ["closed"]
-    life.start()
-    blocks(life, 4)
-    stop(life)
-    assert fine() == ["closed", "closed"] and life.logged() == [1, 2, 3, 4]
-    segment_path(life.directory, 3).write_bytes(b"")  # killed before it wrote anything
+    rig.start()
+    blocks(rig, 4)
+    stop(rig)
+    assert fine() == ["closed", "closed"] and rig.logged() == [1, 2, 3, 4]
+    segment_path(rig.directory, 3).write_bytes(b"")  # killed before it wrote anything
     assert fine() == ["closed", "closed", "torn"]
-    life.start()
-    blocks(life, 5)
+    rig.start()
+    blocks(rig, 5)
     assert fine() == ["closed", "closed", "open"]
 
 
-# ---- BL-72 ----
+# ---- rotation and outside tools ----
 
 
-def test_fifty_rotations_at_a_high_rate(life: Life, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fifty_rotations_at_a_high_rate(rig: LogRig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "SEGMENT_BYTES", 4_000)
     monkeypatch.setattr(writing, "BLOCK_EVENTS", 64)
     number = 0
-    while len(segments(life.directory)) < 51:
-        life.tick(*range(number, number + 100))
+    while len(segments(rig.directory)) < 51:
+        rig.tick(*range(number, number + 100))
         number += 100
-        life.time += 1_000
-        life.log.maintain()
-    stop(life)
-    assert life.logged() == list(range(number)) and number > 10_000
-    assert not problems(life)
+        rig.time += 1_000
+        rig.log.maintain()
+    stop(rig)
+    assert rig.logged() == list(range(number)) and number > 10_000
+    assert not problems(rig)
 
 
 def copy_and_truncate(path: Path) -> None:
@@ -194,54 +194,54 @@ def replace(path: Path) -> None:
 
 @pytest.mark.parametrize("tool", [copy_and_truncate, cut_a_bit, move_away, replace])
 @pytest.mark.parametrize("waiting", [False, True])
-def test_a_tool_that_cuts_the_file_that_is_written(life: Life, tool: Callable[[Path], None], waiting: bool) -> None:
-    """It is told, the station goes on in a new segment, nothing that waits is lost, and no file has a hole."""
-    blocks(life, 1, 2)
+def test_a_tool_that_cuts_the_file_that_is_written(rig: LogRig, tool: Callable[[Path], None], waiting: bool) -> None:
+    """The cut is reported, a new segment begins, no waiting event is lost, and no file has a hole."""
+    blocks(rig, 1, 2)
     if waiting:
-        life.tick(3)
-    path = segment_path(life.directory, 1)
+        rig.tick(3)
+    path = segment_path(rig.directory, 1)
     tool(path)
-    life.time += 2 * SECOND
-    life.log.maintain()
+    rig.time += 2 * SECOND
+    rig.log.maintain()
     if waiting:
-        assert segments(life.directory) in ([1], []) and life.log.next_deadline() is None
-        assert decode_tail(life.tail[0].events)[0] == 1
-        life.tick()  # what waits is durable under its new number before the file is there
-        assert [decode_tail(each.events)[:2] for each in life.tail] == [(2, 0)]
-        life.log.maintain()
-    blocks(life, 4)
-    stop(life)
-    assert life.metrics.counters["notice.log_incomplete"] == 1
-    second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
+        assert segments(rig.directory) in ([1], []) and rig.log.next_deadline() is None
+        assert decode_tail(rig.tail[0].events)[0] == 1
+        rig.tick()  # the waiting events are durable under their new numbers before the file exists
+        assert [decode_tail(each.events)[:2] for each in rig.tail] == [(2, 0)]
+        rig.log.maintain()
+    blocks(rig, 4)
+    stop(rig)
+    assert rig.metrics.counters["notice.log_incomplete"] == 1
+    second = read_segment(segment_path(rig.directory, 2).read_bytes(), verify)
     assert second.status == "closed" and "was cut or replaced by another process" in second.header.note
     assert list(second.columns("closed")["slot"]) == ([3, 4] if waiting else [4])
     if path.exists():
         data = path.read_bytes()
         assert not data or end_of(data)[1] or data.count(0) != len(data)
-        assert 1 in problems(life)
-    life.start()
-    blocks(life, 5)
-    assert read_segment(segment_path(life.directory, 3).read_bytes(), verify).header.prev == second.end
+        assert 1 in problems(rig)
+    rig.start()
+    blocks(rig, 5)
+    assert read_segment(segment_path(rig.directory, 3).read_bytes(), verify).header.prev == second.end
 
 
-def test_what_a_tool_appends_is_cut_off_again(life: Life) -> None:
-    blocks(life, 1)
-    with segment_path(life.directory, 1).open("ab") as file:
+def test_bytes_appended_by_a_tool_are_removed(rig: LogRig) -> None:
+    blocks(rig, 1)
+    with segment_path(rig.directory, 1).open("ab") as file:
         file.write(b"rotated\n")
-    blocks(life, 2)
-    stop(life)
-    assert life.logged() == [1, 2] and not problems(life)
+    blocks(rig, 2)
+    stop(rig)
+    assert rig.logged() == [1, 2] and not problems(rig)
 
 
-def test_a_crash_between_the_new_tail_and_the_new_file(life: Life) -> None:
-    blocks(life, 1)
-    life.tick(2)
-    copy_and_truncate(segment_path(life.directory, 1))
-    life.time += 2 * SECOND
-    life.log.maintain()
-    life.tick(3)
-    life.start()
-    life.time += 2 * SECOND
-    life.log.maintain()
-    second = read_segment(segment_path(life.directory, 2).read_bytes(), verify)
+def test_a_crash_between_the_new_tail_and_the_new_file(rig: LogRig) -> None:
+    blocks(rig, 1)
+    rig.tick(2)
+    copy_and_truncate(segment_path(rig.directory, 1))
+    rig.time += 2 * SECOND
+    rig.log.maintain()
+    rig.tick(3)
+    rig.start()
+    rig.time += 2 * SECOND
+    rig.log.maintain()
+    second = read_segment(segment_path(rig.directory, 2).read_bytes(), verify)
     assert list(second.columns("closed")["slot"]) == [2, 3]

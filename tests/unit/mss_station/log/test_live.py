@@ -1,4 +1,4 @@
-"""What a station's delivery log keeps of live messages: bounded, never synced for their sake, no part of the tail."""
+"""Live events in the delivery log: bounded, never a cause of a sync, and absent from the tail."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from roamcast.mss_station.log.live import PER_SECOND
 from roamcast.transport.segment.format import scan
 from roamcast.transport.segment.reader import read_segment
 from roamcast.transport.segment.tail import decode_tail
-from tests.unit.mss_station.log.log_life import Life, verify
+from tests.unit.mss_station.log.log_rig import LogRig, verify
 
 HOST_NUMBER = 3 << 32 | 1
 
 
-class LiveLife(Life):
-    """With ticks that tell of live messages."""
+class LiveLogRig(LogRig):
+    """A log whose ticks contain live events."""
 
     def told(self, *events: Logged, commits: bool = False, committed: bool = True) -> None:
         writes = self.log.stage(events, commits, lambda number: "ann")
@@ -48,8 +48,8 @@ def taken(stamp: int) -> Logged:
 
 
 @pytest.fixture
-def life(tmp_path: Path) -> LiveLife:
-    return LiveLife(tmp_path)
+def rig(tmp_path: Path) -> LiveLogRig:
+    return LiveLogRig(tmp_path)
 
 
 @pytest.fixture
@@ -60,117 +60,117 @@ def syncs(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return made
 
 
-def test_it_goes_behind_what_is_durable_and_into_no_tail(life: LiveLife) -> None:
-    life.told(taken(50), handed(49), Logged(CLOSED, (1, 0, 0)), commits=True)
-    assert [event[0].event for part in life.tail for event in decode_tail(part.events).events] == [CLOSED]
-    life.time += SECOND
-    life.log.maintain()
-    assert life.columns(CLOSED)["seq"] == [0]
-    assert life.columns(HOST)["name"] == ["ann"]
-    assert life.columns(LIVE)["past"] == [2, 49]
-    assert life.columns(LIVE)["floor"] == [1, 4, 3, 2]
-    assert life.columns(HANDED)["stamp"] == [49]
-    life.log.close()
-    assert life.logged() == [1]
+def test_live_events_follow_durable_ones_and_bypass_the_tail(rig: LiveLogRig) -> None:
+    rig.told(taken(50), handed(49), Logged(CLOSED, (1, 0, 0)), commits=True)
+    assert [event[0].event for part in rig.tail for event in decode_tail(part.events).events] == [CLOSED]
+    rig.time += SECOND
+    rig.log.maintain()
+    assert rig.columns(CLOSED)["seq"] == [0]
+    assert rig.columns(HOST)["name"] == ["ann"]
+    assert rig.columns(LIVE)["past"] == [2, 49]
+    assert rig.columns(LIVE)["floor"] == [1, 4, 3, 2]
+    assert rig.columns(HANDED)["stamp"] == [49]
+    rig.log.close()
+    assert rig.logged() == [1]
 
 
-def test_nothing_is_synced_or_committed_for_its_sake(life: LiveLife, syncs: list[int]) -> None:
-    life.tick(1)
-    life.time += SECOND
-    life.log.maintain()
-    before, tail = len(syncs), list(life.tail)
+def test_live_events_cause_no_sync_or_commit(rig: LiveLogRig, syncs: list[int]) -> None:
+    rig.tick(1)
+    rig.time += SECOND
+    rig.log.maintain()
+    before, tail = len(syncs), list(rig.tail)
     for stamp in range(1, 4):
-        life.told(taken(stamp), handed(stamp))
-        assert life.log.next_deadline() == life.time + SECOND
-        life.time += SECOND
-        life.log.maintain()
-    assert life.columns(HANDED)["stamp"] == [1, 2, 3]
+        rig.told(taken(stamp), handed(stamp))
+        assert rig.log.next_deadline() == rig.time + SECOND
+        rig.time += SECOND
+        rig.log.maintain()
+    assert rig.columns(HANDED)["stamp"] == [1, 2, 3]
     assert len(syncs) == before
-    assert life.tail == tail
-    life.tick(2)
-    life.time += SECOND
-    life.log.maintain()
+    assert rig.tail == tail
+    rig.tick(2)
+    rig.time += SECOND
+    rig.log.maintain()
     assert len(syncs) == before + 1
-    life.log.close()
-    assert life.logged() == [1, 2]
+    rig.log.close()
+    assert rig.logged() == [1, 2]
 
 
 @pytest.mark.parametrize("with_tail", [False, True])
-def test_a_machine_that_loses_unsynced_blocks_loses_no_fact(
-    life: LiveLife, with_tail: bool, caplog: pytest.LogCaptureFixture
+def test_losing_unsynced_blocks_loses_no_durable_event(
+    rig: LiveLogRig, with_tail: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The tail says of facts where they were to stand: behind what is lost."""
-    life.tick(1)
-    life.time += SECOND
-    life.log.maintain()
-    path = segment_path(life.directory, 1)
+    """The tail numbers the durable events as following the lost live events."""
+    rig.tick(1)
+    rig.time += SECOND
+    rig.log.maintain()
+    path = segment_path(rig.directory, 1)
     synced = path.stat().st_size
-    life.tick()  # what is synced goes from the tail
-    life.told(taken(5), handed(4))
-    life.time += SECOND
-    life.log.maintain()
+    rig.tick()  # synced events leave the tail
+    rig.told(taken(5), handed(4))
+    rig.time += SECOND
+    rig.log.maintain()
     assert path.stat().st_size > synced
     if with_tail:
-        life.tick(2)
-        life.tick(3)
+        rig.tick(2)
+        rig.tick(3)
     os.truncate(path, synced)
-    life.start()
+    rig.start()
     assert "log_incomplete" not in caplog.text
-    life.tick(4)
-    for _ in range(2):  # crashes before and behind the block
-        life.start()
-        life.tick()
-        life.time += SECOND
-        life.log.maintain()
-    life.log.close()
-    assert life.logged() == [1, *([2, 3] if with_tail else []), 4]
+    rig.tick(4)
+    for _ in range(2):  # crashes before and after the block
+        rig.start()
+        rig.tick()
+        rig.time += SECOND
+        rig.log.maintain()
+    rig.log.close()
+    assert rig.logged() == [1, *([2, 3] if with_tail else []), 4]
 
 
-def test_a_log_that_was_cut_below_what_is_synced_is_told(life: LiveLife, caplog: pytest.LogCaptureFixture) -> None:
-    life.tick(1)
-    life.time += SECOND
-    life.log.maintain()
-    life.told(handed(4))
-    life.time += SECOND
-    life.log.maintain()
-    life.tick(2)
-    path = segment_path(life.directory, 1)
+def test_a_log_truncated_below_its_synced_part_is_reported(rig: LiveLogRig, caplog: pytest.LogCaptureFixture) -> None:
+    rig.tick(1)
+    rig.time += SECOND
+    rig.log.maintain()
+    rig.told(handed(4))
+    rig.time += SECOND
+    rig.log.maintain()
+    rig.tick(2)
+    path = segment_path(rig.directory, 1)
     ends = [end for _, end, _ in scanned(path)]
     os.truncate(path, ends[0])
-    life.start()
+    rig.start()
     assert "events 0 to 1 are missing" in caplog.text
-    life.tick(3)
-    life.log.close()
+    rig.tick(3)
+    rig.log.close()
 
 
 def scanned(path: Path) -> Sequence[tuple[int, int, int]]:
     return list(scan(path.read_bytes()))
 
 
-def test_a_flood_is_counted(life: LiveLife) -> None:
+def test_a_flood_is_counted(rig: LiveLogRig) -> None:
     for stamp in range(3 * PER_SECOND):
-        life.told(handed(stamp), Logged(MISSED, (6, 2, 1)), Logged(MISSED, (11, 0, 2)))
-    life.time += SECOND
-    life.log.maintain()
-    assert life.columns(HANDED)["stamp"] == list(range(PER_SECOND))
-    assert life.columns(UNTOLD)["handed"] == [2 * PER_SECOND]
-    assert life.columns(MISSED)["cause"] == [6, 11]
-    assert life.columns(MISSED)["count"] == [3 * PER_SECOND, 6 * PER_SECOND]
-    assert segment_path(life.directory, 1).stat().st_size < 60 * PER_SECOND
-    life.told(handed(1))
-    life.log.close()
-    assert life.columns(HANDED)["stamp"] == [*range(PER_SECOND), 1]
-    assert life.columns(UNTOLD)["handed"] == [2 * PER_SECOND]
+        rig.told(handed(stamp), Logged(MISSED, (6, 2, 1)), Logged(MISSED, (11, 0, 2)))
+    rig.time += SECOND
+    rig.log.maintain()
+    assert rig.columns(HANDED)["stamp"] == list(range(PER_SECOND))
+    assert rig.columns(UNTOLD)["handed"] == [2 * PER_SECOND]
+    assert rig.columns(MISSED)["cause"] == [6, 11]
+    assert rig.columns(MISSED)["count"] == [3 * PER_SECOND, 6 * PER_SECOND]
+    assert segment_path(rig.directory, 1).stat().st_size < 60 * PER_SECOND
+    rig.told(handed(1))
+    rig.log.close()
+    assert rig.columns(HANDED)["stamp"] == [*range(PER_SECOND), 1]
+    assert rig.columns(UNTOLD)["handed"] == [2 * PER_SECOND]
 
 
-def test_what_a_tick_told_that_was_rolled_back_does_not_count(life: LiveLife) -> None:
-    life.told(handed(1), Logged(CLOSED, (1, 0, 0)), commits=True, committed=False)
-    life.told(handed(2))
-    life.log.close()
-    assert life.columns(HANDED)["stamp"] == [2]
+def test_live_events_of_a_rolled_back_tick_are_discarded(rig: LiveLogRig) -> None:
+    rig.told(handed(1), Logged(CLOSED, (1, 0, 0)), commits=True, committed=False)
+    rig.told(handed(2))
+    rig.log.close()
+    assert rig.columns(HANDED)["stamp"] == [2]
 
 
-def test_a_disk_that_takes_no_block_stops_nothing(life: LiveLife, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unwritable_disk_stops_nothing(rig: LiveLogRig, monkeypatch: pytest.MonkeyPatch) -> None:
     real = os.write
 
     def full(file: int, data: bytes) -> int:
@@ -179,14 +179,14 @@ def test_a_disk_that_takes_no_block_stops_nothing(life: LiveLife, monkeypatch: p
     monkeypatch.setattr(os, "write", full)
     for second in range(10):
         for stamp in range(PER_SECOND + 100):
-            life.told(handed(second * 10_000 + stamp))
-        life.time += SECOND
-        life.log.maintain()
-    assert life.log.problem and life.log.stall_reason is None
+            rig.told(handed(second * 10_000 + stamp))
+        rig.time += SECOND
+        rig.log.maintain()
+    assert rig.log.problem and rig.log.stall_reason is None
     monkeypatch.setattr(os, "write", real)
-    life.time += 10 * SECOND
-    life.log.maintain()
-    there, lacking = life.columns(HANDED)["stamp"], life.columns(UNTOLD)["handed"]
+    rig.time += 10 * SECOND
+    rig.log.maintain()
+    there, lacking = rig.columns(HANDED)["stamp"], rig.columns(UNTOLD)["handed"]
     assert len(there) + lacking[0] == 10 * (PER_SECOND + 100)
     assert len(there) <= 4 * PER_SECOND
-    assert life.log.problem is None
+    assert rig.log.problem is None

@@ -1,4 +1,4 @@
-"""Uploads of a running station: whole, on schedule, told when they fail, and never waited for."""
+"""Uploads by a running station: complete, on schedule, reported when they fail, and never blocking."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WAIT_S = 20.0
 
 
 class Watched:
-    """A clock that stands, and an uploader whose runs can be waited for."""
+    """An uploader with a manual clock, whose runs can be awaited."""
 
     def __init__(self, home: Path, destination: str, monkeypatch: pytest.MonkeyPatch) -> None:
         self.time = 0
@@ -53,14 +53,14 @@ class Watched:
         return 1_800_000_000_000_000 + self.time
 
     def ran(self) -> None:
-        """One upload is over, and what it has found is told."""
+        """Wait for one upload, then poll the uploader."""
         assert self.done.acquire(timeout=WAIT_S)
         while self.uploader._progress_at is not None:
             self.done.acquire(timeout=0.001)
         self.uploader.poll(self.newest)
 
     def again(self) -> None:
-        """A segment was closed."""
+        """Signal that a segment was closed."""
         self.newest = (self.newest or 0) + 1
         self.uploader.poll(self.newest)
         self.ran()
@@ -84,8 +84,11 @@ def test_all_is_copied_soon_after_the_start_and_after_each_segment(watched: Watc
     watched.uploader.start()
     watched.ran()
     assert watched.uploader.status() == {
-        "last": "2027-01-15T08:00:00+00:00", "waiting": 0, "failures": 0, "problem": None,
-    }  # fmt: skip
+        "last": "2027-01-15T08:00:00+00:00",
+        "waiting": 0,
+        "failures": 0,
+        "problem": None,
+    }
     copies = sorted(to.glob("g/s1-*/*.rclog"))
     assert [path.read_bytes() for path in copies] == [segment_path(home, seq).read_bytes() for seq in (1, 2, 3)]
     copies[1].unlink()
@@ -93,7 +96,7 @@ def test_all_is_copied_soon_after_the_start_and_after_each_segment(watched: Watc
     assert copies[1].exists() and all(watched.uploader.has(seq) for seq in (1, 2, 3)) and not watched.uploader.has(4)
 
 
-def test_what_is_there_is_not_read_again(watched: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uploaded_segments_are_not_read_again(watched: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
     watched.uploader.start()
     watched.ran()
     read: list[str] = []
@@ -103,7 +106,7 @@ def test_what_is_there_is_not_read_again(watched: Watched, monkeypatch: pytest.M
     assert not [name for name in read if name.endswith(".rclog")]
 
 
-def test_a_failure_is_told_once_and_counted(watched: Watched, to: Path) -> None:
+def test_a_failure_is_logged_once_and_counted(watched: Watched, to: Path) -> None:
     to.rmdir()
     to.write_text("no folder")
     watched.uploader.start()
@@ -118,7 +121,7 @@ def test_a_failure_is_told_once_and_counted(watched: Watched, to: Path) -> None:
     assert watched.uploader.status()["problem"] is None and watched.uploader.status()["waiting"] == 0
 
 
-def test_a_destination_that_does_not_answer_holds_nobody(home: Path, to: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unresponsive_destination_blocks_nothing(home: Path, to: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A hung network file system, at the start of an upload."""
     watched, hangs = Watched(home, str(to), monkeypatch), threading.Event()
     asked = threading.Event()
@@ -161,7 +164,9 @@ def test_any_file_system_that_replaces_or_does_not(home: Path, monkeypatch: pyte
     watched.uploader.stop()
 
 
-def test_what_is_not_uploaded_stays_until_the_disk_is_full(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_segments_that_are_not_uploaded_stay_until_the_disk_is_full(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     late = 1 << 62
     monkeypatch.setattr(datadir, "FREE_SHARE", 1 << 62)  # any disk has room
     assert remove_old(home, 9, late, {1}.__contains__) == 0

@@ -25,7 +25,7 @@ from roamcast.transport.wire.peer import decode_peer
 
 
 class Directory:
-    """Who is in the group, and what is set."""
+    """A fake registry of members and settings."""
 
     def __init__(self, slots: int) -> None:
         self.states = {f"s{slot}": "active" for slot in range(1, slots + 1)}
@@ -46,7 +46,7 @@ class Directory:
 
 
 class Peers:
-    """The DEALERs: frames go through the codec."""
+    """A fake peer port. Frames pass through the codec."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[int, StationFrame]] = []
@@ -120,7 +120,7 @@ class Loop:
 
 
 class Station:
-    """Station `own` of s1, s2, ... with a life on its store."""
+    """The mail parts of station `own` in a group s1, s2, ..., on a real store."""
 
     def __init__(self, home: Path, own: int = 1, slots: int = 3) -> None:
         self.own, self.slots = own, slots
@@ -135,7 +135,7 @@ class Station:
         self.start()
 
     def start(self) -> None:
-        """A life begins; one before ends as by a crash."""
+        """Start the station. A running one stops as if it had crashed."""
         if self.store is not None:
             self.store.close()
         self.store = Store.open(self.home, self.identity, durability="process")
@@ -161,19 +161,19 @@ class Station:
         self.mail.send(to, body)
         self.loop.tick()
 
-    def hear(self, slot: int, frame: Any) -> None:
+    def receive(self, slot: int, frame: Any) -> None:
         self.loop.open_tick()
         self.mail.receive(slot, frame)
 
     def sent(self, kind: type) -> list[tuple[int, Any]]:
-        """What has left of this kind since this was last asked; the rest is forgotten."""
+        """Return the frames of this kind sent since the last call, and discard all others."""
         return [(slot, frame) for slot, frame in self.loop.peers.take() if isinstance(frame, kind)]
 
     def offered(self) -> list[Offer]:
         return list(self.mailbox._offers)
 
     def close_station(self, slot: int, final: bool = False) -> None:
-        """The group's view: the station has ended."""
+        """End the membership of `slot` in the view."""
         view = self.loop.core.view
         view = replace(view, closed={**view.closed, slot: (0, ())})
         if final:

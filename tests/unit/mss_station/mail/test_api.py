@@ -1,4 +1,4 @@
-"""The door between the threads of a program and its station, in every order of their steps."""
+"""The mailbox between a program's threads and its station, in every order of their steps."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Program:
 
 
 class Rig:
-    """A door whose station is the test."""
+    """A mailbox for which the test plays the station."""
 
     def __init__(self) -> None:
         self.mailbox = Mailbox()
@@ -49,7 +49,7 @@ class Rig:
         self.mailbox.open(self._woken.release)
 
     def next(self) -> Any:
-        """The next request, once the station was woken for it."""
+        """Wait for a wakeup, and return the next request."""
         assert self._woken.acquire(timeout=PATIENCE_S)
         return self.mailbox.requests.popleft()
 
@@ -66,7 +66,7 @@ def mail(position: int) -> Offer:
     return Offer("s2", position, 10 + position, b"m%d" % position)
 
 
-def test_before_and_after_its_life_a_station_takes_and_gives_nothing() -> None:
+def test_calls_fail_before_the_start_and_after_the_stop() -> None:
     rig = Rig()
     for call in (lambda: rig.mailbox.send("s2", b"x", None), lambda: rig.mailbox.receive(None)):
         with pytest.raises(StationStopped, match="is not running yet"):
@@ -80,7 +80,7 @@ def test_before_and_after_its_life_a_station_takes_and_gives_nothing() -> None:
     assert rig.mailbox.reader is None
 
 
-def test_send_returns_the_number_or_raises_what_the_station_says(rig: Rig) -> None:
+def test_send_returns_the_number_or_raises_the_stations_error(rig: Rig) -> None:
     program = Program(lambda: rig.mailbox.send("s2", bytearray(b"x"), None))
     request = rig.next()
     assert isinstance(request, SendRequest) and (request.to, request.body) == ("s2", b"x")
@@ -105,21 +105,21 @@ def test_send_returns_the_number_or_raises_what_the_station_says(rig: Rig) -> No
         ("s2", b"x", math.nan, ValueError, "not nan"),
     ],
 )
-def test_what_cannot_be_sent_is_refused_to_the_caller_and_asked_of_nobody(
-    rig: Rig, station: Any, body: Any, timeout: Any, error: type[Exception], told: str
+def test_invalid_arguments_raise_without_reaching_the_station(
+    rig: Rig, station: Any, body: Any, timeout: Any, error: type[Exception], reported: str
 ) -> None:
-    with pytest.raises(error, match=told):
+    with pytest.raises(error, match=reported):
         rig.mailbox.send(station, body, timeout)
     assert not rig.mailbox.requests
     if timeout is not None:
         rig.mailbox.offer([mail(1)])
-        with pytest.raises(error, match=told):
+        with pytest.raises(error, match=reported):
             rig.mailbox.receive(timeout)
         assert rig.mailbox.reader is None
 
 
 @pytest.mark.parametrize("timeout", [math.inf, 1e300, 10**400], ids=["inf", "1e300", "10^400"])
-def test_a_time_beyond_all_clocks_is_without_limit(rig: Rig, timeout: float) -> None:
+def test_a_huge_timeout_means_no_limit(rig: Rig, timeout: float) -> None:
     sender = Program(lambda: rig.mailbox.send("s2", b"x", timeout))
     request = rig.next()
     request.result.set_running_or_notify_cancel()
@@ -130,9 +130,7 @@ def test_a_time_beyond_all_clocks_is_without_limit(rig: Rig, timeout: float) -> 
     assert reader.get().body == b"m1"
 
 
-def test_a_forked_child_is_told_that_the_station_belongs_to_another_process(
-    rig: Rig, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_calls_from_a_forked_child_are_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     rig.mailbox.offer([mail(1)])
     message = rig.mailbox.receive(0)
     assert message is not None
@@ -145,15 +143,15 @@ def test_a_forked_child_is_told_that_the_station_belongs_to_another_process(
     assert not rig.mailbox.requests
 
 
-def test_a_send_that_is_not_taken_in_time_is_given_up_for_good(rig: Rig) -> None:
+def test_a_send_that_times_out_is_cancelled(rig: Rig) -> None:
     rig.mailbox.delay_reason = "no peer has answered"
     with pytest.raises(MailRefused, match="no peer has answered") as caught:
         rig.mailbox.send("s2", b"x", 0.01)
     assert caught.value.code == "not-now"
-    assert not rig.next().result.set_running_or_notify_cancel(), "the station must not take it any more"
+    assert not rig.next().result.set_running_or_notify_cancel(), "the station must not accept it afterwards"
 
 
-def test_a_send_that_is_being_taken_is_waited_for_beyond_its_time(rig: Rig) -> None:
+def test_a_send_that_is_being_committed_outlasts_its_timeout(rig: Rig) -> None:
     program = Program(lambda: rig.mailbox.send("s2", b"x", 0.05))
     request = rig.next()
     assert request.result.set_running_or_notify_cancel()
@@ -163,17 +161,17 @@ def test_a_send_that_is_being_taken_is_waited_for_beyond_its_time(rig: Rig) -> N
     assert program.get() == 3
 
 
-def test_a_station_that_ends_tells_whether_the_mail_may_have_been_taken(rig: Rig) -> None:
+def test_a_stop_reports_whether_the_mail_may_have_been_accepted(rig: Rig) -> None:
     one, two = (Program(lambda: rig.mailbox.send("s2", b"x", None)) for _ in range(2))
     taken, left = rig.next(), rig.next()
     taken.result.set_running_or_notify_cancel()
     rig.mailbox.close("the disk is broken")
-    told = []
+    reported = []
     for program in (one, two):
         with pytest.raises(StationStopped, match="the disk is broken") as caught:
             program.get()
-        told.append(type(caught.value))
-    assert sorted(told, key=str) == sorted([MailUnknown, StationStopped], key=str)
+        reported.append(type(caught.value))
+    assert sorted(reported, key=str) == sorted([MailUnknown, StationStopped], key=str)
     assert left.result.done() and taken.result.done()
 
 
@@ -205,7 +203,7 @@ def test_ack_returns_when_it_is_durable_and_the_next_receive_adds_nothing(rig: R
     assert isinstance(second, StationMessage) and second.body == b"m2" and not rig.mailbox.requests
 
 
-def test_losses_come_with_the_mail_and_are_acknowledged_for_themselves(rig: Rig) -> None:
+def test_loss_reports_arrive_with_the_mail_and_are_acknowledged_separately(rig: Rig) -> None:
     rig.mailbox.offer([Offer("s3", 0, lost=3, numbers=(4, 5)), mail(1)])
     loss = rig.mailbox.receive(0)
     assert isinstance(loss, MailLoss) and (loss.station, loss.numbers) == ("s3", (4, 5))
@@ -214,7 +212,7 @@ def test_losses_come_with_the_mail_and_are_acknowledged_for_themselves(rig: Rig)
     assert (taking.upto, taking.lost) == (0, 3)
 
 
-def test_what_somebody_else_has_taken_is_not_given(rig: Rig) -> None:
+def test_mail_consumed_by_another_reader_is_not_delivered(rig: Rig) -> None:
     rig.mailbox.offer([mail(1), Offer("s3", 0, lost=3), mail(2), mail(3)])
     rig.mailbox.withdraw(2, 0)
     assert [(one.position, one.lost) for one in rig.mailbox._offers] == [(0, 3), (3, 0)]
@@ -245,7 +243,7 @@ def test_a_program_does_not_read_beside_a_command(rig: Rig) -> None:
     assert rig.mailbox.receive(0) is None and rig.mailbox.reader == "the program in which this station runs"
 
 
-def test_the_stations_own_thread_is_told_that_it_cannot_wait_for_itself() -> None:
+def test_a_call_from_the_stations_own_thread_is_refused() -> None:
     rig = Rig()
     rig.open()
     with pytest.raises(RuntimeError, match="own thread"):

@@ -1,4 +1,4 @@
-"""Programs and commands at a station: what waits for a tick, what is answered when, and who reads."""
+"""Mail requests from programs and commands: when each is served and answered, and the single reader."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ class Client:
         self.stays = True
         self.on_end = on_close
 
-    def say(self, command: str, **fields: Any) -> None:
+    def request(self, command: str, **fields: Any) -> None:
         self._commands[command](self, fields)
 
     def read(self, after: int = 0, follow: bool = False, keep: bool = False, process: int = 5) -> None:
-        self.say("messages", after=after, follow=follow, keep=keep, process=process)
+        self.request("messages", after=after, follow=follow, keep=keep, process=process)
 
     def take(self) -> dict[str, Any]:
         (answer,) = self.answers
@@ -58,7 +58,7 @@ def ask(station: Any, to: str = "s2", body: bytes = b"x") -> Future[int]:
 
 def arrive(station: Any, *numbers: int) -> None:
     mails = tuple(Mail(2, 1, ((2, number),), (), b"m%d" % number) for number in numbers)
-    station.hear(2, MailBatch(2, 1, mails))
+    station.receive(2, MailBatch(2, 1, mails))
     station.loop.tick()
 
 
@@ -69,7 +69,7 @@ def bodies(answer: dict[str, Any]) -> list[bytes]:
 # ---- sends ----
 
 
-def test_a_mail_is_answered_for_when_it_is_durable(station: Any) -> None:
+def test_a_send_is_answered_when_it_is_durable(station: Any) -> None:
     first, second = ask(station), ask(station, "s3")
     station.handler.serve()
     assert not first.done() and station.loop.is_open
@@ -77,7 +77,7 @@ def test_a_mail_is_answered_for_when_it_is_durable(station: Any) -> None:
     assert (first.result(0), second.result(0)) == (1, 2)
 
 
-def test_a_mail_of_a_tick_that_failed_is_refused_and_its_number_is_given_again(station: Any) -> None:
+def test_a_send_in_a_failed_tick_is_refused_and_its_number_is_reused(station: Any) -> None:
     first = ask(station)
     station.loop.committer.reason = "no room"
     station.loop.tick(fails=True)
@@ -89,8 +89,8 @@ def test_a_mail_of_a_tick_that_failed_is_refused_and_its_number_is_given_again(s
     assert second.result(0) == 1
 
 
-def test_no_mail_is_numbered_before_a_peer_has_answered_and_one_may_be_given_up_meanwhile(station: Any) -> None:
-    """Or else a store that went back would give numbers that were given before."""
+def test_no_mail_is_numbered_before_a_peer_has_answered_and_a_send_can_be_cancelled_meanwhile(station: Any) -> None:
+    """Otherwise a rolled-back store would assign numbers twice."""
     station.loop.is_linked = False
     first, given_up = ask(station), ask(station)
     for _ in range(2):
@@ -108,7 +108,7 @@ def test_no_mail_is_numbered_before_a_peer_has_answered_and_one_may_be_given_up_
 
 
 @pytest.mark.parametrize("state", ["reserve", "closed"])
-def test_while_the_store_takes_nothing_mail_is_refused_at_once(station: Any, state: str) -> None:
+def test_mail_is_refused_at_once_while_the_store_is_failing(station: Any, state: str) -> None:
     station.loop.committer.state, station.loop.committer.reason = state, "the disk is full"
     result = ask(station)
     station.handler.serve()
@@ -116,7 +116,7 @@ def test_while_the_store_takes_nothing_mail_is_refused_at_once(station: Any, sta
         result.result(0)
 
 
-def test_what_is_refused_takes_no_number(station: Any) -> None:
+def test_refused_mail_uses_no_number(station: Any) -> None:
     bad, good = ask(station, "s9"), ask(station)
     station.loop.tick()
     with pytest.raises(MailRefused, match="no station 's9'"):
@@ -124,10 +124,10 @@ def test_what_is_refused_takes_no_number(station: Any) -> None:
     assert good.result(0) == 1
 
 
-# ---- what a program takes ----
+# ---- acknowledgements by the program ----
 
 
-def test_what_a_program_has_taken_does_not_come_again_although_the_tick_failed(station: Any) -> None:
+def test_an_acknowledgement_in_a_failed_tick_is_retried(station: Any) -> None:
     arrive(station, 1, 2)
     taking = AckRequest(1, 0, Future())
     station.mailbox.requests.append(taking)
@@ -139,7 +139,7 @@ def test_what_a_program_has_taken_does_not_come_again_although_the_tick_failed(s
     assert [one.position for one in station.offered()] == [2]
 
 
-def test_while_the_store_is_closed_nothing_is_taken_and_then_it_is(station: Any) -> None:
+def test_an_acknowledgement_waits_while_the_store_is_closed(station: Any) -> None:
     arrive(station, 1)
     taking = AckRequest(1, 0, Future())
     station.mailbox.requests.append(taking)
@@ -155,18 +155,18 @@ def test_while_the_store_is_closed_nothing_is_taken_and_then_it_is(station: Any)
 
 
 def test_message_is_answered_when_it_is_durable(station: Any, client: Client) -> None:
-    client.say("message", to="s2", body=base64.b64encode(b"x").decode(), wait=10)
+    client.request("message", to="s2", body=base64.b64encode(b"x").decode(), wait=10)
     assert not client.answers
     station.loop.tick()
     assert client.take() == {"ok": True, "number": 1}
-    client.say("message", to="s9", body="", wait=10)
+    client.request("message", to="s9", body="", wait=10)
     answer = client.take()
     assert (answer["ok"], answer["code"], answer["wrong_use"]) == (False, "unknown-station", True)
 
 
-def test_message_is_given_up_after_its_time(station: Any, client: Client) -> None:
+def test_message_is_refused_after_its_timeout(station: Any, client: Client) -> None:
     station.loop.is_linked = False
-    client.say("message", to="s2", body="", wait=2.5)
+    client.request("message", to="s2", body="", wait=2.5)
     assert station.handler.next_deadline() == round(2.5 * SECOND)
     station.loop.now = round(2.5 * SECOND)
     station.handler.serve()
@@ -176,26 +176,26 @@ def test_message_is_given_up_after_its_time(station: Any, client: Client) -> Non
 
 
 @pytest.mark.parametrize("body", ["x", "=", "\u00e9"])
-def test_message_without_base64_is_a_fault_of_the_request(client: Client, body: str) -> None:
+def test_message_without_base64_is_malformed(client: Client, body: str) -> None:
     with pytest.raises(ValueError):
-        client.say("message", to="s2", body=body, wait=1)
+        client.request("message", to="s2", body=body, wait=1)
 
 
 @pytest.mark.parametrize("field", ["to", "body"])
-def test_message_without_text_is_a_fault_of_the_request(client: Client, field: str) -> None:
+def test_message_without_text_is_malformed(client: Client, field: str) -> None:
     with pytest.raises(Error, match=f"'{field}' must be text"):
-        client.say("message", **{"to": "s2", "body": "", "wait": 1, field: None})
+        client.request("message", **{"to": "s2", "body": "", "wait": 1, field: None})
 
 
-def test_messages_gives_what_waits_and_forgets_what_is_taken(station: Any, client: Client) -> None:
+def test_messages_returns_unread_mail_and_drops_acknowledged_mail(station: Any, client: Client) -> None:
     client.read()
     assert client.take() == {"ok": True, "mails": [], "lost": []}
-    assert client.stays, "it may print for as long as it likes"
+    assert client.stays, "a reading session has no idle timeout"
     arrive(station, 1, 2, 3)
     client.read()
     answer = client.take()
     assert bodies(answer) == [b"m1", b"m2", b"m3"] and [mail["sender"] for mail in answer["mails"]] == ["s2"] * 3
-    client.say("messages taken", upto=2, lost=[])
+    client.request("messages taken", upto=2, lost=[])
     assert not client.answers
     station.loop.tick()
     assert client.take() == {"ok": True}
@@ -206,7 +206,7 @@ def test_messages_gives_what_waits_and_forgets_what_is_taken(station: Any, clien
 
 def test_messages_that_follow_are_answered_as_soon_as_something_is_durable(station: Any, client: Client) -> None:
     client.read(follow=True)
-    station.hear(2, MailBatch(2, 1, (Mail(2, 1, ((2, 1),), (), b"m1"),)))
+    station.receive(2, MailBatch(2, 1, (Mail(2, 1, ((2, 1),), (), b"m1"),)))
     assert not client.answers
     station.loop.tick()
     assert bodies(client.take()) == [b"m1"]
@@ -216,16 +216,16 @@ def test_messages_that_follow_are_answered_as_soon_as_something_is_durable(stati
     assert bodies(client.take()) == [b"m2"]
 
 
-def test_one_reads_at_a_time_and_a_second_one_is_told_who(station: Any, client: Client) -> None:
+def test_a_second_reader_is_refused_and_learns_who_reads(station: Any, client: Client) -> None:
     other, keeping = Client(station), Client(station)
     client.read(process=77)
     with pytest.raises(MailReaderBusy, match=r"read by mss-station messages \(process 77\)"):
         other.read(process=78)
     arrive(station, 1)
     keeping.read(keep=True)
-    assert bodies(keeping.take()) == [b"m1"], "who acknowledges nothing disturbs nobody"
+    assert bodies(keeping.take()) == [b"m1"], "a reader with --keep needs no exclusive access"
     with pytest.raises(Error, match="does not read"):
-        keeping.say("messages taken", upto=1, lost=[])
+        keeping.request("messages taken", upto=1, lost=[])
     assert station.mail.status()["reader"] == "mss-station messages (process 77)"
     client.on_end()
     keeping.on_end()
@@ -237,7 +237,7 @@ def test_one_reads_at_a_time_and_a_second_one_is_told_who(station: Any, client: 
         client.read()
 
 
-def test_the_reader_is_a_connection_whatever_process_it_says_it_is(station: Any, client: Client) -> None:
+def test_the_reader_is_identified_by_connection_and_not_by_process_id(station: Any, client: Client) -> None:
     other, third = Client(station), Client(station)
     client.read(process=77)
     with pytest.raises(MailReaderBusy, match="process 77"):
@@ -259,7 +259,7 @@ def test_an_answer_has_a_bounded_size(station: Any, client: Client) -> None:
     assert len(client.take()["mails"]) == 44
 
 
-def test_losses_are_told_once_in_a_session_until_they_are_taken(station: Any, client: Client) -> None:
+def test_losses_are_reported_once_per_session_until_acknowledged(station: Any, client: Client) -> None:
     station.send("s2", b"x")
     station.close_station(2, final=True)
     client.read(follow=True)
@@ -270,16 +270,16 @@ def test_losses_are_told_once_in_a_session_until_they_are_taken(station: Any, cl
     again = Client(station)
     again.read(keep=True)
     assert again.take()["lost"] != []
-    client.say("messages taken", upto=0, lost=[2])
+    client.request("messages taken", upto=0, lost=[2])
     station.loop.tick()
     assert client.take() == {"ok": True} and station.mail.losses == {}
 
 
-def test_what_was_not_given_cannot_be_taken(station: Any, client: Client) -> None:
+def test_undelivered_mail_cannot_be_acknowledged(station: Any, client: Client) -> None:
     client.read()
     client.take()
-    with pytest.raises(Error, match="does not exist"):
-        client.say("messages taken", upto=7, lost=[])
+    with pytest.raises(Error, match="was not given"):
+        client.request("messages taken", upto=7, lost=[])
     station.loop.committer.state = "closed"
     with pytest.raises(Error, match="nothing can be changed"):
-        client.say("messages taken", upto=0, lost=[])
+        client.request("messages taken", upto=0, lost=[])

@@ -1,4 +1,4 @@
-"""Station mail in a station's ticks: what leaves and is offered is durable; the group's view; the delivery log."""
+"""Station mail in the tick: durability before output, membership, retirement, and delivery log events."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_all_mails_of_a_tick_to_one_station_go_in_one_frame_once_they_are_durabl
     assert {one.number for _, frame in frames for one in frame.mails} == {1, 2, 3, 4}
 
 
-def test_what_is_under_way_goes_in_one_frame_and_the_rest_when_that_is_acknowledged(station: Any) -> None:
+def test_one_window_is_in_flight_and_the_rest_follows_its_acknowledgement(station: Any) -> None:
     station.loop.open_tick()
     for _ in range(8):
         station.mail.send("s2", bytes(262_144))
@@ -48,15 +48,15 @@ def test_what_is_under_way_goes_in_one_frame_and_the_rest_when_that_is_acknowled
     assert [len(frame.mails) for _, frame in station.sent(MailBatch)] == [3], "a mebibyte at a time"
     station.loop.now += SECOND
     station.loop.tick()
-    assert [len(frame.mails) for _, frame in station.sent(MailBatch)] == [3], "said again"
-    station.hear(2, MailAcks((1, 2, 3)))
+    assert [len(frame.mails) for _, frame in station.sent(MailBatch)] == [3], "retransmitted"
+    station.receive(2, MailAcks((1, 2, 3)))
     station.loop.tick()
     assert [frame.mails[0].number for _, frame in station.sent(MailBatch)] == [4]
 
 
 def test_acknowledgements_are_cut_and_frames_stay_below_a_mebibyte() -> None:
-    said = [MailAcks(tuple(range(1, 5_001))), *(Mail(1, 2, ((1, n),), (), bytes(262_144)) for n in range(1, 6))]
-    frames = list(_batches(1, 2, said))
+    text = [MailAcks(tuple(range(1, 5_001))), *(Mail(1, 2, ((1, n),), (), bytes(262_144)) for n in range(1, 6))]
+    frames = list(_batches(1, 2, text))
     assert [len(frame.numbers) for frame in frames if isinstance(frame, MailAcks)] == [4_096, 904]
     assert [len(frame.mails) for frame in frames if isinstance(frame, MailBatch)] == [3, 2]
     many = [Mail(1, 2, ((1, n),), (), b"") for n in range(1, 2_000)]
@@ -75,25 +75,26 @@ def test_nothing_is_sent_to_a_station_that_is_not_linked_and_all_of_it_when_it_i
     assert station.mail.next_deadline() is not None
 
 
-def test_what_comes_is_acknowledged_and_offered_once_it_is_durable(station: Any) -> None:
-    station.hear(2, batch(2, mail(2, 1, b"one"), mail(2, 4, b"two")))
+def test_incoming_mail_is_acknowledged_and_offered_once_it_is_durable(station: Any) -> None:
+    station.receive(2, batch(2, mail(2, 1, b"one"), mail(2, 4, b"two")))
     assert station.offered() == []
     station.loop.tick()
     assert station.sent(MailAcks) == [(2, MailAcks((1, 4)))]
     assert [(one.station, one.position, one.number, one.body) for one in station.offered()] == [
-        ("s2", 1, 1, b"one"), ("s2", 2, 4, b"two"),
-    ]  # fmt: skip
+        ("s2", 1, 1, b"one"),
+        ("s2", 2, 4, b"two"),
+    ]
 
 
-def test_a_tick_that_is_rolled_back_has_neither_taken_nor_told_anything(station: Any) -> None:
+def test_a_rolled_back_tick_has_no_effect(station: Any) -> None:
     station.send("s2", b"before")
     station.sent(MailBatch)
     station.loop.open_tick()
     assert station.mail.send("s2", b"void") == 2
-    station.hear(2, batch(2, mail(2, 1)))
+    station.receive(2, batch(2, mail(2, 1)))
     station.loop.tick(fails=True)
     assert station.offered() == [] and station.loop.peers.sent == [] and station.mail.sent_number == 1
-    station.hear(2, batch(2, mail(2, 1)))
+    station.receive(2, batch(2, mail(2, 1)))
     station.loop.open_tick()
     assert station.mail.send("s3", b"again") == 2
     station.loop.tick()
@@ -102,8 +103,8 @@ def test_a_tick_that_is_rolled_back_has_neither_taken_nor_told_anything(station:
     assert bodies == {2: [b"before"], 3: [b"again"]}
 
 
-def test_what_was_offered_is_not_offered_again_after_a_roll_back_but_after_a_start(station: Any) -> None:
-    station.hear(2, batch(2, mail(2, 1), mail(2, 2)))
+def test_offered_mail_is_offered_again_after_a_restart_but_not_after_a_rollback(station: Any) -> None:
+    station.receive(2, batch(2, mail(2, 1), mail(2, 2)))
     station.loop.tick()
     station.loop.tick(fails=True)
     station.loop.tick()
@@ -116,39 +117,42 @@ def test_what_was_offered_is_not_offered_again_after_a_roll_back_but_after_a_sta
     assert [one.position for one in station.offered()] == [2]
 
 
-def test_a_mail_waits_for_the_one_before_it_whoever_brings_it(station: Any) -> None:
+def test_a_mail_waits_for_its_causal_predecessor_from_another_station(station: Any) -> None:
     later = mail(3, 1, b"later", ((2, 1, 1),), s2=1)
-    station.hear(3, batch(3, later))
+    station.receive(3, batch(3, later))
     station.loop.tick()
     assert station.offered() == [] and station.sent(MailAcks) == [(3, MailAcks((1,)))]
     assert station.mail.status()["held"] == {"mails": 1, "bytes": later.size}
-    station.hear(2, batch(2, mail(2, 1, b"earlier")))
+    station.receive(2, batch(2, mail(2, 1, b"earlier")))
     station.loop.tick()
     assert [one.body for one in station.offered()] == [b"earlier", b"later"]
 
 
-def test_the_log_tells_what_was_sent_behind_what_and_what_was_delivered(station: Any) -> None:
+def test_the_log_records_sends_with_their_dependencies_and_deliveries(station: Any) -> None:
     station.send("s2", b"abc")
-    station.hear(2, batch(2, mail(2, 1), mail(2, 2)))
+    station.receive(2, batch(2, mail(2, 1), mail(2, 2)))
     station.loop.tick()
     station.send("s3", b"")
     station.send("s1", b"to myself")
     station.send("s3", b"x")
     assert station.logged(POSTED) == [
-        (1, 2, 0, 3, []), (2, 3, 2, 0, [2, 2]), (3, 1, 2, 9, ()), (4, 3, 3, 1, []),
-    ]  # fmt: skip
+        (1, 2, 0, 3, []),
+        (2, 3, 2, 0, [2, 2]),
+        (3, 1, 2, 9, ()),
+        (4, 3, 3, 1, []),
+    ]
     assert station.logged(ARRIVED) == [(1, 2, 1), (2, 2, 2), (3, 1, 3)]
     station.start()
     station.send("s3", b"")
-    assert station.logged(POSTED) == [(5, 3, 3, 0, [2, 2])], "in full for the first mail of a life"
+    assert station.logged(POSTED) == [(5, 3, 3, 0, [2, 2])], "the first mail after a start logs the full vector"
 
 
 # ---- the group ----
 
 
-def test_nothing_is_taken_of_a_closed_station_and_nothing_is_sent_to_it(station: Any) -> None:
+def test_no_mail_is_exchanged_with_a_closed_station(station: Any) -> None:
     station.close_station(2)
-    station.hear(2, batch(2, mail(2, 1)))
+    station.receive(2, batch(2, mail(2, 1)))
     station.loop.tick()
     assert station.offered() == [] and station.loop.peers.sent == []
     station.loop.open_tick()
@@ -157,7 +161,7 @@ def test_nothing_is_taken_of_a_closed_station_and_nothing_is_sent_to_it(station:
     assert caught.value.code == "retired"
 
 
-def test_mail_to_a_lost_station_is_given_up_when_its_end_is_final_and_that_is_told_until_it_was_heard(
+def test_mail_to_a_lost_station_is_reported_as_lost_until_that_is_acknowledged(
     station: Any,
 ) -> None:
     for body in (b"a", b"b"):
@@ -182,31 +186,31 @@ def test_mail_to_a_lost_station_is_given_up_when_its_end_is_final_and_that_is_to
     assert station.offered() == []
 
 
-def test_a_newcomer_that_has_not_joined_completely_takes_nothing_and_then_counts_who_ended_before(
+def test_a_joining_station_ignores_mail_and_later_accounts_for_ended_stations(
     make_station: Any,
 ) -> None:
     newcomer = make_station(1, 3)
     newcomer.loop.core.is_joining = True
-    newcomer.hear(2, batch(2, mail(2, 1)))
+    newcomer.receive(2, batch(2, mail(2, 1)))
     newcomer.loop.tick()
     assert (
         newcomer.loop.peers.sent == [] and newcomer.handler._delay_reason() == "this station is still joining the group"
     )
     newcomer.loop.core.is_joining = False
     newcomer.close_station(3, final=True)
-    newcomer.hear(2, batch(2, mail(2, 1, s3=7)))
+    newcomer.receive(2, batch(2, mail(2, 1, s3=7)))
     newcomer.loop.tick()
     assert [one.body for one in newcomer.offered()] == [b"x"]
 
 
-def test_a_peer_that_knows_more_of_our_mail_than_we_ends_the_process(station: Any) -> None:
-    station.hear(2, batch(2, mail(2, 1, s1=5)))
+def test_a_peer_that_knows_of_later_own_mail_stops_the_station(station: Any) -> None:
+    station.receive(2, batch(2, mail(2, 1, s1=5)))
     station.loop.tick()
     assert [type(error) for error in station.loop.ended] == [StoreWentBack] and "--rejoin" in str(station.loop.ended[0])
     assert station.metrics.counters == {"reject.mail-ahead": 1, "notice.store-went-back": 1}
 
 
-def test_why_a_mail_is_refused_is_said_with_names(station: Any) -> None:
+def test_refusals_name_the_station_and_the_setting(station: Any) -> None:
     station.directory.states |= {"s4": "active", "s5": "lost", "s3": "retiring"}
     station.directory.values["mail-bytes"] = MIB
     station.mail.configure()
@@ -231,7 +235,7 @@ def test_why_a_mail_is_refused_is_said_with_names(station: Any) -> None:
     assert station.mail.send("s2", bytes(262_144)) == 4
 
 
-def test_a_full_inbox_is_told_to_its_own_program_and_leaves_others_mail_with_them(station: Any) -> None:
+def test_a_full_inbox_refuses_local_mail_and_postpones_remote_mail(station: Any) -> None:
     station.directory.values["mail-inbox-bytes"] = MIB
     station.mail.configure()
     for _ in range(4):
@@ -239,12 +243,12 @@ def test_a_full_inbox_is_told_to_its_own_program_and_leaves_others_mail_with_the
     station.loop.open_tick()
     with pytest.raises(MailRefused, match="mss-station messages"):
         station.mail.send("s1", b"x")
-    station.hear(2, batch(2, mail(2, 1)))
+    station.receive(2, batch(2, mail(2, 1)))
     station.loop.tick()
     assert station.loop.peers.sent == [] and station.mail.status()["postponed"] == 1
     station.loop.open_tick()
     station.mail.acknowledge(AckRequest(1, 0, None))  # type: ignore[arg-type]
-    station.hear(2, batch(2, mail(2, 1)))
+    station.receive(2, batch(2, mail(2, 1)))
     station.loop.tick()
     assert station.sent(MailAcks) == [(2, MailAcks((1,)))]
 
@@ -257,9 +261,9 @@ def retire(station: Any) -> None:
     station.loop.core.view = type(view)(view.members, retiring=2)
 
 
-def test_a_station_that_is_retired_waits_for_all_its_mail_and_says_for_what(station: Any) -> None:
+def test_a_retiring_station_waits_for_all_its_mail_and_lists_the_obstacles(station: Any) -> None:
     station.send("s2", b"x")
-    station.hear(2, batch(2, mail(2, 1), mail(2, 3, b"held", ((3, 1, 1),), s3=1)))
+    station.receive(2, batch(2, mail(2, 1), mail(2, 3, b"held", ((3, 1, 1),), s3=1)))
     station.loop.tick()
     retire(station)
     station.loop.tick()
@@ -279,31 +283,31 @@ def test_a_station_that_is_retired_waits_for_all_its_mail_and_says_for_what(stat
     station.loop.tick()
     assert station.sent(MailQuery) == [(3, MailQuery())], "at once"
     station.loop.now += SECOND
-    station.hear(2, MailAcks((1,)))
-    station.hear(3, batch(3, mail(3, 1)))
+    station.receive(2, MailAcks((1,)))
+    station.receive(3, batch(3, mail(3, 1)))
     station.loop.tick()
     assert station.sent(MailQuery) == [(2, MailQuery()), (3, MailQuery())]
     station.loop.open_tick()
     station.mail.acknowledge(AckRequest(3, 0, None))  # type: ignore[arg-type]
     for slot in (2, 3):
-        station.hear(slot, MailNone())
+        station.receive(slot, MailNone())
     station.loop.tick()
     station.loop.tick()
     assert station.loop.obstacles == ()
 
 
-def test_a_station_says_that_it_has_no_mail_only_when_it_takes_none_any_more_and_all_is_acknowledged(
+def test_a_peer_confirms_only_when_it_accepts_no_more_mail_and_all_is_acknowledged(
     station: Any,
 ) -> None:
     station.send("s2", b"x")
 
     def asked() -> list[tuple[int, Any]]:
-        station.hear(2, MailQuery())
+        station.receive(2, MailQuery())
         station.loop.tick()
         return station.sent(MailNone)
 
     assert asked() == []
-    station.hear(2, MailAcks((1,)))
+    station.receive(2, MailAcks((1,)))
     assert asked() == [], "a program could send more"
     station.directory.states["s2"] = "retiring"
     assert asked() == [(2, MailNone())]
@@ -313,37 +317,41 @@ def test_a_station_says_that_it_has_no_mail_only_when_it_takes_none_any_more_and
     assert station.sent(MailNone) == [(2, MailNone())], "it may have asked before it could be answered"
 
 
-def test_status_tells_what_waits_for_whom_and_since_when(station: Any) -> None:
+def test_status_shows_unacknowledged_mail_by_destination_and_age(station: Any) -> None:
     station.loop.now = SECOND
     station.send("s2", b"x")
     station.loop.now = 2 * SECOND
     station.send("s2", b"x")
-    told = station.mail.status()
-    (waiting,) = told["waiting"]
+    reported = station.mail.status()
+    (waiting,) = reported["waiting"]
     assert waiting["station"] == "s2" and waiting["mails"] == 2 and waiting["oldest"] == 1
     assert waiting["since"] == 1_000_000 + SECOND
-    station.hear(2, MailAcks((1,)))
+    station.receive(2, MailAcks((1,)))
     station.loop.tick()
     assert station.mail.status()["waiting"][0] | {"bytes": 0} == {
-        "station": "s2", "slot": 2, "mails": 1, "bytes": 0, "oldest": 2, "since": 1_000_000 + 2 * SECOND,
-    }  # fmt: skip
+        "station": "s2",
+        "slot": 2,
+        "mails": 1,
+        "bytes": 0,
+        "oldest": 2,
+        "since": 1_000_000 + 2 * SECOND,
+    }
 
 
 # ---- field cases ----
 
 
-def test_the_same_words_twice_are_two_mails(station: Any) -> None:
-    """BL-08."""
+def test_identical_bodies_are_separate_mails(station: Any) -> None:
     for _ in range(2):
         station.send("s1", b"the same")
-        station.hear(2, batch(2, mail(2, 1, b"other"), mail(2, 2, b"other")))
+        station.receive(2, batch(2, mail(2, 1, b"other"), mail(2, 2, b"other")))
         station.loop.tick()
     assert [one.body for one in station.offered()] == [b"the same", b"other", b"other", b"the same"]
 
 
 @pytest.mark.parametrize("start", [(1 << 16) - 3, (1 << 31) - 3, (1 << 32) - 3, (1 << 53) - 3, (1 << 63) - 4])
-def test_numbers_go_on_at_the_bounds_of_words_and_end_with_a_refusal(station: Any, start: int) -> None:
-    """BL-20, with one mail that is never acknowledged."""
+def test_numbers_cross_word_boundaries_and_end_with_a_refusal(station: Any, start: int) -> None:
+    """One mail stays unacknowledged throughout."""
     station.send("s2", b"never acknowledged")
     station.store.commit([PutCount(1, start)])
     station.start()
@@ -356,22 +364,21 @@ def test_numbers_go_on_at_the_bounds_of_words_and_end_with_a_refusal(station: An
             assert refused.code == "numbers-used-up"
         station.loop.tick()
     assert sent == [number for number in range(start + 1, start + 6) if number < 1 << 63]
-    station.hear(3, MailAcks(tuple(sent)))
+    station.receive(3, MailAcks(tuple(sent)))
     station.loop.tick()
     station.start()
     assert station.mail.core.unacknowledged(2) == 1 and station.mail.core.unacknowledged(3) == 0
     assert station.mail.sent_number == sent[-1] and station.mail.acknowledged_by(3) == sent[-1]
 
 
-def test_what_was_acknowledged_is_not_given_again_after_a_crash_right_behind_it(station: Any) -> None:
-    """BL-05."""
-    station.hear(2, batch(2, *(mail(2, n) for n in range(1, 51))))
+def test_acknowledged_mail_is_not_delivered_again_after_a_crash(station: Any) -> None:
+    station.receive(2, batch(2, *(mail(2, n) for n in range(1, 51))))
     station.loop.tick()
     station.loop.open_tick()
     station.mail.acknowledge(AckRequest(50, 0, None))  # type: ignore[arg-type]
     station.loop.tick()
     station.start()
     assert station.offered() == []
-    station.hear(2, batch(2, mail(2, 50)))
+    station.receive(2, batch(2, mail(2, 50)))
     station.loop.tick()
     assert station.offered() == [] and station.sent(MailAcks) == [(2, MailAcks((50,)))]

@@ -1,4 +1,4 @@
-"""Who may come in: by key, and how often."""
+"""Authentication of connections: keys, domains, rate limits and bans."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def entry(key: str, value: bytes) -> Entry:
     return Entry(key, Version(1, 0, "hill", 7), value)
 
 
-class Door:
-    """The access of a station that knows the hosts ann and bob, the station dale, and creek, which was retired."""
+class Rig:
+    """The authenticator of a station that knows the hosts ann and bob, the peer dale and the retired creek."""
 
     def __init__(self) -> None:
         self.directory = ConfigRegistry(OWN, {})
@@ -50,46 +50,46 @@ class Door:
 
 
 @pytest.fixture
-def door() -> Door:
-    return Door()
+def rig() -> Rig:
+    return Rig()
 
 
-def test_a_key_opens_its_own_door_only(door: Door) -> None:
-    assert [door.ask(HOSTS, key) for key in (ANN, DALE, generate().public)] == ["host:ann", None, None]
-    assert [door.ask(STATIONS, key) for key in (DALE, ANN)] == ["station:dale", None]
-    assert door.ask("other", ANN) is None
+def test_a_key_is_valid_only_in_its_own_domain(rig: Rig) -> None:
+    assert [rig.ask(HOSTS, key) for key in (ANN, DALE, generate().public)] == ["host:ann", None, None]
+    assert [rig.ask(STATIONS, key) for key in (DALE, ANN)] == ["station:dale", None]
+    assert rig.ask("other", ANN) is None
 
 
-def test_what_is_published_is_for_active_peers_alone(door: Door) -> None:
-    """No host, no newcomer, nobody who has ended."""
+def test_only_active_peers_may_subscribe(rig: Rig) -> None:
+    """Hosts, joining stations and ended stations are refused."""
     keys = (DALE, DALES_NEXT, CREEK, ANN, TOKEN)
-    assert [door.ask(PUBLISH, key) for key in keys] == ["station:dale", "station:dale", None, None, None]
+    assert [rig.ask(PUBLISH, key) for key in keys] == ["station:dale", "station:dale", None, None, None]
 
 
-def test_a_station_comes_in_with_its_next_key_and_the_one_before(door: Door) -> None:
-    assert [door.ask(STATIONS, key) for key in (DALES_NEXT, DALE)] == ["station:dale"] * 2
-    assert door.access.slot_of("dale") == 4 and door.access.dismissal_of("dale") is None
+def test_a_station_is_admitted_with_its_next_and_its_previous_key(rig: Rig) -> None:
+    assert [rig.ask(STATIONS, key) for key in (DALES_NEXT, DALE)] == ["station:dale"] * 2
+    assert rig.access.slot_of("dale") == 4 and rig.access.dismissal_of("dale") is None
 
 
-def test_a_retired_station_comes_in_to_be_told(door: Door) -> None:
-    assert door.ask(STATIONS, CREEK) == "station:creek"
-    assert door.access.slot_of("creek") is None
-    told = door.access.dismissal_of("creek")
-    assert told is not None and "creek: it is retired" in told
-    assert door.access.dismissal_of("nobody") is None
+def test_a_retired_station_is_admitted_so_that_it_can_be_informed(rig: Rig) -> None:
+    assert rig.ask(STATIONS, CREEK) == "station:creek"
+    assert rig.access.slot_of("creek") is None
+    reported = rig.access.dismissal_of("creek")
+    assert reported is not None and "creek: it is retired" in reported
+    assert rig.access.dismissal_of("nobody") is None
 
 
-def test_an_invitation_opens_the_door_of_stations_for_a_join_until_it_is_over(door: Door) -> None:
-    assert [door.ask(domain, TOKEN) for domain in (STATIONS, HOSTS)] == [f"join:{TOKEN}", None]
-    assert door.access.slot_of(TOKEN) is None
-    door.invited.clear()
-    assert door.ask(STATIONS, TOKEN) is None
+def test_an_invitation_key_is_admitted_until_it_expires(rig: Rig) -> None:
+    assert [rig.ask(domain, TOKEN) for domain in (STATIONS, HOSTS)] == [f"join:{TOKEN}", None]
+    assert rig.access.slot_of(TOKEN) is None
+    rig.invited.clear()
+    assert rig.ask(STATIONS, TOKEN) is None
 
 
-def test_a_revoked_host_is_let_in_no_more(door: Door) -> None:
-    assert door.access.number_of("ann") == 3 << 32 | 1
-    door.directory.apply(entry(schema.revocation_key("ann", ANN), schema.revocation_value()))
-    assert door.ask(HOSTS, ANN) is None and door.access.number_of("ann") is None
+def test_a_revoked_host_is_refused(rig: Rig) -> None:
+    assert rig.access.number_of("ann") == 3 << 32 | 1
+    rig.directory.apply(entry(schema.revocation_key("ann", ANN), schema.revocation_value()))
+    assert rig.ask(HOSTS, ANN) is None and rig.access.number_of("ann") is None
 
 
 @pytest.mark.parametrize(
@@ -97,19 +97,19 @@ def test_a_revoked_host_is_let_in_no_more(door: Door) -> None:
     [(HOSTS, ANN, "host:ann"), (STATIONS, DALE, "station:dale"), (STATIONS, TOKEN, f"join:{TOKEN}")],
     ids=["hosts", "stations", "newcomers"],
 )
-def test_one_key_cannot_come_without_end(door: Door, domain: str, key: str, user: str) -> None:
-    """Each connection takes a file until it is closed by its client, and moves the ROUTER's count of ids on by one."""
-    answers = [door.ask(domain, key) for _ in range(HANDSHAKES_BURST + 2)]
+def test_handshakes_are_rate_limited_per_key(rig: Rig, domain: str, key: str, user: str) -> None:
+    """Each connection uses a descriptor until its client closes it, and advances the ROUTER's routing ids."""
+    answers = [rig.ask(domain, key) for _ in range(HANDSHAKES_BURST + 2)]
     assert answers == [user] * HANDSHAKES_BURST + [TRY_LATER] * 2
-    assert door.metrics.counters["refused.handshake_rate"] == 2
-    assert door.ask(HOSTS, BOB) == "host:bob", "nobody else waits for it"
-    door.now = SECOND
-    assert [door.ask(domain, key) for _ in range(2)] == [user, TRY_LATER]
+    assert rig.metrics.counters["refused.handshake_rate"] == 2
+    assert rig.ask(HOSTS, BOB) == "host:bob", "other keys are unaffected"
+    rig.now = SECOND
+    assert [rig.ask(domain, key) for _ in range(2)] == [user, TRY_LATER]
 
 
-def test_a_banned_host_stays_out_for_its_time(door: Door) -> None:
-    door.access.ban("ann", 5 * SECOND)
-    door.access.ban("unknown", 5 * SECOND)
-    assert [door.ask(HOSTS, key) for key in (ANN, BOB)] == [TRY_LATER, "host:bob"]
-    door.now = 5 * SECOND
-    assert door.ask(HOSTS, ANN) == "host:ann"
+def test_a_banned_host_is_refused_until_the_ban_ends(rig: Rig) -> None:
+    rig.access.ban("ann", 5 * SECOND)
+    rig.access.ban("unknown", 5 * SECOND)
+    assert [rig.ask(HOSTS, key) for key in (ANN, BOB)] == [TRY_LATER, "host:bob"]
+    rig.now = 5 * SECOND
+    assert rig.ask(HOSTS, ANN) == "host:ann"

@@ -1,4 +1,4 @@
-"""The DEALERs to the peers: new when a peer moves, kept while it announces a key, tried again when refused."""
+"""Outgoing connections: replaced when a peer moves, kept when it announces a key, retried when refused."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Loop:
 
 
 class Wires:
-    """Connections of a station with their surroundings; every connection made is in `made`."""
+    """A dialer that uses this object as its socket factory. `made` lists every connection."""
 
     def __init__(self, router: Any, make_connection: Callable[[], tuple[Any, Any]], routes: dict[str, str]) -> None:
         self._make = make_connection
@@ -76,9 +76,9 @@ class Wires:
         self.live.append((endpoint, key, self._make()[0]))
         return self.live[-1][2]
 
-    def hear(self, slot: int, what: str) -> None:
-        """The monitor of the newest connection tells something."""
-        self.made[-1][3].told = [what]
+    def report(self, slot: int, what: str) -> None:
+        """Report a monitor event on the newest connection."""
+        self.made[-1][3].events = [what]
         self.peers.watch_dealer(slot, self.loop.time)
 
     def where(self) -> list[tuple[str, str]]:
@@ -111,14 +111,14 @@ def test_peers_come_and_go(make_wires: Callable[..., Wires]) -> None:
     assert wires.closed() == [True, True] and wires.loop.watched == []
 
 
-def test_a_peer_that_has_moved_is_connected_anew(make_wires: Callable[..., Wires]) -> None:
+def test_a_peer_that_has_moved_is_redialled(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.dialer.set_peers([DALE, CREEK])
     wires.dialer.set_peers([replace(DALE, stations="tcp://127.0.0.6:2"), CREEK])
     assert wires.where()[2:] == [("tcp://127.0.0.6:2", "key-1")] and wires.closed() == [True, False, False]
 
 
-def test_another_station_in_its_slot_is_connected_anew(make_wires: Callable[..., Wires]) -> None:
+def test_another_station_in_the_same_slot_is_redialled(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.dialer.set_peers([DALE])
     wires.keys["glen"] = ("key-1",)
@@ -131,7 +131,7 @@ def test_an_announced_key_breaks_no_link(make_wires: Callable[..., Wires]) -> No
     wires.dialer.set_peers([DALE])
     wires.keys["dale"] = ("key-2", "key-1")
     wires.dialer.set_peers([replace(DALE, key="key-2")])
-    wires.hear(4, UP)
+    wires.report(4, UP)
     wires.loop.time = 10 * PAUSE
     wires.dialer.retry()
     assert len(wires.made) == 1
@@ -145,19 +145,19 @@ def test_a_peer_under_another_key_is_tried_with_its_other_keys(make_wires: Calla
     wires.keys["dale"] = ("key-2", "key-1")
     wires.dialer.set_peers([replace(DALE, key="key-2")])
     for _ in range(2):
-        wires.hear(4, WRONG_KEY)
+        wires.report(4, WRONG_KEY)
         wires.loop.time += PAUSE
         wires.dialer.retry()
     assert [key for _, key in wires.where()] == ["key-2", "key-1", "key-2"]
 
 
-def test_a_linked_peer_that_answers_no_more_is_called_anew(make_wires: Callable[..., Wires]) -> None:
+def test_a_linked_peer_that_stops_answering_is_redialled(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.dialer.set_peers([DALE])
-    wires.hear(4, UP)
-    (said,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).expire(0, 0)
-    assert isinstance(said, SayLink)
-    wires.peers.links.answered(4, said.frame, 0, 0)
+    wires.report(4, UP)
+    (text,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).expire(0, 0)
+    assert isinstance(text, SayLink)
+    wires.peers.links.answered(4, text.frame, 0, 0)
     for i in range(1, PROBES_MAX + 2):
         wires.dialer.retry()
         assert len(wires.made) == 1 and wires.peers.links.is_linked(4)
@@ -168,20 +168,20 @@ def test_a_linked_peer_that_answers_no_more_is_called_anew(make_wires: Callable[
     assert len(wires.made) == 2
 
 
-def test_a_peer_that_refuses_is_called_again_and_one_that_is_away_calls_itself(
+def test_a_refusing_peer_is_redialled_and_an_unreachable_one_is_left_to_libzmq(
     make_wires: Callable[..., Wires],
 ) -> None:
     """libzmq connects again by itself, but never after its key was refused."""
     wires = make_wires()
     wires.dialer.set_peers([DALE])
-    wires.hear(4, UNREACHABLE)
+    wires.report(4, UNREACHABLE)
     wires.loop.time = PAUSE
     wires.dialer.retry()
     assert len(wires.made) == 1
-    wires.hear(4, UNKNOWN_KEY)
+    wires.report(4, UNKNOWN_KEY)
     wires.dialer.retry()
     assert len(wires.made) == 2 and wires.closed() == [True, False]
-    wires.hear(4, UNKNOWN_KEY)
+    wires.report(4, UNKNOWN_KEY)
     wires.dialer.retry()
     assert len(wires.made) == 2, "not at once"
 
@@ -194,13 +194,13 @@ def test_every_key_is_tried_at_every_address(make_wires: Callable[..., Wires], d
     assert wires.loop.woken.wait(20)
     wires.dialer.retry()
     for _ in range(3):
-        wires.hear(4, WRONG_KEY)
+        wires.report(4, WRONG_KEY)
         wires.loop.time += PAUSE
         wires.dialer.retry()
     assert len(set(wires.where())) == 4
 
 
-def test_a_route_of_this_station_goes_before_the_record(make_wires: Callable[..., Wires]) -> None:
+def test_a_local_route_overrides_the_record(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires(dale="tcp://127.0.0.1:7999")
     wires.dialer.set_peers([DALE])
     wires.dialer.set_peers([replace(DALE, stations="tcp://127.0.0.6:2")])

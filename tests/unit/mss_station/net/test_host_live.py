@@ -1,4 +1,4 @@
-"""Live messages of hosts at the ROUTER: they wait for time, in turns and in order, and nothing else waits for them."""
+"""Live messages at the host socket: they wait for the time budget, take turns, and delay nothing else."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LIVE = encode_up(LiveData(1, 0, None, False, 500_000, b"here"))
 
 
 def use_up(port: Port) -> None:
-    """All the time there is for live messages, and more."""
+    """Exhaust the time budget for live messages."""
     with port.port._share.timed():
         port.time += SECOND
 
@@ -34,7 +34,7 @@ def live(body: bytes, deadline: int = 500_000) -> bytes:
 
 
 def bodies(fed: list[tuple[bytes, int, UpFrame]]) -> list[bytes | str]:
-    """Of live messages the body, of others the kind."""
+    """Return the body of each live message, and the type of each other frame."""
     return [frame.body if isinstance(frame, LiveData) else type(frame).__name__ for _, _, frame in fed]
 
 
@@ -52,21 +52,23 @@ def test_live_messages_wait_for_time_and_nothing_else_waits_for_them(make_port: 
     assert port.port.next_report(port.time) is None and not port.metrics.counters
 
 
-def test_a_burst_is_taken_in_the_next_ticks_by_turns(make_port: Callable[..., Port]) -> None:
+def test_a_burst_is_fed_round_robin_over_the_next_ticks(make_port: Callable[..., Port]) -> None:
     port = make_port()
     for i in range(20):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
     port.router.arrive(B, "host:bob", live(b"bob"))
     assert port.drain() == []
     ticks = []
-    while told := bodies(port.live()):
-        ticks.append(told)
+    while reported := bodies(port.live()):
+        ticks.append(reported)
         port.port._share.next_tick()
     assert max(map(len, ticks)) <= PER_TICK_MAX and b"bob" in ticks[0]
     assert [body for tick in ticks for body in tick if body != b"bob"] == [b"%d" % i for i in range(20)]
 
 
-def test_of_a_flood_the_oldest_are_dropped_and_its_host_is_told_once_a_second(make_port: Callable[..., Port]) -> None:
+def test_a_flood_loses_its_oldest_messages_and_its_host_is_notified_once_a_second(
+    make_port: Callable[..., Port],
+) -> None:
     port = make_port()
     for now in (1, 2, SECOND, SECOND + 2):
         for _ in range(HOST_FRAMES_MAX):
@@ -74,12 +76,12 @@ def test_of_a_flood_the_oldest_are_dropped_and_its_host_is_told_once_a_second(ma
         while port.router.waiting:
             port.drain(now)
     assert port.metrics.counters["live_shed"] == 3 * HOST_FRAMES_MAX
-    told = port.told()
-    assert [(channel, frame.code) for channel, frame in told if isinstance(frame, LiveRefused)] == [(A, "busy")] * 2
+    reported = port.sent_frames()
+    assert [(channel, frame.code) for channel, frame in reported if isinstance(frame, LiveRefused)] == [(A, "busy")] * 2
 
 
-def test_a_drain_ends_where_much_was_dropped_in_it(make_port: Callable[..., Port]) -> None:
-    """Then the station goes on to what has come besides."""
+def test_a_drain_ends_early_after_shedding_many_messages(make_port: Callable[..., Port]) -> None:
+    """The station can then serve its other input."""
     port = make_port()
     for _ in range(HOST_FRAMES_MAX + SHED_MAX + 1):
         port.router.arrive(A, "host:ann", LIVE)
@@ -91,7 +93,7 @@ def test_a_drain_ends_where_much_was_dropped_in_it(make_port: Callable[..., Port
     assert not port.port.is_flooded
 
 
-def test_what_a_host_sent_before_something_durable_goes_first_or_never(make_port: Callable[..., Port]) -> None:
+def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port: Callable[..., Port]) -> None:
     port = make_port()
     for i in range(LIVE_BEFORE_DURABLE_MAX + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
@@ -103,7 +105,7 @@ def test_what_a_host_sent_before_something_durable_goes_first_or_never(make_port
     assert bodies(port.live()) == [b"bob"]
 
 
-def test_what_says_only_what_a_host_has_received_drops_nothing(make_port: Callable[..., Port]) -> None:
+def test_acknowledgements_overtake_live_messages_without_dropping_them(make_port: Callable[..., Port]) -> None:
     port = make_port()
     for i in range(LIVE_BEFORE_DURABLE_MAX + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
@@ -112,7 +114,7 @@ def test_what_says_only_what_a_host_has_received_drops_nothing(make_port: Callab
     assert len(port.live()) == LIVE_BEFORE_DURABLE_MAX + 2
 
 
-def test_the_wait_counts(make_port: Callable[..., Port]) -> None:
+def test_queueing_time_counts_against_the_deadline(make_port: Callable[..., Port]) -> None:
     port = make_port()
     for body, deadline in ((b"short", 30_000), (b"long", 400_000), (b"endless", 86_400 * SECOND)):
         port.router.arrive(A, "host:ann", live(body, deadline))
@@ -131,7 +133,7 @@ def test_a_closed_channel_leaves_nothing_behind(make_port: Callable[..., Port]) 
     assert [channel for channel, _, _ in port.live()] == [B]
 
 
-def test_what_claims_to_be_live_and_is_no_frame_is_a_bad_one(make_port: Callable[..., Port]) -> None:
+def test_an_undecodable_live_message_is_a_bad_frame(make_port: Callable[..., Port]) -> None:
     port = make_port()
     for data in (LIVE[:3], LIVE[:-1], LIVE + b"x"):
         port.router.arrive(A, "host:ann", data)

@@ -91,7 +91,7 @@ def test_old_connections_of_a_host_are_forgotten(port):
         port.router.arrive(b"\0new%d" % n, "host:ann", hello("ann", version=EXTENDED_VERSION))
     port.drain()
     assert port.port.failed.pop(A).gone
-    assert from_ann(port, Fragment(0, 10, b"x")) == [] and port.told() == [(A, NoSession())]
+    assert from_ann(port, Fragment(0, 10, b"x")) == [] and port.sent_frames() == [(A, NoSession())]
 
 
 def test_live_messages_pause_for_one_connection(port):

@@ -1,4 +1,4 @@
-"""The ROUTER for hosts: identity by key, strict frames, attach rate, sends that never block."""
+"""The host socket: identity by key, strict decoding, the attach rate limit, and sends that never block."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def make_port(router: Any) -> Callable[..., Port]:
     return lambda **settings: Port(router, **settings)
 
 
-def test_a_channel_speaks_for_the_host_of_its_key(make_port: Callable[..., Port]) -> None:
+def test_a_channel_belongs_to_the_host_of_its_key(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(A, "host:ann", hello("ann"))
     port.router.arrive(B, "host:bob", encode_up(Ack(1, 7)))
@@ -36,11 +36,11 @@ def test_another_hosts_name_is_refused_and_counted(make_port: Callable[..., Port
     port = make_port()
     port.router.arrive(A, "host:ann", hello("bob"))
     assert port.drain() == []
-    assert port.told() == [(A, Refused("name", "the name in HELLO does not belong to this key"))]
+    assert port.sent_frames() == [(A, Refused("name", "the name in HELLO does not belong to this key"))]
     assert port.metrics.counters["reject.name"] == 1
 
 
-def test_a_second_part_cannot_speak_on_another_channel(make_port: Callable[..., Port]) -> None:
+def test_an_extra_part_cannot_impersonate_another_channel(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(B, "host:bob", encode_up(Ack(1, 1)))
     port.router.arrive(A, "host:ann", b"x", B, encode_up(Ack(1, 99)))
@@ -57,7 +57,7 @@ def test_a_connection_without_an_enrolled_host_is_ignored(user: str | None, make
     assert port.metrics.counters == {"frames_of_unknown_hosts": 1, "frames_dropped": 2}
 
 
-def test_a_former_channel_does_not_speak_for_its_former_host(make_port: Callable[..., Port]) -> None:
+def test_a_reused_channel_does_not_belong_to_its_former_host(make_port: Callable[..., Port]) -> None:
     """A second enrolled key under the routing id of the first."""
     port = make_port()
     port.router.arrive(A, "host:ann", hello("ann"))
@@ -72,7 +72,7 @@ def test_a_former_channel_does_not_speak_for_its_former_host(make_port: Callable
     assert [(channel, number) for channel, number, _ in port.drain()] == [(B, 11)]
 
 
-def test_a_routing_id_is_given_and_not_brought(make_port: Callable[..., Port]) -> None:
+def test_a_routing_id_chosen_by_the_client_is_refused(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(b"0123456789abcdef", "host:ann", hello("ann"), identity="0123456789abcdef")
     port.router.arrive(b"fedcba9876543210", "host:bob", hello("bob"), identity="0000000000000000")
@@ -80,8 +80,8 @@ def test_a_routing_id_is_given_and_not_brought(make_port: Callable[..., Port]) -
     assert [name for name, _ in port.bans] == ["bob"] and port.metrics.counters["reject.routing-id"] == 1
 
 
-def test_messages_of_more_parts_are_counted_and_shut_out_their_sender_alone(make_port: Callable[..., Port]) -> None:
-    """Before any frame that says who it is: the name comes from the key."""
+def test_multipart_messages_are_counted_and_ban_only_their_sender(make_port: Callable[..., Port]) -> None:
+    """This works before any HELLO, because the name comes from the key."""
     port = make_port()
     port.hosts["unknown"] = 13
     for _ in range(BAD_FRAMES_MAX):
@@ -94,22 +94,22 @@ def test_messages_of_more_parts_are_counted_and_shut_out_their_sender_alone(make
     assert [number for _, number, _ in port.drain()] == [13]
 
 
-def test_another_major_version_is_told_both_versions(make_port: Callable[..., Port]) -> None:
+def test_another_major_version_is_refused_with_both_versions(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(A, "host:ann", hello("ann", version=(2, 0)))
     port.router.arrive(B, "host:bob", b"\x83\x01\x82\x09\x00\x61x")
     assert port.drain() == []
-    for _, frame in port.told():
-        assert isinstance(frame, Refused) and frame.code == "version" and "this station uses 1.1" in frame.text
-    assert "2.0" in port.told()[0][1].text and "9.0" in port.told()[1][1].text  # type: ignore[union-attr]
+    for _, frame in port.sent_frames():
+        assert isinstance(frame, Refused) and frame.code == "version" and "1.1" in frame.text
+    assert "2.0" in port.sent_frames()[0][1].text and "9.0" in port.sent_frames()[1][1].text  # type: ignore[union-attr]
 
 
-def test_an_unknown_kind_is_told_and_other_frames_still_count(make_port: Callable[..., Port]) -> None:
+def test_an_unknown_frame_kind_is_refused_and_other_frames_are_accepted(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(A, "host:ann", b"\x82\x18\x63\x00")
     port.router.arrive(A, "host:ann", encode_up(Ack(1, 3)))
     assert [frame for _, _, frame in port.drain()] == [Ack(1, 3)]
-    assert port.told()[0][1].code == "unknown-kind"  # type: ignore[union-attr]
+    assert port.sent_frames()[0][1].code == "unknown-kind"  # type: ignore[union-attr]
 
 
 def test_bad_frames_close_the_channel_after_a_limit_and_ban_the_host(make_port: Callable[..., Port]) -> None:
@@ -130,14 +130,14 @@ def test_attachments_are_limited_by_a_bucket_for_each_host(make_port: Callable[.
         port.router.arrive(A, "host:ann", hello("ann", e))
     port.router.arrive(B, "host:bob", hello("bob"))
     assert [frame.epoch for channel, _, frame in port.drain() if channel == A] == [1, 2, 3]  # type: ignore[union-attr]
-    assert [(frame.code) for _, frame in port.told()] == ["rate", "rate"]  # type: ignore[union-attr]
+    assert [(frame.code) for _, frame in port.sent_frames()] == ["rate", "rate"]  # type: ignore[union-attr]
     port.router.arrive(A, "host:ann", hello("ann", 9))
     assert port.drain(now=SECOND - 1) == []
     port.router.arrive(A, "host:ann", hello("ann", 10))
     assert len(port.drain(now=SECOND)) == 1
 
 
-def test_a_shared_frame_reaches_all_but_those_that_cannot_take_it(make_port: Callable[..., Port]) -> None:
+def test_a_shared_frame_reaches_every_channel_that_has_room(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.full, port.router.gone = {A}, {C}
     port.port.deliver([A, B, C, b"\0dddd"], b"one")
@@ -146,19 +146,19 @@ def test_a_shared_frame_reaches_all_but_those_that_cannot_take_it(make_port: Cal
     port.router.full.clear()
     port.port.deliver([A, B], b"two", prev=7)
     port.port.deliver([A], b"later", prev=8)
-    assert port.port.failed[A] == Failure(False, 7), "the first MSG it did not take"
+    assert port.port.failed[A] == Failure(False, 7), "the first MSG that was not sent"
     assert port.router.sent[2:] == [(B, b"two")], "a frame after a lost one would break the host's sequence"
     port.port.failed.clear()
     port.port.deliver([A], b"three")
     assert port.router.sent[3:] == [(A, b"three")]
 
 
-def test_a_host_that_was_hung_up_is_told_once(make_port: Callable[..., Port]) -> None:
+def test_a_closed_channel_gets_one_reply(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.port.close(A, answer=True)
     for _ in range(3):
         port.router.arrive(A, "host:ann", encode_up(Ack(1, 1)))
-    assert port.drain() == [] and port.told() == [(A, NoSession())]
+    assert port.drain() == [] and port.sent_frames() == [(A, NoSession())]
 
 
 def test_a_revoked_host_is_looked_up_again(make_port: Callable[..., Port]) -> None:
@@ -179,7 +179,7 @@ def test_a_drain_stops_at_its_limit(make_port: Callable[..., Port]) -> None:
     assert len(port.drain(limit=100)) == 6
 
 
-def test_a_host_that_is_shut_out_is_hung_up_and_the_core_is_told(make_port: Callable[..., Port]) -> None:
+def test_a_disconnected_host_is_reported_to_the_core(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(A, "host:ann", hello("ann"))
     port.router.arrive(B, "host:bob", hello("bob"))
@@ -192,22 +192,22 @@ def test_a_host_that_is_shut_out_is_hung_up_and_the_core_is_told(make_port: Call
 
 
 class Core:
-    """What a port reports to."""
+    """A fake core that records the port's reports."""
 
     def __init__(self) -> None:
-        self.heard: list[tuple[Any, ...]] = []
+        self.reports: list[tuple[Any, ...]] = []
 
     def channel_full(self, channel: bytes, prev: int | None) -> None:
-        self.heard.append(("full", channel, prev))
+        self.reports.append(("full", channel, prev))
 
     def channel_lost(self, channel: bytes) -> None:
-        self.heard.append(("lost", channel))
+        self.reports.append(("lost", channel))
 
     def channel_writable(self, channel: bytes) -> None:
-        self.heard.append(("again", channel))
+        self.reports.append(("again", channel))
 
 
-def test_who_does_not_take_a_live_message_is_not_given_it_and_all_else_goes_on(make_port: Callable[..., Port]) -> None:
+def test_a_full_queue_skips_a_live_message_and_nothing_else(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.full, port.router.gone = {A}, {C}
     port.port.deliver_live([A, B, C], b"live")
@@ -223,7 +223,7 @@ def test_who_does_not_take_a_live_message_is_not_given_it_and_all_else_goes_on(m
     assert port.router.sent[4:] == [(A, b"again")]
 
 
-def test_nothing_live_goes_to_a_host_that_lacks_a_row(make_port: Callable[..., Port]) -> None:
+def test_no_live_message_goes_to_a_host_that_missed_a_durable_one(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.full = {A}
     port.port.deliver([A], b"row", prev=7)
@@ -232,7 +232,7 @@ def test_nothing_live_goes_to_a_host_that_lacks_a_row(make_port: Callable[..., P
     assert port.router.sent == [(B, b"live")]
 
 
-def test_a_full_queue_is_tried_again_soon_and_then_ever_less_often(make_port: Callable[..., Port]) -> None:
+def test_a_full_queue_is_retried_with_exponential_backoff(make_port: Callable[..., Port]) -> None:
     port, core, times = make_port(), Core(), []
     port.router.full = {A}
     now, tries = 1_000, 0
@@ -245,11 +245,11 @@ def test_a_full_queue_is_tried_again_soon_and_then_ever_less_often(make_port: Ca
             break
         times.append(due - now)
         port.port.report(core, due - 1)  # type: ignore[arg-type]
-        assert core.heard.count(("again", A)) == tries
+        assert core.reports.count(("again", A)) == tries
         now, tries = due, tries + 1
         port.port.report(core, now)  # type: ignore[arg-type]
-        assert core.heard.count(("again", A)) == tries
+        assert core.reports.count(("again", A)) == tries
     assert times[0] == 2_000 and all(later == 2 * one for one, later in pairwise(times)) and times[-1] < SECOND
     port.port.deliver([A], b"row", prev=7)
     port.port.report(core, now)  # type: ignore[arg-type]
-    assert port.port.next_report(now) == now + 2_000, "it has given a sign of life since"
+    assert port.port.next_report(now) == now + 2_000, "the backoff starts again"

@@ -1,4 +1,4 @@
-"""Live messages that wait at a station: turns, order, bounds."""
+"""The queue of live messages: round-robin service, order and bounds."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def message(host: int, data: bytes = b"", channel: bytes = b"", since: int = 0) 
 
 
 def taken(queue: LiveQueue) -> list[tuple[int, bytes]]:
-    """All, in the order in which they are taken."""
+    """Empty the queue, and return its messages in service order."""
     found = []
     while (waiting := queue.pop()) is not None:
         found.append((waiting.owner.number, waiting.data))
-    assert queue.size == 0 and not queue._queues and not queue._new and not queue._old, "nothing is left of them"
+    assert queue.size == 0 and not queue._queues and not queue._new and not queue._old, "the queue is empty"
     return found
 
 
@@ -38,7 +38,7 @@ def test_hosts_take_turns_and_the_messages_of_each_keep_their_order() -> None:
     assert taken(queue) == [(1, b"a"), (2, b"d"), (3, b"e"), (1, b"b"), (3, b"f"), (1, b"c")]
 
 
-def test_who_has_had_no_turn_goes_first() -> None:
+def test_a_host_without_a_turn_in_this_round_goes_first() -> None:
     queue = LiveQueue()
     for host in (1, 1, 2, 2):
         queue.put(message(host))
@@ -47,7 +47,7 @@ def test_who_has_had_no_turn_goes_first() -> None:
     assert [host for host, _ in taken(queue)] == [3, 1, 2]
 
 
-def test_of_a_full_queue_the_oldest_goes() -> None:
+def test_a_full_queue_drops_its_oldest_message() -> None:
     queue = LiveQueue()
     dropped = [queue.put(message(1, bytes([i]))) for i in range(HOST_FRAMES_MAX + 3)]
     assert sum(dropped) == 3
@@ -55,7 +55,7 @@ def test_of_a_full_queue_the_oldest_goes() -> None:
     assert queue.pop_of(1) == message(1, bytes([3]))
 
 
-def test_bytes_are_bounded_and_no_host_has_them_all() -> None:
+def test_bytes_are_bounded_and_no_host_gets_all_of_them() -> None:
     queue, body = LiveQueue(), bytes(1 << 20)
     for host in range(1, 4):
         for _ in range(HOST_FRAMES_MAX):
@@ -66,14 +66,14 @@ def test_bytes_are_bounded_and_no_host_has_them_all() -> None:
     assert queue.put(message(4, bytes(BYTES_MAX))) == 1, "one that never fits is dropped itself"
 
 
-def test_what_small_messages_take_is_counted_too() -> None:
+def test_the_overhead_of_small_messages_is_counted() -> None:
     queue = LiveQueue()
     for host in range(2 * BYTES_MAX // FRAME_BYTES):
         queue.put(message(host))
     assert queue.size <= BYTES_MAX
 
 
-def test_a_host_goes_with_its_messages_or_those_of_one_channel() -> None:
+def test_messages_are_dropped_by_host_or_by_channel() -> None:
     queue = LiveQueue()
     for channel in (b"old", b"new", b"old"):
         queue.put(message(1, channel, channel))
@@ -86,8 +86,8 @@ def test_a_host_goes_with_its_messages_or_those_of_one_channel() -> None:
 
 @pytest.mark.parametrize("flooding", [1, 3, 10, 50])
 @pytest.mark.parametrize("cost", [200, 500, 1_000])
-def test_who_asks_for_less_than_a_fair_share_is_given_all(flooding: int, cost: int) -> None:
-    """`flooding` hosts whose messages never end, beside one that sends some; a message takes `cost` microseconds."""
+def test_a_host_below_its_fair_share_loses_nothing(flooding: int, cost: int) -> None:
+    """`flooding` hosts send without end, beside one moderate host. A message takes `cost` microseconds."""
     now, sent, given, end = 0, 0, 0, 5_000_000
     share, queue = LiveShare(lambda: now, Metrics()), LiveQueue()
     fair = end // SHARE_DIVISOR // cost // (flooding + 1)

@@ -1,4 +1,4 @@
-"""The time that live messages may take."""
+"""The time budget for live messages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from roamcast.mss_station.system.metrics import Metrics
 
 
 class Thread:
-    """A share, and the clock of its thread."""
+    """A budget with a manual clock."""
 
     def __init__(self) -> None:
         self.time = 0
@@ -22,12 +22,12 @@ class Thread:
         self.share = LiveShare(lambda: self.time, self.metrics)
 
     def work(self, us: int) -> None:
-        """A live message that takes so long."""
+        """Charge one live message of the given duration."""
         with self.share.timed():
             self.time += us
 
     def flood(self, us: int, until: int, *, of_peer: bool = False) -> int:
-        """As many as are admitted, each of so long; one that is not costs a microsecond. Returns how many."""
+        """Handle messages while they are admitted, and return their number. A refusal costs one microsecond."""
         taken = 0
         while self.time < until:
             self.share.next_tick()
@@ -40,22 +40,22 @@ class Thread:
         return taken
 
 
-def test_a_flood_has_its_part_of_the_time() -> None:
+def test_a_flood_gets_its_share_of_the_time() -> None:
     thread = Thread()
     taken = thread.flood(100, 1_000_000)
     fair = 1_000_000 // SHARE_DIVISOR // 100
     assert fair <= taken <= fair + BURST_US // 50
-    assert not thread.metrics.counters, "what is not taken waits"
+    assert not thread.metrics.counters, "a refused message waits"
 
 
-def test_what_was_not_used_is_kept_for_a_burst_and_no_more() -> None:
+def test_unused_time_is_saved_for_one_burst_at_most() -> None:
     thread = Thread()
     thread.time = 3_600_000_000
     taken = thread.flood(100, thread.time + BURST_US)
     assert BURST_US // 100 - 1 <= taken <= BURST_US // 100 + 1, "the burst fills all of its time"
 
 
-def test_what_stations_have_taken_already_comes_first() -> None:
+def test_messages_from_peers_have_priority() -> None:
     thread = Thread()
     thread.work(BURST_US + OVERDRAFT_US)
     thread.share.next_tick()
@@ -65,13 +65,13 @@ def test_what_stations_have_taken_already_comes_first() -> None:
     assert thread.metrics.counters == {"live_shed_of_peers": 1}
 
 
-def test_hosts_and_stations_together_have_one_part() -> None:
+def test_hosts_and_peers_share_one_budget() -> None:
     thread = Thread()
     stations, hosts = (thread.flood(100, 1_000_000 * i, of_peer=i == 1) for i in (1, 2))
     assert 100 * (stations + hosts) <= 2_000_000 // SHARE_DIVISOR + BURST_US * 2 + OVERDRAFT_US
 
 
-def test_of_hosts_no_more_is_taken_in_a_tick_than_their_queues_take() -> None:
+def test_a_tick_accepts_a_bounded_number_from_hosts() -> None:
     thread = Thread()
     taken = 0
     while thread.share.admits():
@@ -83,7 +83,7 @@ def test_of_hosts_no_more_is_taken_in_a_tick_than_their_queues_take() -> None:
     assert thread.share.admits()
 
 
-def test_it_says_when_it_goes_on() -> None:
+def test_the_budget_reports_when_it_admits_again() -> None:
     thread = Thread()
     assert thread.share.admits() and thread.share.admits_at() <= thread.time
     thread.work(50_000)
@@ -96,13 +96,13 @@ def test_it_says_when_it_goes_on() -> None:
     assert thread.share.admits_at() > thread.time
 
 
-def test_one_that_takes_long_is_paid_back() -> None:
+def test_a_slow_message_is_paid_back() -> None:
     thread = Thread()
     thread.work(50_000)
     assert thread.flood(100, 50_000 + 50_000) == 0
 
 
-def test_it_counts_if_the_work_fails_too() -> None:
+def test_failed_work_is_charged_too() -> None:
     thread = Thread()
     try:
         with thread.share.timed():

@@ -1,4 +1,4 @@
-"""The sockets between stations: links on channels, frames of linked peers only, sends that never block."""
+"""The sockets between stations: link handshakes, input from linked peers only, and sends that never block."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Port:
         self.router.arrive(channel, user, encode_peer(frame))
 
     def answered(self, frame: StationFrame) -> list[tuple[int, PeerFrame]]:
-        """What is fed of a frame that comes back on the DEALER."""
+        """Deliver a frame on the DEALER, and return the input that the port feeds."""
         self.fed.clear()
         self.dealer.arrive(encode_peer(frame))
         self.port.drain_dealer(2, 0, 0, lambda slot, frame: self.fed.append((slot, frame)))
@@ -89,7 +89,7 @@ def port(router: Any, make_connection: Callable[[], tuple[Any, Any]]) -> Port:
     return Port(router, make_connection())
 
 
-def test_frames_count_after_a_link_on_their_channel(port: Port) -> None:
+def test_frames_are_accepted_only_after_a_link_on_their_channel(port: Port) -> None:
     port.arrive(FRAME)
     assert port.drain() == [] and port.answers() == [NoLink()]
     port.arrive(their_link())
@@ -107,7 +107,7 @@ def test_a_link_by_another_key_is_refused(port: Port) -> None:
     assert [type(answer) for answer in port.answers()] == [Refusal, Refusal]
 
 
-def test_a_linked_channel_speaks_for_the_key_that_linked_it(port: Port) -> None:
+def test_a_linked_channel_belongs_to_the_key_that_linked_it(port: Port) -> None:
     """Another member's key under the routing id of the first, and one under an id of its own choice."""
     port.arrive(their_link())
     port.arrive(FRAME, user="station:s3")
@@ -119,7 +119,7 @@ def test_a_linked_channel_speaks_for_the_key_that_linked_it(port: Port) -> None:
     assert port.drain() == [(2, FRAME)]
 
 
-def test_a_link_of_another_major_version_is_told_so_even_if_its_layout_is_unknown(port: Port) -> None:
+def test_a_link_of_another_major_version_is_refused_even_if_its_layout_is_unknown(port: Port) -> None:
     port.router.arrive(CHANNEL, "station:s2", b"\x83\x18\x20\x82\x02\x00\x61x")
     port.drain()
     (refusal,) = port.answers()
@@ -127,7 +127,7 @@ def test_a_link_of_another_major_version_is_told_so_even_if_its_layout_is_unknow
 
 
 @pytest.mark.parametrize("data", [b"", b"\xff", b"\x82\x18\x63\x00"])
-def test_what_is_no_frame_is_counted_and_the_next_one_counts(port: Port, data: bytes) -> None:
+def test_an_undecodable_frame_is_counted_and_the_next_is_accepted(port: Port, data: bytes) -> None:
     port.arrive(their_link())
     port.router.arrive(CHANNEL, "station:s2", data)
     port.router.arrive(CHANNEL, "station:s2", b"x", CHANNEL, encode_peer(FRAME))
@@ -155,37 +155,37 @@ def test_nothing_is_sent_to_a_peer_that_is_not_linked(port: Port) -> None:
     assert port.metrics.counters["eagain.stations"] == 1
 
 
-def test_a_link_that_cannot_be_sent_is_said_soon_again(port: Port) -> None:
+def test_an_unsent_link_is_retried_soon(port: Port) -> None:
     port.dealer.full = True
     port.port.expire(0, 0)
     assert port.port.links.next_deadline() == UNSENT_RETRY < RETRY_MIN
 
 
-def test_connections_are_watched_and_a_new_reason_is_told_once(port: Port) -> None:
+def test_a_new_reason_for_a_failed_connection_is_logged_once(port: Port) -> None:
     port.link()
-    port.monitor.told = [UNKNOWN_KEY, UNKNOWN_KEY]
+    port.monitor.events = [UNKNOWN_KEY, UNKNOWN_KEY]
     port.port.watch_dealer(2, 0)
     assert port.port.reasons == {2: UNKNOWN_KEY} and not port.port.links.is_linked(2)
     assert port.metrics.counters["notice.no_connection"] == 1
-    port.monitor.told = [UP]
+    port.monitor.events = [UP]
     port.port.watch_dealer(2, 5)
     assert port.port.reasons == {} and port.port.links.next_deadline() == 5
 
 
-def test_being_told_that_the_store_went_back_is_the_end(port: Port) -> None:
+def test_a_report_that_the_store_was_rolled_back_stops_the_station(port: Port) -> None:
     port.port.expire(0, 0)
     assert port.answered(WentBack(8, 0)) == []
     assert port.port.rollback_reason is not None and "newer directory" in port.port.rollback_reason
 
 
-def test_a_retired_station_is_told_so_and_counts_no_more(port: Port) -> None:
+def test_a_retired_station_is_refused_and_its_frames_are_ignored(port: Port) -> None:
     port.arrive(Link((1, 0), "g", "s9", 9, 109, 9, 4, 0, 0, 0, 0), user="station:s9")
     port.arrive(FRAME, user="station:s9")
     assert port.drain() == []
     assert port.answers() == [Refusal("retired", "the group has retired s9"), NoLink()]
 
 
-def test_a_linked_station_that_is_retired_is_told_at_once_and_once(port: Port) -> None:
+def test_a_linked_station_that_is_retired_is_dismissed_once(port: Port) -> None:
     port.arrive(their_link())
     port.drain()
     port.port.dismiss(2, "s2")
@@ -196,13 +196,13 @@ def test_a_linked_station_that_is_retired_is_told_at_once_and_once(port: Port) -
     assert port.answers()[1:] == [Refusal("retired", "the group has retired s2")]
 
 
-def test_being_told_that_the_group_has_retired_this_station_is_the_end(port: Port) -> None:
+def test_a_report_of_its_own_retirement_stops_the_station(port: Port) -> None:
     assert port.answered(Refusal("retired", "the group has retired s1")) == []
     assert port.port.dismissal == "the group has retired s1"
 
 
 def test_the_configuration_reaches_a_peer_that_cannot_be_reached(port: Port) -> None:
-    """It has moved: it reaches us, and what it tells us is where it is; our own DEALER is at its former endpoint."""
+    """The peer has moved. It can reach this station, whose DEALER still points to the old endpoint."""
     assert port.port.send_lan(2, b"packet") is None
     port.arrive(their_link())
     port.arrive(LanAck(7))
@@ -224,7 +224,7 @@ def test_only_the_configuration_is_fed_from_a_dealer_and_only_once_it_is_linked(
     assert port.metrics.counters["reject.unexpected"] == 1
 
 
-def test_a_dealer_that_was_given_up_is_used_no_more(port: Port) -> None:
+def test_a_removed_dealer_is_not_used(port: Port) -> None:
     port.link()
     port.port.remove(2)
     port.port.links.set_members([], {})
@@ -232,22 +232,22 @@ def test_a_dealer_that_was_given_up_is_used_no_more(port: Port) -> None:
     assert port.port.send(2, b"data") is False and port.dealer.sent[1:] == []
 
 
-# ---- newcomers ----
+# ---- joining stations ----
 
 KEY, NEW = "k" * 40, b"\0newc"
 JOIN = Join((1, 0), "s4", 77, "tcp://10.0.0.4:1", "tcp://10.0.0.4:2", KEY, KEY, "a" * 64)
 
 
-def newcomer_says(port: Port, *parts: bytes, channel: bytes = NEW, key: str = KEY, now: int = 0) -> int:
-    """How many Joins are taken of a message under a one-time key."""
+def send_as_joiner(port: Port, *parts: bytes, channel: bytes = NEW, key: str = KEY, now: int = 0) -> int:
+    """Deliver a message under a one-time key, and return the number of queued Joins."""
     port.joins.clear()
     port.router.arrive(channel, f"join:{key}", *parts)
     assert port.drain(now) == []
     return len(port.joins)
 
 
-def test_a_newcomer_says_join_and_is_answered_where_it_asked(port: Port) -> None:
-    assert newcomer_says(port, encode_join(JOIN)) == 1
+def test_a_join_is_queued_and_answered_on_its_channel(port: Port) -> None:
+    assert send_as_joiner(port, encode_join(JOIN)) == 1
     assert list(port.joins) == [(NEW, KEY, JOIN)] and port.router.sent == []
     refused = JoinRefused("confirming", "waiting for s3", True)
     port.port.joins.answer(NEW, refused)
@@ -257,38 +257,38 @@ def test_a_newcomer_says_join_and_is_answered_where_it_asked(port: Port) -> None
     port.port.joins.answer(NEW, refused)
 
 
-def test_nothing_else_counts_under_a_one_time_key_and_after_a_few_tries_nothing_at_all(port: Port) -> None:
+def test_a_one_time_key_may_send_only_join_and_is_ignored_after_a_few_bad_frames(port: Port) -> None:
     port.arrive(their_link())
     link = their_link()
     for data in (encode_peer(link), encode_peer(FRAME), b"\xff"):
-        assert newcomer_says(port, data) == 0
+        assert send_as_joiner(port, data) == 0
     assert len(port.answers()) == 1, "only the peer was answered"
-    assert newcomer_says(port, encode_join(JOIN)) == 1
-    assert newcomer_says(port, encode_join(JOIN), b"more") == 0
+    assert send_as_joiner(port, encode_join(JOIN)) == 1
+    assert send_as_joiner(port, encode_join(JOIN), b"more") == 0
     assert port.metrics.counters["reject.bad-join"] == BAD_FRAMES_MAX
-    assert newcomer_says(port, encode_join(JOIN)) == 0
-    assert newcomer_says(port, encode_join(JOIN), channel=b"\0last") == 1
-    assert newcomer_says(port, encode_join(JOIN), channel=b"chosen") == 0
+    assert send_as_joiner(port, encode_join(JOIN)) == 0
+    assert send_as_joiner(port, encode_join(JOIN), channel=b"\0last") == 1
+    assert send_as_joiner(port, encode_join(JOIN), channel=b"chosen") == 0
 
 
-def test_a_one_time_key_on_the_channel_of_a_peer_speaks_for_nobody(port: Port) -> None:
+def test_a_one_time_key_cannot_use_the_channel_of_a_peer(port: Port) -> None:
     port.arrive(their_link())
     port.arrive(FRAME, user=f"join:{KEY}")
     assert port.drain() == []
 
 
-def test_a_newcomer_of_another_major_version_is_told_so(port: Port) -> None:
-    assert newcomer_says(port, b"\x83\x18\x50\x82\x02\x00\x61x") == 0
+def test_a_join_of_another_major_version_is_refused(port: Port) -> None:
+    assert send_as_joiner(port, b"\x83\x18\x50\x82\x02\x00\x61x") == 0
     refused = decode_join_answer(port.router.sent[-1][1])
     assert isinstance(refused, JoinRefused) and (refused.code, refused.wait) == ("version", False)
     assert "2.0" in refused.text
 
 
-def test_joins_under_one_key_are_taken_at_the_pace_of_a_newcomer(port: Port) -> None:
-    taken = [newcomer_says(port, encode_join(JOIN)) for _ in range(JOINS_BURST + 2)]
+def test_joins_are_rate_limited_per_key(port: Port) -> None:
+    taken = [send_as_joiner(port, encode_join(JOIN)) for _ in range(JOINS_BURST + 2)]
     assert taken == [1] * JOINS_BURST + [0, 0]
-    assert newcomer_says(port, encode_join(JOIN), key="o" * 40) == 1
-    assert newcomer_says(port, encode_join(JOIN), now=SECOND) == 1
+    assert send_as_joiner(port, encode_join(JOIN), key="o" * 40) == 1
+    assert send_as_joiner(port, encode_join(JOIN), now=SECOND) == 1
 
 
 # ---- live messages, on a connection of their own ----
@@ -305,14 +305,14 @@ def live(port: Port, make_connection: Callable[[], tuple[Any, Any]]) -> Any:
     return dealer
 
 
-def test_a_live_message_counts_on_a_connection_that_has_said_no_link(port: Port) -> None:
+def test_the_live_connection_needs_no_link_of_its_own(port: Port) -> None:
     port.link()
     port.arrive(CAST, channel=LIVE_CHANNEL)
     assert port.drain() == [(2, CAST)] and port.answers() == []
 
 
 @pytest.mark.parametrize("user", ["station:s2", "station:s3", "host:s2"])
-def test_but_not_of_one_that_is_no_linked_peer(port: Port, user: str) -> None:
+def test_live_frames_from_anyone_but_a_linked_peer_are_ignored(port: Port, user: str) -> None:
     if user != "station:s2":
         port.link()
     port.arrive(CAST, user=user, channel=LIVE_CHANNEL)
@@ -321,13 +321,13 @@ def test_but_not_of_one_that_is_no_linked_peer(port: Port, user: str) -> None:
     assert port.metrics.counters["live_without_link"] == 2
 
 
-def test_nothing_else_counts_there(port: Port) -> None:
+def test_other_frames_are_refused_on_the_live_connection(port: Port) -> None:
     port.link()
     port.arrive(FRAME, channel=LIVE_CHANNEL)
     assert port.drain() == [] and port.answers() == [NoLink()]
 
 
-def test_live_messages_go_out_there_to_linked_peers_and_are_dropped_if_it_is_full(port: Port, live: Any) -> None:
+def test_live_messages_go_to_linked_peers_and_are_dropped_on_a_full_queue(port: Port, live: Any) -> None:
     port.port.live.broadcast(b"early")
     port.link()
     before = list(port.dealer.sent)
@@ -338,7 +338,7 @@ def test_live_messages_go_out_there_to_linked_peers_and_are_dropped_if_it_is_ful
     assert port.metrics.counters["live_unsent"] == 1
 
 
-def test_when_the_share_is_used_up_they_are_dropped_unread(port: Port) -> None:
+def test_live_messages_are_dropped_undecoded_when_the_budget_is_exhausted(port: Port) -> None:
     port.link()
     share = port.port.live.share
     share._left = -1_000_000_000
@@ -347,17 +347,17 @@ def test_when_the_share_is_used_up_they_are_dropped_unread(port: Port) -> None:
     port.arrive(FRAME)
     port.arrive(their_link())
     port.arrive(FRAME)
-    assert port.drain() == [(2, FRAME)], "all else is taken"
+    assert port.drain() == [(2, FRAME)], "other frames are accepted"
     assert port.metrics.counters["live_shed_of_peers"] == 3
     assert not any(name.startswith("reject.peer") for name in port.metrics.counters)
 
 
-def test_clocks_are_told_and_compared(port: Port, live: Any) -> None:
+def test_clocks_are_exchanged_and_compared(port: Port, live: Any) -> None:
     port.link()
     port.port.live.send_clocks()
     port.port.live.send_clocks()
-    told = [decode_peer(data) for data in live.sent]
-    assert [type(frame) for frame in told] == [LiveClock], "not twice within a moment"
+    reported = [decode_peer(data) for data in live.sent]
+    assert [type(frame) for frame in reported] == [LiveClock], "not twice within a moment"
     clock, hour = Clock(), 3_600 * SECOND
     for yours in (None, 0):
         port.arrive(LiveClock(clock.wall() + hour, clock.now(), yours, clock.now()), channel=LIVE_CHANNEL)

@@ -41,7 +41,7 @@ class Line:
         self._queue: deque[tuple[int, bytes]] = deque()
 
     def carry(self, sent: list[bytes], now: int) -> Iterator[bytes]:
-        """Take what was sent, and yield what arrives now."""
+        """Accept the sent frames, and yield those that arrive now."""
         for data in sent:
             self.bytes += len(data) + FRAMING_BYTES
             self._free_at = max(now, self._free_at) + (len(data) + FRAMING_BYTES) * SECOND // BYTES_PER_S
@@ -186,17 +186,17 @@ def test_the_timers_alone_flood_the_link(network: Network, monkeypatch: pytest.M
         network.assert_transfer(1, LARGEST, slack_s=60)
 
 
-def test_what_a_broken_connection_lost_is_sent_again(network: Network) -> None:
+def test_frames_lost_with_a_connection_are_retransmitted(network: Network) -> None:
     network.run(7)
     network.nodes[3].discards = True
     network.write(1, 1, LARGEST)
     network.run(4)
     network.lines[1, 2] = (Line(), Line())
-    network.nodes[1].connections[2][1].told = [CLOSED, UP]
+    network.nodes[1].connections[2][1].events = [CLOSED, UP]
     network.assert_transfer(1, LARGEST, slack_s=7)
 
 
-def test_what_the_receiver_discarded_is_sent_again(network: Network) -> None:
+def test_frames_discarded_by_the_receiver_are_retransmitted(network: Network) -> None:
     network.run(7)
     network.nodes[2].discards = network.nodes[3].discards = True
     network.write(1, 1, LARGEST)

@@ -1,4 +1,4 @@
-"""Commits that fail: what is taken in which state, when it is tried again, what the operator is told."""
+"""Failing commits: the store's states, probes and log messages."""
 
 from __future__ import annotations
 
@@ -47,19 +47,19 @@ def test_a_commit_that_goes_through_is_timed(store: Store) -> None:
     assert not committer.probe(10 * SECOND)
 
 
-def test_no_room_gives_up_the_reserve_and_comes_back_when_it_can_be_made_again(store: Store) -> None:
+def test_a_full_disk_releases_the_reserve_and_recovers_when_there_is_room(store: Store) -> None:
     committer = committer_of(store)
     limit_pages(store, 2)
     assert not committer.commit([row(1, 100_000)], 0)
     assert committer.state == "reserve" and "full" in str(committer.reason) and committer.since == 77
     assert not store.has_reserve()
-    assert committer.commit([PutStart(3)], 1), "what is small still commits"
+    assert committer.commit([PutStart(3)], 1), "small writes still commit"
     assert not committer.probe(SECOND - 1)
     assert committer.probe(SECOND), "the volume has room, so the reserve is made again"
     assert committer.state == "open" and committer.reason is None and store.has_reserve()
 
 
-def test_no_room_in_spite_of_the_reserve_closes(store: Store) -> None:
+def test_a_full_disk_without_a_reserve_closes_the_store(store: Store) -> None:
     committer = committer_of(store)
     limit_pages(store, 2)
     assert not committer.commit([row(1, 100_000)], 0)
@@ -70,7 +70,7 @@ def test_no_room_in_spite_of_the_reserve_closes(store: Store) -> None:
     assert committer.commit([row(1, 100_000)], SECOND + 2)
 
 
-def test_another_writer_closes_and_the_operator_is_told_at_once_and_every_ten_seconds(
+def test_another_writer_closes_the_store_which_is_logged_every_ten_seconds(
     store: Store, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     committer = committer_of(store)

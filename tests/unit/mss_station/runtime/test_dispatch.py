@@ -1,4 +1,4 @@
-"""What a tick sends: in order, with item bytes read back, and never with some missing."""
+"""The dispatcher: effects in order, evicted payloads read back, and no frames with holes."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def row(n: int, *, dropped: bool = False) -> Row:
 
 
 class Bench:
-    """Outputs on fake sockets; peer 2 is linked, and so are those that `link` adds; `stored` is in the store."""
+    """A dispatcher on fake sockets. Peer 2 is linked, and `link` adds others. `stored` is the store's contents."""
 
     def __init__(self, router: Any, connection: tuple[Any, Any]) -> None:
         self.router, (self.dealer, _) = router, connection
@@ -111,7 +111,7 @@ def test_effects_are_performed_in_order(bench: Bench) -> None:
     assert bench.metrics.counters["deliveries"] == 4
 
 
-def test_an_owed_message_without_bytes_anywhere_is_a_fault_of_ours(bench: Bench) -> None:
+def test_a_pending_message_without_a_payload_is_an_invariant_error(bench: Bench) -> None:
     with pytest.raises(InvariantError):
         bench.perform(Deliver([A], 0, 9, [(9, row(9, dropped=True))]))
 
@@ -125,7 +125,7 @@ def test_rows_to_peers_are_read_back_and_stay_dropped_in_memory(bench: Bench) ->
     assert rows[1].item is None
 
 
-def test_rows_that_everybody_has_meanwhile_are_left_out(bench: Bench) -> None:
+def test_entries_collected_meanwhile_are_left_out(bench: Bench) -> None:
     del bench.stored[1, 1]
     bench.perform(SendPeer(2, DataBatch(1, (row(1, dropped=True), row(2, dropped=True)))))
     batch = decode_peer(bench.dealer.sent[-1])
@@ -135,7 +135,7 @@ def test_rows_that_everybody_has_meanwhile_are_left_out(bench: Bench) -> None:
     assert len(bench.dealer.sent) == 1
 
 
-def test_what_is_for_some_peers_is_encoded_once_and_goes_to_them_alone(
+def test_a_broadcast_is_encoded_once_and_reaches_only_its_audience(
     bench: Bench, make_connection: Callable[[], tuple[Any, Any]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     others = {slot: make_connection() for slot in (3, 4)}
@@ -171,7 +171,7 @@ def test_a_spool_part_goes_whole_or_not_at_all(bench: Bench) -> None:
     assert len(bench.dealer.sent) == 1
 
 
-def test_a_part_for_an_heir_goes_whole_or_not_at_all(bench: Bench) -> None:
+def test_a_part_for_a_successor_goes_whole_or_not_at_all(bench: Bench) -> None:
     part = AdoptPart((1, 5, 2), 0, 1, tuple((n, SpoolItem(1, n, None, len(item(n)))) for n in (1, 2)))
     bench.perform(SendPeer(2, part))
     sent = decode_peer(bench.dealer.sent[-1])
@@ -182,7 +182,7 @@ def test_a_part_for_an_heir_goes_whole_or_not_at_all(bench: Bench) -> None:
 
 
 def test_a_snapshot_with_a_row_that_is_gone_is_not_sent(bench: Bench) -> None:
-    """It would leave a hole that nobody asks for again; the whole part is asked for again."""
+    """A missing entry would leave a hole. Without an answer, the peer requests the whole part again."""
     placed = ((1, row(1)), (3, row(2, dropped=True)))
     snapshot = Snapshot(0, 0, 0, placed, (), (), True, ((1, 2, 0),), 3, 9, View((1, 2)))
     bench.perform(SendPeer(2, snapshot))
@@ -194,8 +194,8 @@ def test_a_snapshot_with_a_row_that_is_gone_is_not_sent(bench: Bench) -> None:
     assert len(bench.dealer.sent) == 1
 
 
-def test_a_snapshot_with_a_last_value_that_is_gone_is_not_sent(bench: Bench) -> None:
-    """Items that are still with their rows are empty there."""
+def test_a_snapshot_with_a_collected_retained_message_is_not_sent(bench: Bench) -> None:
+    """A payload that still belongs to its log entry is empty in the snapshot."""
     values = [
         (LastValue(topic, (9, 1, 0), 1, n, n, False), SpoolItem(1, n, given, size))
         for topic, n, given, size in ((5, 4, b"", 0), (6, 3, None, len(item(3))))
@@ -210,7 +210,7 @@ def test_a_snapshot_with_a_last_value_that_is_gone_is_not_sent(bench: Bench) -> 
     assert len(bench.dealer.sent) == 1
 
 
-def test_what_the_core_asks_for_in_matters_of_the_group_is_passed_on(bench: Bench) -> None:
+def test_membership_effects_go_to_their_registered_handlers(bench: Bench) -> None:
     asked = [Renew(), SlotGiven("s3", 77, 3), HandedOver(2), Halt("over")]
     bench.perform(*asked)
     assert bench.asked == asked
@@ -229,7 +229,7 @@ def test_a_message_that_many_spools_wait_for_is_read_once_in_a_tick(bench: Bench
     assert bench.reads == [1, 1]
 
 
-def test_what_is_lean_goes_as_it_is(bench: Bench) -> None:
+def test_header_only_entries_are_sent_unchanged(bench: Bench) -> None:
     header = Row(1, 2, (), 9, Kind.MAIL, 1, 5, 2, (1, 0), 0, None, 70, 2, True)
     bench.perform(Broadcast(DataBatch(1, (row(1, dropped=True), header))))
     batch = decode_peer(bench.dealer.sent[-1])
@@ -259,14 +259,14 @@ def live(left: int) -> SendLive:
     return SendLive([A, B], frame)
 
 
-def test_what_is_live_and_has_become_over_in_the_tick_is_not_sent(bench: Bench) -> None:
+def test_a_live_message_that_expired_during_the_tick_is_not_sent(bench: Bench) -> None:
     bench.live.now = lambda: 5_100
     bench.outputs.perform([live(5_000), live(4_999)], False, 100)
     assert [channel for channel, _ in bench.router.sent] == [A, B]
     assert bench.metrics.counters["live_over"] == 1
 
 
-def test_a_tick_leaves_room_in_the_queues_for_what_is_durable(bench: Bench) -> None:
+def test_a_tick_leaves_room_in_the_queues_for_durable_messages(bench: Bench) -> None:
     bench.live.now = lambda: 0
     bench.outputs.perform([live(5_000) for _ in range(LIVE_FRAMES_MAX + 2)], False)
     assert len(bench.router.sent) == 2 * LIVE_FRAMES_MAX

@@ -1,4 +1,4 @@
-"""Hosts while nothing can be committed: told in time, not too often, and called when it can."""
+"""Hosts while the store is closed: WAIT in time and at a limited rate, then NOSESSION."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ INTERVAL = 5 * SECOND
 
 
 class Rig:
-    """The waiting hosts of slot 3, whose store is closed for want of room."""
+    """The waiting hosts of slot 3, whose store is closed because the disk is full."""
 
     def __init__(self, router: Any) -> None:
         self.router = router
@@ -31,10 +31,10 @@ class Rig:
         committer: Any = SimpleNamespace(reason="no room", since=77)
         self.waiting = WaitingHosts(self.port, committer, 3)
 
-    def told(self) -> list[tuple[bytes, Any]]:
-        told = [(channel, decode_down(data)) for channel, data in self.router.sent]
+    def sent_frames(self) -> list[tuple[bytes, Any]]:
+        reported = [(channel, decode_down(data)) for channel, data in self.router.sent]
         self.router.sent.clear()
-        return told
+        return reported
 
 
 @pytest.fixture
@@ -42,30 +42,30 @@ def rig(router: Any) -> Rig:
     return Rig(router)
 
 
-def test_a_host_is_told_why_and_again_before_its_patience_ends(rig: Rig) -> None:
+def test_a_host_gets_wait_with_the_reason_once_per_interval(rig: Rig) -> None:
     for now in (0, 1, INTERVAL - 1):
         rig.waiting.add(A, now, INTERVAL)
-    assert rig.told() == [(A, Wait("no room", 3, 77))]
+    assert rig.sent_frames() == [(A, Wait("no room", 3, 77))]
     rig.waiting.repeat(INTERVAL - 1, INTERVAL)
-    assert rig.told() == []
+    assert rig.sent_frames() == []
     rig.waiting.repeat(INTERVAL, INTERVAL)
-    assert rig.told() == [(A, Wait("no room", 3, 77))]
+    assert rig.sent_frames() == [(A, Wait("no room", 3, 77))]
 
 
-def test_all_are_called_once_when_it_works_again(rig: Rig) -> None:
+def test_all_hosts_are_released_once_when_the_store_recovers(rig: Rig) -> None:
     rig.waiting.add(A, 0, INTERVAL)
     rig.waiting.add(B, 0, INTERVAL)
-    rig.told()
+    rig.sent_frames()
     rig.waiting.release()
-    assert rig.told() == [(A, NoSession()), (B, NoSession())]
+    assert rig.sent_frames() == [(A, NoSession()), (B, NoSession())]
     rig.waiting.release()
-    assert rig.told() == []
+    assert rig.sent_frames() == []
 
 
-def test_a_host_that_has_gone_is_told_no_more(rig: Rig) -> None:
+def test_a_disconnected_host_gets_no_more_wait_frames(rig: Rig) -> None:
     rig.waiting.add(A, 0, INTERVAL)
-    rig.told()
+    rig.sent_frames()
     rig.port.failed[A] = Failure(True, None)
     rig.waiting.repeat(INTERVAL, INTERVAL)
     rig.waiting.repeat(2 * INTERVAL, INTERVAL)
-    assert rig.told() == []
+    assert rig.sent_frames() == []

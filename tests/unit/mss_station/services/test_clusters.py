@@ -1,4 +1,4 @@
-"""What is told of the clusters: roles, who forwards, who is behind, what is parted; on the core's own books."""
+"""The cluster status: roles, forwarding gateways, lag and partitions, on a real broadcast state."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TWO = "north: ann bay cap / south: bay cap den / standbys: cap"
 
 
 class Bench:
-    """The port of one station; `elm` is named nowhere, so it is in the first cluster."""
+    """The monitor of one station. No cluster names `elm`, so it belongs to the first."""
 
     def __init__(self, own: int) -> None:
         self.now = 100 * SECOND
@@ -57,27 +57,27 @@ class Bench:
         self.fifo.set_layout(self.directory.layout())
 
     def hear(self, *slots: int, stored: int = 0, beyond: Beyond | None = None) -> None:
-        """Claims of these stations: that they have so many rows of elm."""
+        """Receive from these stations an acknowledgement of `stored` entries of elm."""
         for slot in slots:
             self.fifo.hear(slot, self.now)
-            told = ((5, stored),) if stored else ()
+            status_ = ((5, stored),) if stored else ()
             view = GroupView(self.view.members)
-            self.fifo.receive_claims(slot, Claims(True, told, (), (), 0, 9, (), view, beyond), self.now)
+            self.fifo.receive_claims(slot, Claims(True, status_, (), (), 0, 9, (), view, beyond), self.now)
 
     def end(self, *slots: int) -> None:
         self.view = replace(self.view, closed=self.view.closed | dict.fromkeys(slots, (0, ())))
         self.fifo.follow(self.view)
 
     def status(self) -> Any:
-        told = self.monitor.status()
-        assert told is not None
-        return told
+        status_ = self.monitor.status()
+        assert status_ is not None
+        return status_
 
     def text(self) -> str:
         return "\n".join(cluster_lines(self.monitor.status()))
 
 
-def test_a_flat_group_has_nothing_to_tell() -> None:
+def test_a_flat_group_has_no_cluster_status() -> None:
     bench = Bench(1)
     bench.monitor.poll()
     assert bench.monitor.status() is None and bench.text() == ""
@@ -97,22 +97,26 @@ def test_each_station_knows_its_clusters_and_role(own: int, clusters: list[str],
     bench = Bench(own)
     bench.split()
     bench.hear(*(slot for slot in NAMES if slot != own))
-    told = bench.status()
-    assert (told["own"], told["role"], told["forwards"]) == (clusters, role, forwards)
-    assert [(one["name"], one["stations"]) for one in told["clusters"]] == [
-        ("north", ["ann", "bay", "cap", "elm"]), ("south", ["bay", "cap", "den"]),
-    ]  # fmt: skip
-    (joint,) = told["joints"]
+    status_ = bench.status()
+    assert (status_["own"], status_["role"], status_["forwards"]) == (clusters, role, forwards)
+    assert [(one["name"], one["stations"]) for one in status_["clusters"]] == [
+        ("north", ["ann", "bay", "cap", "elm"]),
+        ("south", ["bay", "cap", "den"]),
+    ]
+    (joint,) = status_["joints"]
     assert joint == {
-        "clusters": ["north", "south"], "gateways": ["bay", "cap"], "standbys": ["cap"], "forwards": "bay",
-    }  # fmt: skip
-    assert told["parted"] == []
+        "clusters": ["north", "south"],
+        "gateways": ["bay", "cap"],
+        "standbys": ["cap"],
+        "forwards": "bay",
+    }
+    assert status_["parted"] == []
     what = "" if role == "station" else f"a {role} "
     assert f"this station is {what}in {' and '.join(clusters)}\n" in bench.text()
     assert "between north and south: bay, cap (standby); bay forwards" in bench.text()
 
 
-def test_a_standby_that_has_taken_over_is_told_in_status_and_log() -> None:
+def test_a_takeover_by_a_standby_appears_in_status_and_log() -> None:
     bench = Bench(3)
     bench.split()
     bench.hear(1, 2, 4, 5)
@@ -123,8 +127,8 @@ def test_a_standby_that_has_taken_over_is_told_in_status_and_log() -> None:
     assert "notice.gateway_changed" not in bench.metrics.counters
     bench.now += 2 * SECOND
     bench.monitor.poll()
-    told = bench.status()
-    assert (told["role"], told["forwards"], told["joints"][0]["forwards"]) == ("standby", True, "cap")
+    status_ = bench.status()
+    assert (status_["role"], status_["forwards"], status_["joints"][0]["forwards"]) == ("standby", True, "cap")
     assert "this station is a standby in north and south, and has taken over" in bench.text()
     assert "bay, cap (standby); cap forwards" in bench.text() and "bay is silent" in bench.text()
     assert bench.metrics.counters["notice.gateway_changed"] == 1
@@ -133,7 +137,7 @@ def test_a_standby_that_has_taken_over_is_told_in_status_and_log() -> None:
     assert not bench.status()["forwards"] and bench.metrics.counters["notice.gateway_changed"] == 2
 
 
-def test_who_forwards_between_other_clusters_is_known_from_gateways_that_see_them() -> None:
+def test_remote_forwarders_are_known_through_neighbouring_gateways() -> None:
     bench = Bench(1)
     bench.split("a: ann bay cap / b: bay den elm / c: cap den")
     bench.now += 16 * SECOND
@@ -146,21 +150,21 @@ def test_who_forwards_between_other_clusters_is_known_from_gateways_that_see_the
             bench.hear(gateway, beyond=Beyond(bench.fifo.place.mark, (), (), (), down))
         assert forwards() == {"a b": "bay", "a c": "cap", "b c": leader}
         bench.monitor.poll()
-    assert "notice.gateway_changed" not in bench.metrics.counters, "that is told by those who see it"
+    assert "notice.gateway_changed" not in bench.metrics.counters, "only the stations next to it log the change"
 
 
-def test_without_any_gateway_that_lives_nobody_forwards() -> None:
+def test_nobody_forwards_when_all_gateways_are_silent() -> None:
     bench = Bench(1)
     bench.split()
     bench.hear(2, 3, 5)
     bench.now += 16 * SECOND
     bench.hear(5)
-    told = bench.status()
-    assert told["joints"][0]["forwards"] is None and told["parted"] == []
+    status_ = bench.status()
+    assert status_["joints"][0]["forwards"] is None and status_["parted"] == []
     assert "bay, cap (standby); all are silent, so stations send to each other directly" in bench.text()
 
 
-def test_who_is_behind_is_told_in_messages() -> None:
+def test_lag_is_reported_in_messages() -> None:
     bench = Bench(2)
     bench.split()
     bench.hear(5, stored=7)
@@ -169,15 +173,17 @@ def test_who_is_behind_is_told_in_messages() -> None:
     bench.hear(3, 4, stored=5)
     north, south = bench.status()["clusters"]
     assert [(one["station"], one["rows"], one["live"]) for one in north["behind"]] == [
-        ("bay", 7, True), ("cap", 2, True), ("elm", 0, False),
-    ]  # fmt: skip
+        ("bay", 7, True),
+        ("cap", 2, True),
+        ("elm", 0, False),
+    ]
     assert [(one["station"], one["rows"]) for one in south["behind"]] == [("bay", 7), ("cap", 2), ("den", 2)]
     shown = bench.text()
     assert "south: bay, cap, den; bay is 7 messages behind; cap is 2 messages behind; den is 2 messages behind" in shown
     assert "; elm is silent\n" in shown
 
 
-def test_what_lies_beyond_a_gateway_is_told_as_the_gateway_knows_it() -> None:
+def test_stations_beyond_a_gateway_are_reported_as_the_gateway_sees_them() -> None:
     bench = Bench(1)
     bench.split()
     bench.hear(3, 5, stored=9)
@@ -189,7 +195,7 @@ def test_what_lies_beyond_a_gateway_is_told_as_the_gateway_knows_it() -> None:
     assert "beyond bay: some stations lack messages, 3 at most; den silent" in bench.text()
 
 
-def test_parted_clusters_are_an_alarm() -> None:
+def test_partitioned_clusters_are_an_alarm() -> None:
     bench = Bench(1)
     bench.split()
     bench.hear(2, 3, 4, 5)

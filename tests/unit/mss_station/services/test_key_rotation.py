@@ -1,4 +1,4 @@
-"""A rotation in a running station: what is waited for, in which order, and a disk that is full in between."""
+"""Key rotation in a running station: the order of its steps, restarts, and a full disk."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from roamcast.transport.errors import KeyFileError
 
 
 class Probes:
-    """Peers that let a key in when the test says so."""
+    """Fake probes. The test controls which peers accept the key."""
 
     def __init__(self) -> None:
         self.missing = ["dale", "glen"]
@@ -69,7 +69,7 @@ class Rotating:
         self.config = read_station(self.path)
 
     def publish(self) -> None:
-        """As OwnRecord does, and it is durable."""
+        """Commit the record that OwnRecord would write."""
         record = wanted_record(self.path, self.config.info, self.directory.own_record())
         key = schema.station_key("hill")
         self.directory.apply(Entry(key, Version(1, 0, "hill", 1), schema.station_value(record)))
@@ -84,7 +84,7 @@ def rotating(tmp_path: Path) -> Rotating:
     return Rotating(tmp_path / "hill")
 
 
-def test_peers_are_asked_once_they_can_know_the_key_and_the_switch_waits_for_all(rotating: Rotating) -> None:
+def test_peers_are_probed_after_the_announcement_and_the_switch_waits_for_all(rotating: Rotating) -> None:
     with pytest.raises(UsageError):
         rotating.rotation.begin()
     rotating.publish()
@@ -110,7 +110,7 @@ def test_peers_are_asked_once_they_can_know_the_key_and_the_switch_waits_for_all
     assert rotating.installed == 1
 
 
-def test_a_start_goes_on_with_it(rotating: Rotating) -> None:
+def test_a_restart_resumes_the_rotation(rotating: Rotating) -> None:
     rotating.publish()
     rotating.rotation.begin()
     rotating.publish()
@@ -121,9 +121,7 @@ def test_a_start_goes_on_with_it(rotating: Rotating) -> None:
     assert rotating.installed == 1
 
 
-def test_a_switch_that_the_disk_does_not_take_is_tried_again(
-    rotating: Rotating, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_switch_that_fails_on_disk_is_retried(rotating: Rotating, monkeypatch: pytest.MonkeyPatch) -> None:
     rotating.publish()
     rotating.rotation.begin()
     rotating.publish()
@@ -141,7 +139,7 @@ def test_a_switch_that_the_disk_does_not_take_is_tried_again(
     assert rotating.installed == 1 and rotation.pending(rotating.path) is None
 
 
-def test_a_record_that_says_something_else_is_not_taken_for_the_announcement(rotating: Rotating) -> None:
+def test_a_record_without_the_new_key_is_no_announcement(rotating: Rotating) -> None:
     rotating.publish()
     rotating.rotation.begin()
     rotating.publish()

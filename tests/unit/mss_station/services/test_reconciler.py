@@ -1,4 +1,4 @@
-"""What the directory learns reaches the core: topics once a tick, and what is at fault with them once."""
+"""The reconciler: topics and clusters reach the core once per tick, and each fault is logged once."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ def topic(name: str, number: int) -> Entry:
 
 
 class Bench:
-    """A follower whose station notes what it is told."""
+    """A reconciler with a fake core that records its input."""
 
     def __init__(self) -> None:
-        self.told: list[Topics] = []
+        self.topics: list[Topics] = []
         self.layouts: list[Layout] = []
         self.directory = ConfigRegistry(OWN, {})
         self.metrics = Metrics()
         engine = Mock()
-        engine.core = SimpleNamespace(set_topics=self.told.append, set_layout=self.layouts.append)
+        engine.core = SimpleNamespace(set_topics=self.topics.append, set_layout=self.layouts.append)
         self.reconciler = Reconciler(
             own=OWN,
             registry=self.directory,
@@ -52,7 +52,7 @@ class Bench:
         )
 
     def tick(self, *entries: Entry, rolled_back: bool = False) -> None:
-        """All of them arrive in one tick."""
+        """Apply all entries in one tick."""
         changes: list[Change] = []
         for each in entries:
             changes += self.directory.apply(each)
@@ -67,21 +67,21 @@ def bench() -> Bench:
     return Bench()
 
 
-def test_the_core_is_told_of_topics_once_a_tick_and_only_then(bench: Bench) -> None:
+def test_the_core_gets_changed_topics_once_per_tick(bench: Bench) -> None:
     bench.tick(*(topic(f"t{i}", i + 1) for i in range(200)))
-    assert [len(topics) for topics in bench.told] == [200]
+    assert [len(topics) for topics in bench.topics] == [200]
     bench.tick()
     bench.tick(topic("t0", 1))
-    assert len(bench.told) == 1, "nothing has changed"
+    assert len(bench.topics) == 1, "nothing has changed"
     bench.tick(entry("topics/t0", None), entry("settings/presence", topic_schema.encode_map({"value": "on"})))
-    assert len(bench.told) == 2 and len(bench.told[1]) == 199 and bench.told[1].presence
+    assert len(bench.topics) == 2 and len(bench.topics[1]) == 199 and bench.topics[1].presence
 
 
 def clusters(text: str) -> Entry:
     return entry(schema.setting_key("clusters"), schema.setting_value(text))
 
 
-def test_the_core_is_told_of_clusters_when_they_become_others(bench: Bench) -> None:
+def test_the_core_gets_the_layout_when_it_changes(bench: Bench) -> None:
     bench.tick(clusters("north: hill / south: hill"))
     bench.tick(clusters("north: hill / south: hill"))
     assert bench.layouts == [Layout(((3,), (3,)))]
@@ -91,7 +91,7 @@ def test_the_core_is_told_of_clusters_when_they_become_others(bench: Bench) -> N
     assert len(bench.layouts) == 2 and bench.directory.layout().clusters
 
 
-def test_clusters_that_came_before_their_stations_are_not_told_at_once(bench: Bench) -> None:
+def test_clusters_that_arrive_before_their_stations_are_not_reported_at_once(bench: Bench) -> None:
     bench.tick(clusters("north: hill / south: hill mast"))
     assert bench.faults() == 0
     bench.reconciler.report_faults()
@@ -101,13 +101,13 @@ def test_clusters_that_came_before_their_stations_are_not_told_at_once(bench: Be
     assert bench.faults() == 1
 
 
-def test_a_core_that_is_made_anew_is_greeted_instead(bench: Bench) -> None:
+def test_changes_of_a_rollback_skip_the_core(bench: Bench) -> None:
     bench.tick(topic("t", 1), rolled_back=True)
-    assert bench.told == [] and len(bench.directory.topics()) == 1
+    assert bench.topics == [] and len(bench.directory.topics()) == 1
 
 
-def test_a_list_that_came_before_its_hosts_is_not_told_at_once(bench: Bench) -> None:
-    """Entries come in any order; what is still at fault a moment later is."""
+def test_a_list_that_arrives_before_its_hosts_is_not_reported_at_once(bench: Bench) -> None:
+    """Entries arrive in any order, so only a fault that lasts until the next timer is logged."""
     early = entry(permission_key("t", "send"), topic_schema.names_value(["ann"]))
     bench.tick(early)
     bench.tick(topic("t", 1))

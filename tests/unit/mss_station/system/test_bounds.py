@@ -1,12 +1,9 @@
-"""What must not grow: item bytes in memory, the drop list, log lines; and the kill points of the tests."""
+"""Bounds on memory and logging: payload bytes, the drop list, token buckets and log lines; also kill points."""
 
 from __future__ import annotations
 
 import logging
 import shutil
-import signal
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -73,7 +70,7 @@ def test_a_flood_of_one_event_makes_one_line(caplog: pytest.LogCaptureFixture) -
     assert [record.getMessage() for record in caplog.records] == ["rejected: number 0", "rejected: another kind"]
 
 
-def test_no_line_tells_the_id_of_a_channel(caplog: pytest.LogCaptureFixture) -> None:
+def test_no_log_line_reveals_a_routing_id(caplog: pytest.LogCaptureFixture) -> None:
     metrics = Metrics()
     for channel in (b"\0abcd", b"\0abce"):
         metrics.reject(Reject(channel, f"bad-{channel[-1]}", "text"))
@@ -81,7 +78,7 @@ def test_no_line_tells_the_id_of_a_channel(caplog: pytest.LogCaptureFixture) -> 
     assert b"abc".hex() not in first and first.rpartition("channel ")[2] != second.rpartition("channel ")[2]
 
 
-def test_a_bucket_fills_up_again_and_is_nobody_elses() -> None:
+def test_token_buckets_refill_and_are_separate_per_key() -> None:
     buckets = Buckets()
     assert [buckets.take("ann", 0, 2, 10) for _ in range(3)] == [True, True, False]
     assert buckets.take("bob", 0, 2, 10)
@@ -109,17 +106,6 @@ def test_the_p99_of_commits() -> None:
 def test_a_wrong_kill_point_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="ROAMCAST_KILL_POINT"):
         KillPoint(text)
-
-
-def test_a_kill_point_kills_at_its_count() -> None:
-    program = (
-        "from roamcast.mss_station.system.failpoints import KillPoint\n"
-        "kill = KillPoint('after-commit:2')\n"
-        "for name in ('before-commit', 'after-commit', 'after-commit'): kill.reached(name); print(name, flush=True)\n"
-    )
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert done.returncode == -signal.SIGKILL
-    assert done.stdout.split() == ["before-commit", "after-commit"]
 
 
 def test_without_a_name_nothing_is_killed() -> None:

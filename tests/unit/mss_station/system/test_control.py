@@ -1,4 +1,4 @@
-"""The local socket between commands and a running station."""
+"""The control socket between commands and a running station."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def raw(directory: Path, data: bytes) -> bytes:
             return b""
 
 
-def test_what_is_no_request_is_refused_and_others_are_served(loop: Loop, tmp_path: Path) -> None:
+def test_malformed_requests_are_refused_and_others_are_served(loop: Loop, tmp_path: Path) -> None:
     assert b'"ok": false' in raw(tmp_path, b"nonsense\n")
     assert b'"ok": false' in raw(tmp_path, b"[1]\n")
     assert raw(tmp_path, b"x" * (2 * REQUEST_BYTES_MAX)) == b""
@@ -92,7 +92,7 @@ def test_what_is_no_request_is_refused_and_others_are_served(loop: Loop, tmp_pat
 
 
 def served_again(directory: Path) -> bool:
-    """Ask until the station has noticed that a client went."""
+    """Return whether a request succeeds once the server has noticed a disconnection."""
     end = time.monotonic() + 10
     while time.monotonic() < end:
         with contextlib.suppress(ControlError, Crowded):
@@ -100,7 +100,7 @@ def served_again(directory: Path) -> bool:
     return False
 
 
-def test_a_surplus_of_clients_is_hung_up(loop: Loop, tmp_path: Path) -> None:
+def test_clients_beyond_the_limit_are_refused(loop: Loop, tmp_path: Path) -> None:
     clients = [socket.socket(socket.AF_UNIX) for _ in range(CLIENTS_MAX)]
     for client in clients:
         client.connect(str(tmp_path / "control"))
@@ -114,7 +114,7 @@ def test_a_surplus_of_clients_is_hung_up(loop: Loop, tmp_path: Path) -> None:
         client.close()
 
 
-def test_a_command_that_finds_no_place_in_the_queue_is_told(tmp_path: Path) -> None:
+def test_a_full_listen_backlog_is_reported(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listener, contextlib.ExitStack() as clients:
         listener.bind(str(tmp_path / "control"))
         listener.listen(0)
@@ -127,9 +127,7 @@ def test_a_command_that_finds_no_place_in_the_queue_is_told(tmp_path: Path) -> N
             ask(tmp_path, {})
 
 
-def test_a_client_that_asks_much_and_reads_nothing_is_answered_no_more_and_others_are(
-    loop: Loop, tmp_path: Path
-) -> None:
+def test_a_client_that_does_not_read_its_answers_is_throttled_and_others_are_served(loop: Loop, tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as greedy:
         greedy.connect(str(tmp_path / "control"))
         greedy.sendall(b"".join(b'{"size": 1000000, "n": %d}\n' % n for n in range(200)))
@@ -140,7 +138,7 @@ def test_a_client_that_asks_much_and_reads_nothing_is_answered_no_more_and_other
 
 
 class Bench:
-    """A server whose loop, clock and answers are the test's."""
+    """A server whose loop, clock and answers the test controls."""
 
     def __init__(self, directory: Path) -> None:
         self.now = 0.0
@@ -175,7 +173,7 @@ def bench(tmp_path: Path) -> Iterator[Bench]:
     bench.loop.close()
 
 
-def test_a_request_is_taken_when_the_one_before_is_answered(bench: Bench) -> None:
+def test_a_request_is_handled_after_the_previous_one_is_answered(bench: Bench) -> None:
     with bench.client("one", "two"):
         (first,) = bench.asked
         first[0].answer({"ok": True})
@@ -192,7 +190,7 @@ def test_a_client_that_goes_with_requests_left_is_noticed(bench: Bench) -> None:
     assert gone == [True] and len(bench.asked) == 1
 
 
-def test_who_says_nothing_or_does_not_read_is_hung_up_and_who_waits_is_not(bench: Bench) -> None:
+def test_silent_and_stalled_clients_are_disconnected_and_waiting_ones_are_not(bench: Bench) -> None:
     silent, waits, stays, deaf, answered = (
         bench.client(*names) for names in ([], ["waits"], ["stays"], ["deaf"], ["answered"])
     )
@@ -208,19 +206,19 @@ def test_who_says_nothing_or_does_not_read_is_hung_up_and_who_waits_is_not(bench
         assert [one for one in (silent, waits, stays, deaf, answered) if ended(one)] == hung_up
     bench.asked[0][0].answer({"ok": True})
     bench.turn()
-    assert json.loads(waits.recv(1_000)) == {"ok": True}, "it waited for long, and is not idle now"
+    assert json.loads(waits.recv(1_000)) == {"ok": True}, "waiting for an answer is not idling"
     for client in (silent, waits, stays, deaf, answered):
         client.close()
 
 
 def ended(client: socket.socket) -> bool:
-    """Whether the station has hung up; nothing is read."""
+    """Return whether the server has closed the connection, without reading from it."""
     poll = select.poll()
     poll.register(client, 0)
     return bool(poll.poll(0))
 
 
-def test_without_a_station_the_command_is_told(tmp_path: Path) -> None:
+def test_a_missing_station_raises_not_running(tmp_path: Path) -> None:
     with pytest.raises(NotRunning):
         ask(tmp_path, {})
 

@@ -1,4 +1,4 @@
-"""Broadcasts by PUB/SUB on real sockets: who hears them, who gets them otherwise, and who gets nothing."""
+"""Broadcasts by PUB/SUB on real sockets: subscribers, the unicast fallback, and outsiders."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def rows(n: int) -> bytes:
 
 
 class World:
-    """Stations' sockets, all turned until something holds."""
+    """A set of rigs that are run together until a condition holds."""
 
     def __init__(self) -> None:
         self.rigs: list[Rig] = []
@@ -47,7 +47,7 @@ class World:
         introduce(*rigs)
         self.until(lambda: all(link["linked"] for rig in rigs for link in rig.links.status(0)))
 
-    def heard(self, *rigs: Rig) -> None:
+    def subscribed(self, *rigs: Rig) -> None:
         self.until(lambda: all(len(set(rig.pubsub.status()[1])) == len(rigs) - 1 for rig in rigs))
 
     def end(self, rig: Rig) -> None:
@@ -77,24 +77,24 @@ def numbers(rig: Rig) -> list[int]:
     return [row.n for _, frame in rig.fed for row in frame.rows]
 
 
-def test_a_frame_is_published_once_for_all_who_hear_it(world: World) -> None:
+def test_a_frame_is_published_once_for_all_subscribers(world: World) -> None:
     one, two, three = (world.make(slot) for slot in (1, 2, 3))
     world.linked(one, two, three)
     one.port.broadcast(rows(1))
     world.until(lambda: two.fed and three.fed)
-    assert counted(one, "published") == 0, "nobody has said yet that it hears"
-    world.heard(one, two, three)
+    assert counted(one, "published") == 0, "no subscription is confirmed yet"
+    world.subscribed(one, two, three)
     assert one.pubsub.status()[1:] == ({2, 3}, {2, 3})
     one.port.broadcast(rows(2))
     world.until(lambda: numbers(two) == numbers(three) == [1, 2])
     assert counted(one, "published") == 1 and counted(two, "heard_published") == counted(three, "heard_published") == 1
 
 
-def test_a_beat_goes_out_where_no_frame_has(world: World) -> None:
+def test_an_idle_audience_gets_a_heartbeat(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
-    world.rigs.remove(two)  # it reads no more
+    world.subscribed(one, two)
+    world.rigs.remove(two)  # stop reading its sockets
     subscription = two.pubsub._peers[1].subscription
     assert subscription is not None
     while subscription.socket.poll(50):
@@ -111,10 +111,10 @@ def test_a_beat_goes_out_where_no_frame_has(world: World) -> None:
     two.close()
 
 
-def test_a_small_audience_is_sent_to_one_by_one_and_a_larger_one_has_its_own_subscription(world: World) -> None:
+def test_a_small_audience_gets_unicast_and_a_larger_one_its_own_subscription(world: World) -> None:
     one, two, three, four = everybody = [world.make(slot, threshold=1) for slot in (1, 2, 3, 4)]
     world.linked(*everybody)
-    world.heard(*everybody)
+    world.subscribed(*everybody)
     one.port.broadcast(rows(1), (2,))
     one.port.broadcast(rows(2), (2, 3))
     world.until(lambda: numbers(two) == [1, 2] and numbers(three) == [2])
@@ -129,13 +129,13 @@ def test_a_small_audience_is_sent_to_one_by_one_and_a_larger_one_has_its_own_sub
     assert publication(one).numbers() == [EVERYBODY, number], "there is no audience of one"
 
 
-def test_few_peers_are_published_to_by_nobody_and_the_setting_counts_at_once(world: World) -> None:
+def test_publishing_follows_the_threshold_at_once(world: World) -> None:
     one, two = (world.make(slot, threshold=1) for slot in (1, 2))
     world.linked(one, two)
     assert one.pubsub.status()[0] is None
     for rig in (one, two):
         rig.threshold = 0
-    world.heard(one, two)
+    world.subscribed(one, two)
     one.threshold = 1
     one.pubsub.update_publisher()
     one.port.broadcast(rows(1))
@@ -143,20 +143,20 @@ def test_few_peers_are_published_to_by_nobody_and_the_setting_counts_at_once(wor
     assert counted(two, "heard_published") == 0
 
 
-def test_who_falls_silent_is_not_heard_and_gets_all_otherwise(world: World) -> None:
+def test_a_subscriber_that_gets_no_heartbeat_falls_back_to_unicast(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     one.maintain = lambda: None  # type: ignore[method-assign]  # no beat any more
     world.until(lambda: not one.pubsub.status()[1])
     asked = [frame.want for slot, frame in one.fed if slot == 2]
-    assert asked == [(1,)], "the core is asked for all claims: some may have been missed"
+    assert asked == [(1,)], "the core is asked for full CLAIMS, because some may have been missed"
     one.port.broadcast(rows(1))
     world.until(lambda: any(isinstance(frame, DataBatch) for _, frame in two.fed))
     assert counted(one, "published") == 0
 
 
-def test_a_blocked_port_leaves_all_as_it_was(world: World) -> None:
+def test_a_blocked_port_falls_back_to_unicast(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     publish = one.pubsub._sockets.subscribe
     one.pubsub._sockets.subscribe = lambda endpoint, key, offer: publish("tcp://127.0.0.1:1", key, offer)  # type: ignore[method-assign]
@@ -171,13 +171,13 @@ def test_a_blocked_port_leaves_all_as_it_was(world: World) -> None:
 def test_a_killed_publisher_comes_back_with_another_token(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     token, keys, endpoint = publication(one).token, one.keys, one.endpoint
     world.end(one)
     again = world.make(1, keys=keys, starts=2, endpoint=endpoint)
     again.meet({2: (two.endpoint, two.keys.public)})
     world.until(lambda: two.links.status(0)[0]["starts"] == 2)
-    assert not two.pubsub.status()[2], "what the former life has published counts no more"
+    assert not two.pubsub.status()[2], "frames of the earlier boot are ignored"
     world.until(lambda: again.pubsub.status()[1] == {2} and two.pubsub.status()[2] == {1})
     assert publication(again).token != token
     again.port.broadcast(rows(7))
@@ -188,7 +188,7 @@ def test_a_killed_publisher_comes_back_with_another_token(world: World) -> None:
 def test_a_killed_subscriber_is_sent_all_as_soon_as_it_is_back(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     keys, endpoint = two.keys, two.endpoint
     world.end(two)
     again = world.make(2, keys=keys, starts=2, endpoint=endpoint)
@@ -198,10 +198,10 @@ def test_a_killed_subscriber_is_sent_all_as_soon_as_it_is_back(world: World) -> 
     world.until(lambda: numbers(again) == [1], 3)
 
 
-def test_what_a_former_life_has_published_is_not_taken_in_the_next(world: World) -> None:
+def test_frames_published_by_an_earlier_boot_are_ignored(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     two.pubsub.peer_restarted(1)
     one.port.broadcast(rows(1))
     two_sees = two.pubsub._peers[1]
@@ -214,41 +214,41 @@ def test_what_a_former_life_has_published_is_not_taken_in_the_next(world: World)
     assert numbers(two) == [2]
 
 
-def test_a_link_that_is_asked_after_forgets_nothing(world: World) -> None:
+def test_a_link_probe_keeps_the_subscription(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     asked = two.links._peers[1]
     asked.due = 0
     world.until(lambda: asked.due and not asked.unanswered)
     assert set(one.pubsub.status()[1]) == {2}
 
 
-def test_nothing_counts_without_the_link(world: World) -> None:
+def test_published_frames_are_ignored_without_the_link(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     two.links.disconnected(1)
     one.port.broadcast(rows(1))
     world.until(lambda: counted(two, "published_without_link"))
     assert two.fed == []
 
 
-def test_only_rows_and_claims_are_published_and_only_under_the_token(world: World) -> None:
+def test_only_entries_and_claims_are_accepted_from_a_publisher(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     one.port.broadcast(encode_peer(Nack(1, 1, 1)))
     one.port.broadcast(b"\xff")
     world.until(lambda: counted(two, "reject.peer.published") and counted(two, "reject.peer.bad-frame"))
     assert two.fed == []
 
 
-def test_more_frames_than_one_turn_takes_all_come(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What the system's poller sees of a socket is an edge: what was left there must be remembered."""
+def test_frames_beyond_the_limit_of_one_turn_all_arrive(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The selector is edge-triggered, so a socket with input left must be remembered."""
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     many = 200
     monkeypatch.setattr(pubsub, "FRAMES_MAX", 3)
     for n in range(1, many + 1):
@@ -262,7 +262,7 @@ def test_more_frames_than_one_turn_takes_all_come(world: World, monkeypatch: pyt
 def test_outsiders_get_nothing(world: World, who: str) -> None:
     one, two, three = (world.make(slot) for slot in (1, 2, 3))
     world.linked(one, two, three)
-    world.heard(one, two, three)
+    world.subscribed(one, two, three)
     made = publication(one)
     keys = generate() if who == "stranger" else three.keys
     asked = two.keys.public if who.startswith("member") else one.keys.public
@@ -284,7 +284,7 @@ def test_outsiders_get_nothing(world: World, who: str) -> None:
     context.destroy(0)
 
 
-def test_where_nobody_checks_keys_nobody_gets_anything() -> None:
+def test_a_publisher_without_authentication_serves_nobody() -> None:
     context, keys = new_context(), generate()
     socket, port = bind_publisher(context, ["tcp://127.0.0.1:*"], keys)
     spy = connect_subscriber(context, f"tcp://127.0.0.1:{port}", generate(), keys.public, 1, [EVERYBODY])
@@ -294,10 +294,10 @@ def test_where_nobody_checks_keys_nobody_gets_anything() -> None:
     context.destroy(0)
 
 
-def test_a_withdrawn_key_is_cut_off_and_a_new_one_is_in(world: World) -> None:
+def test_a_withdrawn_key_is_disconnected(world: World) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     world.linked(one, two)
-    world.heard(one, two)
+    world.subscribed(one, two)
     token, new = publication(one).token, generate()
     one.members = {new.public: 2}
     two.rekey(new)
@@ -305,7 +305,7 @@ def test_a_withdrawn_key_is_cut_off_and_a_new_one_is_in(world: World) -> None:
     assert publication(one).token != token and not one.pubsub.status()[1]
 
 
-def test_a_port_in_use_is_told_and_all_goes_one_by_one(world: World, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_port_in_use_is_logged_and_unicast_is_used(world: World, caplog: pytest.LogCaptureFixture) -> None:
     context = new_context()
     taken, port = bind_publisher(context, ["tcp://127.0.0.1:*"], generate())
     one, two = (world.make(slot, publish_port=port if slot == 1 else None) for slot in (1, 2))
@@ -318,8 +318,8 @@ def test_a_port_in_use_is_told_and_all_goes_one_by_one(world: World, caplog: pyt
     context.destroy(0)
 
 
-def test_many_sockets_cost_one(world: World) -> None:
-    """A beat is a frame of its prefix alone; a socket that is given up is read no more."""
+def test_many_sockets_share_one_descriptor(world: World) -> None:
+    """A heartbeat is a bare prefix. A removed socket is not read again."""
     context = new_context()
     pub, sub = context.socket(zmq.PUB), context.socket(zmq.SUB)
     port = pub.bind_to_random_port("tcp://127.0.0.1")
@@ -351,7 +351,7 @@ def test_many_sockets_cost_one(world: World) -> None:
         assert poller.poll(5_000)
         many.read(drain)
     many.remove(sub)
-    many.read(drain)  # it had been left in the midst
+    many.read(drain)  # consume the wakeup for the unfinished socket
     pub.send(prefix(1, 0))
     assert poller.poll(50) == [] and len(read) == count
     many.close()

@@ -1,4 +1,4 @@
-"""Who lets a new key in, asked over real sockets."""
+"""Probing which peers accept a new key, over real sockets."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from roamcast.transport.sockets.zap import TRY_LATER, ZapResponder
 
 
 class Peers:
-    """Two peers behind one ZAP, told apart by the name of their domain's socket; and the probes of a third station."""
+    """Two peers behind one ZAP handler, and the probes of a third station."""
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]]) -> None:
         self.new = curve.generate()
-        self.door: str | None = None
-        """What ZAP answers to the new key."""
+        self.rig: str | None = None
+        """The ZAP answer to the new key."""
         self.asked = 0
         self._zap = ZapResponder(context, self._allow, lambda *report: None)
         self._keys = [curve.generate(), curve.generate()]
@@ -36,13 +36,13 @@ class Peers:
     def _allow(self, domain: str, key: str, address: str) -> str | None:
         assert (domain, key) == ("stations", self.new.public)
         self.asked += 1
-        return self.door
+        return self.rig
 
     def poll(self) -> list[str]:
         return self.probes.poll(self.addresses, self.now)
 
     def turn(self, done: Callable[[], object], waiting: list[str], passing: int = 0) -> None:
-        """Look until `done` and just these are waited for; each time `passing` microseconds later."""
+        """Poll until `done` holds and exactly these peers are missing. Each poll advances time by `passing`."""
         for _ in range(2_000):
             self._zap.socket.poll(5)
             self._zap.answer()
@@ -62,18 +62,18 @@ def peers() -> Iterator[Peers]:
     context.destroy(0)
 
 
-def test_all_peers_are_waited_for_until_they_let_the_key_in(peers: Peers) -> None:
+def test_all_peers_are_waited_for_until_they_accept_the_key(peers: Peers) -> None:
     peers.turn(lambda: peers.asked == 2, ["dale", "glen"])
-    peers.door = "station:hill"
+    peers.rig = "station:hill"
     peers.turn(lambda: True, [], PAUSE)
     asked = peers.asked
     peers.now += 10 * PAUSE
-    assert peers.poll() == [] and peers.asked == asked, "who has let it in is not asked any more"
+    assert peers.poll() == [] and peers.asked == asked, "a peer that has accepted is not probed again"
 
 
 @pytest.mark.parametrize("door", [None, TRY_LATER])
-def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, door: str | None) -> None:
-    peers.door = door
+def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, rig: str | None) -> None:
+    peers.rig = rig
     del peers.addresses["glen"]
     for times in range(1, 4):
         before = peers.now
@@ -82,7 +82,7 @@ def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, door: st
 
 
 def test_a_peer_that_is_not_there_is_waited_for(peers: Peers) -> None:
-    peers.door = "station:hill"
+    peers.rig = "station:hill"
     there, peers.addresses["dale"] = peers.addresses["dale"], ("tcp://127.0.0.1:1", curve.generate().public)
     peers.turn(lambda: True, ["dale"])
     peers.addresses["dale"] = there
@@ -93,7 +93,7 @@ def test_members_come_and_go_while_it_waits(peers: Peers) -> None:
     glen = peers.addresses.pop("glen")
     peers.poll()
     peers.addresses = {"glen": glen}
-    peers.door = "station:hill"
+    peers.rig = "station:hill"
     peers.turn(lambda: True, [])
     peers.addresses["dale"] = peers.address(0)
     assert peers.poll() == ["dale"]

@@ -1,4 +1,4 @@
-"""Lives of one station's delivery log, without a station: its clock stands, and its store is a list."""
+"""A delivery log without a station: a manual clock, and a list in place of the store."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ WALL = 1_800_000_000_000_000
 MIDNIGHT = DAY - WALL % DAY
 
 
-class Life:
-    """Lives of one station's log: its clock, and the tail as the store would hold it."""
+class LogRig:
+    """One station's log across restarts, with its clock and the tail that the store would hold."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -56,7 +56,7 @@ class Life:
         )
 
     def tick(self, *numbers: int, commits: bool = True, committed: bool = True) -> None:
-        """A tick that tells these numbers."""
+        """Run a tick that logs these numbers."""
         writes = self.log.stage([Logged(CLOSED, (number, 0, 0)) for number in numbers], commits)
         if committed:
             self._commit(writes)
@@ -72,7 +72,7 @@ class Life:
                     self.tail.append(write)
 
     def logged(self) -> list[int]:
-        """What stands in all files, which must hold, follow each other and be numbered without a hole."""
+        """Return the numbers in all segments, checking their signatures, chain and numbering."""
         found: list[int] = []
         prev = b""
         for seq in segments(self.directory):
