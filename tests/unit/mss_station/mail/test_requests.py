@@ -278,7 +278,7 @@ def test_losses_are_reported_once_per_session_until_acknowledged(station: Any, c
 def test_undelivered_mail_cannot_be_acknowledged(station: Any, client: Client) -> None:
     client.read()
     client.take()
-    with pytest.raises(Error, match="was not given"):
+    with pytest.raises(Error, match="does not exist"):
         client.request("messages taken", upto=7, lost=[])
     station.loop.committer.state = "closed"
     with pytest.raises(Error, match="nothing can be changed"):
