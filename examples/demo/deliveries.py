@@ -36,12 +36,12 @@ class Deliveries:
         self.counted.update(self._pop_through(event.uid))
 
     def _pop_through(self, last: str) -> dict[str, int]:
-        taken = {}
+        popped = {}
         for uid in list(self._unacked):
-            taken[uid] = self._unacked.pop(uid)
+            popped[uid] = self._unacked.pop(uid)
             if uid == last:
                 break
-        return taken
+        return popped
 
     def end_boot(self) -> list[str]:
         """End a boot: a running acknowledgement is in doubt. Return the messages that must be delivered again."""

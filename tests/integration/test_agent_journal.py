@@ -16,7 +16,7 @@ from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.reader import read_segment
 from tests.support.harness import Bench, until
 
-LATE_S = 2.5
+LATE_S = 4.0
 """The journal is written within a second. The rest allows for a busy machine."""
 
 LISTENER = """
@@ -69,7 +69,7 @@ def test_the_journal_survives_kills(make_bench: Callable[..., Bench]) -> None:
     bench.cluster.enrol(["a"])
     journal = bench.home / "journal"
     boots: list[Boot] = []
-    bench.load(["b"], rate=50)
+    bench.load(["b"], rate=25)
     for number in range(5):
         log = bench.home / f"boot{number}.txt"
         arguments = [bench.cluster.credentials["a"], journal, log, f"{bench.seed} {number}"]

@@ -65,6 +65,8 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
     bench.run_for(0.5)
     bench.station(GATEWAY).kill()
     until(lambda: forwards(bench, STANDBY), "the standby has taken over")
+    logged = "gateway_changed: clusters=north,south forwards=s3"
+    until(lambda: logged in bench.station("s1").output(), "s1 logs the takeover")
     bench.run_for(0.5)
     shown = station_command("status", bench.station(STANDBY).directory)
     assert "this station is a standby in north and south, and has taken over" in shown
@@ -77,7 +79,6 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
     bench.run_for(1.5)
     bench.cluster.start()
     bench.settle(more_than=20)
-    assert "gateway_changed: clusters=north,south forwards=s3" in bench.station("s1").output()
 
 
 def test_clusters_come_and_go_while_messages_flow(make_bench: Callable[..., Bench]) -> None:

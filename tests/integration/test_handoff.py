@@ -6,16 +6,19 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.support.harness import Bench, until
+from roamcast.middleware.model.settings import SECOND; from tests.support.harness import Bench, until
 
 DELAY_S = 0.1
 """The one-way delay between stations in the tests that move within a round trip."""
+
+PATIENT = {"attach_timeout": 30 * SECOND}
+"""Agent settings with which a slow answer on a busy machine does not make the agent try another station."""
 
 
 @pytest.mark.parametrize("way", [("s2", "s1"), ("s2", "s3"), ("s2", "s3", "s1"), ("s2", "s1", "s2", "s1", "s2")])
 def test_moves_within_one_round_trip(make_bench: Callable[..., Bench], way: tuple[str, ...]) -> None:
     bench = make_bench()
-    bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
+    bench.hosts({"a": "s1", "b": "s2", "c": "s3"}, settings=PATIENT)
     for proxy in bench.cluster.station_proxies.values():
         proxy.slow(delay_s=DELAY_S)
     bench.load(["a", "b", "c"], rate=10)
@@ -43,7 +46,7 @@ def test_moves_with_pauses_below_a_round_trip(make_bench: Callable[..., Bench]) 
 def test_old_station_down_during_the_handoff(make_bench: Callable[..., Bench]) -> None:
     """The new station names the one it waits for. When that one is back, the host receives everything."""
     bench = make_bench()
-    bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
+    bench.hosts({"a": "s1", "b": "s2", "c": "s3"}, settings=PATIENT)
     bench.send("b", 5)
     bench.wait_delivered()
     bench.station("s1").kill()

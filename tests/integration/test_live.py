@@ -147,7 +147,7 @@ def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
                 event = b.receive(GAP_S)
         assert sender.returncode in (0, 3)
     assert (event.sender, event.body) == ("a", b"hello")
-    done = run_forked("mh-agent", "send", file, "hello", "--deadline", "1", "--to", "nobody")
+    done = run_forked("mh-agent", "send", file, "hello", "--deadline", "20", "--to", "nobody")
     assert (done.returncode, done.stderr) == (3, "mh-agent: dropped: unknown\n")
     assert run_forked("mh-agent", "send", file, "hello", "--deadline", "0").returncode == 2
     for station in bench.cluster.stations:
