@@ -44,26 +44,27 @@ class StoppedStation:
 
     def enrol(self, name: str, key: str) -> HostRecord:
         """Write a new host's record, custody record and log entry. Raises SchemaError, LanRefused."""
-        opened, slot = self._opened, self._config.info.slot
-        core = make_core(opened.registry, slot, opened.image)
+        opened = self._opened
+        slot = self._config.info.slot
+        core = make_core(opened.directory, slot, opened.image)
         check_serving(core.view)
         core.begin(self._clock.now(), self._clock.wall())
         prime_core(opened.registry, core)
         core.set_linked()
         numbers = core.host_numbers()
-        card = self.updates.new_host(slot, name, key, numbers)
-        self.updates.publish(card)
-        core.enrol(card.number, card.name)
+        record = self.updates.new_host(slot, name, key, numbers)
+        self.updates.publish(record)
+        core.enrol(record.number, record.name)
         effects = core.flush()
         self._writes += [write for effect in effects if isinstance(effect, Persist) for write in effect.writes]
         self._writes += self._log.stage(effects, commits=True, name_of=core.host_name)
-        return card
+        return record
 
     def commit(self) -> None:
         """Make the changes durable.
 
-        The time at which the configuration was last up to date (`PutAlive`) is not advanced, because the station has not
-        synchronised with any peer.
+        The time at which the configuration was last up to date (`PutAlive`) is not advanced, because the station has
+        not synchronised with any peer.
         """
         for effect in self._node.flush():
             if isinstance(effect, LanPersist):

@@ -21,37 +21,38 @@ class Retirement:
 
     Args:
         slot: This station's slot.
-        directory: The current configuration.
-        server: The station's engine.
+        registry: The current configuration.
+        engine: The station's engine.
         put: Writes a configuration entry, or raises an Error if that is refused.
     """
 
-    def __init__(self, slot: int, directory: ConfigRegistry, engine: Engine, put: Put) -> None:
+    def __init__(self, slot: int, registry: ConfigRegistry, engine: Engine, put: Put) -> None:
         self._slot = slot
-        self._directory = directory
+        self._registry = registry
         self._engine = engine
         self._put = put
 
-    def retire(self, id: str, heir: str | None) -> Json:
+    def retire(self, id: str, successor: str | None) -> Json:
         """Start the orderly retirement of station `id`, and return the command's answer. Raises UsageError.
 
-        If `heir` is None, the successor is the first serving station that is linked.
+        If `successor` is None, it is the first serving station that is linked.
         """
         record = self._record(id)
         if record.state != ACTIVE:
             raise UsageError(f"{id} is already {record.state}" + (f", successor {record.heir}" if record.heir else ""))
-        heirs = [one.id for one in self._directory.members() if one.state == ACTIVE and one.id != id]
-        if not heirs:
+        candidates = [other.id for other in self._registry.members() if other.state == ACTIVE and other.id != id]
+        if not candidates:
             raise UsageError(f"{id} is the last station of the group, so it would have no successor")
-        if heir is None:
-            heir = self._first_heir(id)
-        elif heir not in heirs:
-            raise UsageError(f"{heir!r} cannot be the successor of {id}; choose one of: {', '.join(heirs)}")
-        self._write(replace(record, state=RETIRING, heir=heir))
-        linked, parts = self._is_there(record), self._parts(record.slot)
-        return {"id": id, "state": RETIRING, "heir": heir, "linked": linked, "parts": parts}
+        if successor is None:
+            successor = self._default_successor(id)
+        elif successor not in candidates:
+            raise UsageError(f"{successor!r} cannot be the successor of {id}; choose one of: {', '.join(candidates)}")
+        self._write(replace(record, state=RETIRING, heir=successor))
+        linked = self._is_reachable(record)
+        parts = self._is_last_gateway(record.slot)
+        return {"id": id, "state": RETIRING, "heir": successor, "linked": linked, "parts": parts}
 
-    def _first_heir(self, id: str) -> str:
+    def _default_successor(self, id: str) -> str:
         for name, slot, _, _ in self._engine.core.advertised_stations:
             if name != id and (slot == self._slot or self._engine.peers.links.is_linked(slot)):
                 return name
@@ -68,26 +69,26 @@ class Retirement:
         if record.state == RETIRED or (record.state == LOST and (record.released or not release)):
             more = "; its retention hold is released" if record.released else ""
             raise UsageError(f"{id} is already {record.state}{more}")
-        if record.state != LOST and self._is_there(record) and not force:
+        if record.state != LOST and self._is_reachable(record) and not force:
             raise UsageError(
                 f"{id} is still running and linked: retire it without --lost, or stop it first; "
                 "--force declares it lost anyway"
             )
         self._write(replace(record, state=LOST, heir=None, released=release or None))
-        parts = self._parts(record.slot)
+        parts = self._is_last_gateway(record.slot)
         return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts}
 
-    def _parts(self, slot: int) -> bool:
+    def _is_last_gateway(self, slot: int) -> bool:
         """Return whether removing the station in `slot` leaves two clusters without a gateway."""
         return self._engine.core.topology(self._engine.clock.now()).is_split_without(slot)
 
     def _record(self, id: str) -> StationRecord:
-        record = self._directory.record(id)
+        record = self._registry.record(id)
         if record is None:
             raise UsageError(f"there is no station {id!r}; `mss-station stations list` shows all")
         return record
 
-    def _is_there(self, record: StationRecord) -> bool:
+    def _is_reachable(self, record: StationRecord) -> bool:
         """Return whether the station is linked and has sent something recently. A power loss closes no socket."""
         engine = self._engine
         live = engine.core.topology(engine.clock.now()).is_live(record.slot)

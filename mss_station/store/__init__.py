@@ -7,7 +7,7 @@ Every write of a running station becomes durable in one place: the COMMIT in `St
     schema.sql     the tables
     batch.py       the writes of one tick, coalesced into SQL statements
     loading.py     reading the state back at startup
-    columns.py     encoding values as columns; sums.py adds row checksums
+    columns.py     encoding values as columns; checksums.py adds row checksums
     collection.py  deleting garbage-collected log entries
     reserve.py     disk space set aside for a full disk
     failures.py    SQLite errors translated into `StoreError`

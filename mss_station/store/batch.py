@@ -70,9 +70,9 @@ from roamcast.mss_station.store.columns import (
 from roamcast.mss_station.store.group import GroupWrite, write_group
 from roamcast.mss_station.store.lan import write_lan
 from roamcast.mss_station.store.mail import MAIL_WRITES, MailStoreWrite, write_mail
+from roamcast.mss_station.store.retained import write_values
 from roamcast.mss_station.store.spools import KEY, SpoolWrite, write_spool
 from roamcast.mss_station.store.tail import DropTail, PutTail, TailWrite, write_tail
-from roamcast.mss_station.store.values import write_values
 
 StoreWrite = Write | MailStoreWrite | TailWrite
 

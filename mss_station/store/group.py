@@ -10,8 +10,8 @@ from typing import Any, Final
 from roamcast.middleware.model.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import DurableState, PutReservation, PutView
+from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 GroupWrite = PutView | PutReservation | PutInvitation | DropInvitation
 
@@ -58,8 +58,8 @@ def _view(text: str) -> View:
     members, closed, final, released, dropped, *rest = json.loads(text)
     return View(
         tuple(members),
-        {slot: (heir, tuple(guard)) for slot, heir, guard in closed},
-        {slot: Ending(heir, cut, tuple(floor)) for slot, heir, cut, floor in final},
+        {slot: (successor, tuple(hold)) for slot, successor, hold in closed},
+        {slot: Ending(successor, cut, tuple(floor)) for slot, successor, cut, floor in final},
         frozenset(released),
         frozenset(dropped),
         *rest,

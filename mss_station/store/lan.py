@@ -25,8 +25,8 @@ from roamcast.middleware.model.config_records import (
     PutHistory,
     Version,
 )
+from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 VERSION_COLUMNS: Final = 4
 ENTRY_COLUMNS: Final = 12

@@ -10,7 +10,7 @@ from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.group import load_group
 from roamcast.mss_station.store.lan import load_lan
-from roamcast.mss_station.store.values import load_values
+from roamcast.mss_station.store.retained import load_values
 
 SELECT_ROWS: Final = (
     f"SELECT {columns.ROW_COLUMNS}, length(item), checksum FROM message WHERE id BETWEEN ? AND ? ORDER BY id"

@@ -32,7 +32,7 @@ from roamcast.middleware.model.mail_records import (
     PutRetired,
     PutSRecord,
 )
-from roamcast.mss_station.store.sums import select_verified, with_checksum
+from roamcast.mss_station.store.checksums import select_verified, with_checksum
 
 
 @dataclass(slots=True, frozen=True)

@@ -4,7 +4,7 @@
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
 -- same bits. Blobs are little-endian: a vector has 8 bytes per slot; a `stamp` (vector timestamp) has a 4-byte slot and
 -- an 8-byte value per entry. The key of message (slot, n) is slot << 40 | n. An `item` is an encoded payload.
--- A `checksum` is the CRC-32 of the payload, or of all other columns (sums.py): SQLite does not detect a flipped bit.
+-- A `checksum` is the CRC-32 of the payload, or of all other columns (checksums.py).
 
 CREATE TABLE self (
     one INTEGER PRIMARY KEY CHECK (one = 1),

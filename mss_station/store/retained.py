@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from roamcast.middleware.model.writes import LastValue
+from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.columns import message_id, message_key
-from roamcast.mss_station.store.sums import select_verified, with_checksum
 
 NAMES: Final = "topic, first, second, third, message, position, cleared"
 PUT_VALUE: Final = f"INSERT OR REPLACE INTO last_value ({NAMES}, checksum) VALUES (?,?,?,?,?,?,?,?)"
