@@ -14,8 +14,8 @@ from roamcast.mss_station.errors import SchemaError
 class ClusterRegistry:
     """The layout for the setting `clusters`, computed lazily because station records arrive one by one.
 
-    A station that has left the group keeps its slot, so naming it is harmless. A station without a record is omitted. If
-    that makes the layout invalid, the group is flat until the record arrives or the setting is corrected.
+    A station that has left the group keeps its slot, so naming it is harmless. A station without a record is omitted.
+    If that makes the layout invalid, the group is flat until the record arrives or the setting changes.
 
     Args:
         slot_of: Returns the slot for a station id, or None if the station is unknown.
