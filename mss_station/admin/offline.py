@@ -46,7 +46,7 @@ class StoppedStation:
         """Write a new host's record, custody record and log entry. Raises SchemaError, LanRefused."""
         opened = self._opened
         slot = self._config.info.slot
-        core = make_core(opened.directory, slot, opened.image)
+        core = make_core(opened.registry, slot, opened.image)
         check_serving(core.view)
         core.begin(self._clock.now(), self._clock.wall())
         prime_core(opened.registry, core)
