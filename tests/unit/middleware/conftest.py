@@ -1,4 +1,4 @@
-"""Whole stations on a wire and hosts on links, all in memory: for directed tests of custody and of stations."""
+"""An in-memory network of station cores and scripted hosts, for directed tests."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Flight = tuple[int, int, PeerFrame]  # sender, receiver, frame
 
 
 class Net:
-    """Stations with what they have stored; frames between them arrive in order unless `lose` or `hold` takes them."""
+    """Stations and their disks. Frames between stations arrive in order, unless `lose` or `hold` selects them."""
 
     def __init__(self, *slots: int, mutants: Sequence[str] = (), linked: bool = True, **settings: int) -> None:
         self.slots = slots or (1, 2)
@@ -34,23 +34,23 @@ class Net:
         use_mutants(mutants)
         self.now = 1_000 * SECOND
         self.skews = dict.fromkeys(self.slots, 0)
-        """How far each station's wall clock is off."""
+        """The error of each station's wall clock, in microseconds."""
         self.disks = {slot: DurableState() for slot in self.slots}
         self.cores: dict[int, StationCore] = {}
         self.hosts: dict[str, Host] = {}
         self.connections = 0
         self.links: dict[int, tuple[int, Host]] = {}
-        """Channel -> (slot, host)."""
-        self.closed: dict[int, str] = {}  # channel -> why it was hung up
+        """(slot, host) of each open channel."""
+        self.closed: dict[int, str] = {}  # the reason, for each channel that a station has closed
         self.choked: dict[int, int] = {}
-        """Channel that takes no more -> position before the first frame that it refused (-1 << 60: none yet)."""
+        """For each full channel, the position before the first refused frame; -1 << 60 if none was refused yet."""
         self.wire: list[Flight] = []
         self.held: list[Flight] = []
         self.sent: list[Flight] = []
-        """Every frame between stations that was sent, lost or not; cleared by tests at will."""
+        """All frames sent between stations, including lost ones. Tests may clear it."""
         self.faults: list[fx.Reject | fx.Notice] = []
-        self.doom: dict[int, int] = {}
-        """Station -> effects that it still performs before it dies."""
+        self.crash_after: dict[int, int] = {}
+        """The number of effects that a station still performs before it crashes, by slot."""
         self.lose: Callable[[int, int, PeerFrame], bool] = lambda source, target, frame: False
         self.hold: Callable[[int, int, PeerFrame], bool] = self.lose
         for slot in self.slots:
@@ -59,18 +59,21 @@ class Net:
     # ---- stations ----
 
     def start(self, slot: int, linked: bool = True) -> None:
-        """A start on what is stored."""
+        """Start a station from its disk."""
         self.cores[slot] = StationCore(
-            slot=slot, founders=self.slots, settings=self.settings, image=copy_state(self.disks[slot]),
+            slot=slot,
+            founders=self.slots,
+            settings=self.settings,
+            image=copy_state(self.disks[slot]),
             encode_item=encode_item,
-        )  # fmt: skip
+        )
         calls = [lambda core, h=host: core.learn_host(h.number, h.name) for host in self.hosts.values()]
         if linked:
             calls.append(StationCore.set_linked)
         self.tick(slot, *calls)
 
     def crash(self, slot: int) -> None:
-        """The process is gone, and its connections with it."""
+        """End a station's process and its connections."""
         self.cores.pop(slot, None)
         for channel in [channel for channel, link in self.links.items() if link[0] == slot]:
             del self.links[channel]
@@ -80,7 +83,7 @@ class Net:
         self.start(slot)
 
     def enrol(self, name: str, home: int = 1) -> Host:
-        """A host, enrolled at `home` and known everywhere; its row arrives."""
+        """Enrol a host at `home`, name it at all stations, and deliver its ENROL entry."""
         number = home << 32 | len(self.hosts) + 1
         host = self.hosts[name] = Host(self, name, number, 1_000 * number)
         for slot in self.slots:
@@ -90,12 +93,12 @@ class Net:
         return host
 
     def records(self, slot: int, host: Host) -> list[RecordImage]:
-        """The stored custody records of the host at a station."""
+        """Return the stored custody records of the host at a station."""
         records = [record for record in self.disks[slot].records.values() if record.host_id[0] == host.number]
         return sorted(records, key=lambda record: record.arrival_epoch)
 
     def spooled(self, slot: int, host: Host) -> list[bytes]:
-        """Bodies in the host's stored spools at a station."""
+        """Return the bodies in the host's stored spools at a station."""
         disk = self.disks[slot]
         keys = [record.key for record in self.records(slot, host)]
         return [
@@ -105,7 +108,7 @@ class Net:
     # ---- ticks ----
 
     def tick(self, slot: int, *calls: Callable[[StationCore], Any]) -> list[fx.Effect]:
-        """One tick: the inputs, what is due, the effects in their order."""
+        """Run one tick with `calls` as its inputs, then perform and return its effects."""
         core = self.cores[slot]
         core.begin(self.now, WALL + self.now + self.skews[slot])
         for call in calls:
@@ -113,10 +116,10 @@ class Net:
         core.expire()
         effects = core.flush()
         for effect in effects:
-            if slot in self.doom:
-                self.doom[slot] -= 1
-                if self.doom[slot] < 0:
-                    del self.doom[slot]
+            if slot in self.crash_after:
+                self.crash_after[slot] -= 1
+                if self.crash_after[slot] < 0:
+                    del self.crash_after[slot]
                     self.crash(slot)
                     break
             self._perform(slot, effect)
@@ -136,14 +139,14 @@ class Net:
                         if self.choked[channel] == -1 << 60:
                             self.choked[channel] = prev
                     elif channel in self.links:
-                        self.links[channel][1].hear(channel, Msg(prev, last, tuple(items)))
+                        self.links[channel][1].receive(channel, Msg(prev, last, tuple(items)))
             case fx.SendLive(channels, frame):
                 for channel in channels:
                     if channel in self.links and channel not in self.choked:
-                        self.links[channel][1].hear(channel, frame)
+                        self.links[channel][1].receive(channel, frame)
             case fx.SendHost(channel, frame):
                 if channel in self.links:
-                    self.links[channel][1].hear(channel, frame)
+                    self.links[channel][1].receive(channel, frame)
             case fx.CloseChannel(channel, reason):
                 self.closed[channel] = reason
             case fx.SendPeer(target, frame):
@@ -171,33 +174,33 @@ class Net:
 
     @property
     def rows(self) -> int:
-        """Rows that the stations still hold, all together."""
+        """The total number of log entries on all disks."""
         return sum(len(disk.rows) for disk in self.disks.values())
 
     def rejected(self) -> list[str]:
-        """Codes of the frames refused so far, and the events of notices."""
+        """Return the codes of all rejections and the events of all notices so far."""
         return [fault.code if isinstance(fault, fx.Reject) else fault.event for fault in self.faults]
 
     # ---- frames and time ----
 
     def deliver(self) -> None:
-        """Everything on the wire arrives, in order, and what that causes."""
+        """Deliver the frames on the wire in order, including those that they cause."""
         while self.wire:
             self.hand(*self.wire.pop(0))
 
     def hand(self, source: int, target: int, frame: PeerFrame) -> None:
-        """One frame arrives, if the station is up."""
+        """Deliver one frame, if the target is running."""
         if target in self.cores:
             self.tick(target, lambda core: core.receive_peer(source, frame))
 
     def release(self) -> None:
-        """What was held arrives now."""
+        """Stop holding frames, and deliver those that were held."""
         self.hold = lambda source, target, frame: False
         self.wire, self.held = self.held + self.wire, []
         self.deliver()
 
     def run(self, duration: int) -> None:
-        """Time passes; timers run when they are due."""
+        """Advance the time by `duration` microseconds, and run timers when they are due."""
         end = self.now + duration
         self.deliver()
         while True:
@@ -214,7 +217,7 @@ class Net:
         self.now = end
 
     def frames(self, *kinds: type) -> list[Any]:
-        """Frames between stations of these kinds, in the order in which they were sent."""
+        """Return the frames of these types that stations have sent to each other, in order."""
         return [frame for _, _, frame in self.sent if isinstance(frame, kinds)]
 
     # ---- links of hosts ----
@@ -225,23 +228,23 @@ class Net:
         return self.connections
 
     def up(self, channel: int, frame: UpFrame) -> None:
-        """A frame of a host; nothing passes on a link that is gone or was hung up."""
+        """Deliver a host's frame, unless its channel is lost or closed."""
         if channel in self.links and channel not in self.closed:
             slot, host = self.links[channel]
             if slot in self.cores:
                 self.tick(slot, lambda core: core.receive_host(channel, host.number, frame))
 
     def lost(self, channel: int) -> None:
-        """The station notices that a link is gone."""
+        """Report the loss of a channel to its station."""
         slot, _ = self.links.pop(channel)
         self.tick(slot, lambda core: core.channel_lost(channel))
 
     def choke(self, host: Host) -> None:
-        """From now on the host's link takes no MSG."""
+        """Make the host's channel refuse MSG frames, as a full send queue does."""
         self.choked[host.channel] = -1 << 60
 
     def report_full(self, host: Host) -> None:
-        """The driver reports what the link refused; it takes frames again."""
+        """Report the refused frames to the core, and let the channel accept frames again."""
         slot, channel, prev = self.links[host.channel][0], host.channel, self.choked.pop(host.channel)
         self.tick(slot, lambda core: core.channel_full(channel, prev))
 
@@ -253,7 +256,7 @@ def make_net() -> type[Net]:
 
 @pytest.fixture
 def duo(make_net: type[Net]) -> Callable[..., tuple[Net, Host, Host]]:
-    """Two stations, hosts a and w attached at the first; settings by keyword. Their enrolment has been collected."""
+    """A factory of two stations, with hosts a and w attached at the first and their ENROL entries collected."""
 
     def build(**settings: int) -> tuple[Net, Host, Host]:
         net = make_net(1, 2, **settings)

@@ -1,4 +1,4 @@
-"""A host without an agent: it keeps the agent's books and checks what comes; what it does, the test says."""
+"""A scripted host that replaces the agent in tests of the station core."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from roamcast.middleware.model.settings import SECOND
 if TYPE_CHECKING:
     from tests.unit.middleware.conftest import Net
 
-SIGNS = {Kind.SUB: b"+", Kind.UNSUB: b"-", Kind.NOSUB: b"!", Kind.ONLINE: b"on ", Kind.OFFLINE: b"off "}
-GAP = b"<gap>"  # stands in Host.got where the application was told that messages were missed
+MARKERS = {Kind.SUB: b"+", Kind.UNSUB: b"-", Kind.NOSUB: b"!", Kind.ONLINE: b"on ", Kind.OFFLINE: b"off "}
+GAP = b"<gap>"  # marks a discontinuity in Host.got
 
 
 class Host:
-    """What a host says and hears. It keeps the agent's books and checks what comes; what it does, the test says."""
+    """A host that tracks an agent's state and checks the frames that it receives. It acts only when a test calls it."""
 
     def __init__(self, net: Net, name: str, number: int, incarnation: int) -> None:
         self.net = net
@@ -43,17 +43,21 @@ class Host:
         self.last = number >> 32
         self.last_epoch = 0
         self.cursor = 0
-        self.in_hand = 0
+        self.received_to = 0
         self.own = 0
         self.outbox: dict[int, tuple[str | None, bytes]] = {}
         self.channel = 0
         self.misses: tuple[type, ...] = ()
-        """Kinds of frames down that vanish on the air."""
-        self.heard: list[DownFrame] = []
-        """On the present connection."""
-        self.got: list[bytes] = []  # what the application was given, in order
-        self.given: dict[MessageId, bool] = {}  # message -> acknowledged
-        self.ended: list[tuple[int, int, str]] = []  # subscriptions, as told
+        """The frame types that are lost on the way to this host."""
+        self.received: list[DownFrame] = []
+        """The frames received on the current connection."""
+        self.got: list[bytes] = []
+        """The deliveries to the application, in order: a body, or a marker.
+
+        `MARKERS` precede a topic's name. '=' marks a retained message, '*' a live one, and '~' an ended subscription.
+        """
+        self.acknowledged: dict[MessageId, bool] = {}  # has a key for every delivered message
+        self.ended: list[tuple[int, int, str]] = []  # the reported ends of subscriptions
 
     @property
     def host_id(self) -> tuple[int, int]:
@@ -62,10 +66,10 @@ class Host:
     # ---- up ----
 
     def hello(self, slot: int, **changes: Any) -> list[DownFrame]:
-        """A new attempt on a fresh connection, as the books say but for `changes`. Returns what is heard at once."""
+        """Send HELLO, with `changes` to its fields, on a new connection. Return the immediate answers."""
         self.epoch += 1
         self.channel = self.net.connect(self, slot)
-        self.heard = []
+        self.received = []
         first_unacked = min(self.outbox, default=self.own + 1)
         frame = Hello(
             PROTOCOL_VERSION,
@@ -79,86 +83,86 @@ class Host:
             first_unacked,
             self.ping_s,
         )
-        return self.say(replace(frame, **changes))
+        return self.transmit(replace(frame, **changes))
 
     def attach(self, slot: int, **changes: Any) -> Welcome:
-        """HELLO, and whatever the stations have to settle first."""
+        """Send HELLO, let the stations complete any handoff, and return the WELCOME."""
         self.hello(slot, **changes)
         self.net.deliver()
-        return self.word(Welcome)
+        return self.last_frame(Welcome)
 
     def arrive(self, slot: int) -> None:
-        """Attach and acknowledge all that comes."""
+        """Attach and acknowledge everything that arrives."""
         self.attach(slot)
         self.ack()
         self.net.deliver()
 
-    def say(self, frame: UpFrame) -> list[DownFrame]:
-        """One frame up on the present connection. Returns what is heard in the same tick."""
-        before = len(self.heard)
+    def transmit(self, frame: UpFrame) -> list[DownFrame]:
+        """Send one frame on the current connection. Return the frames received in the same tick."""
+        before = len(self.received)
         self.net.up(self.channel, frame)
-        return self.heard[before:]
+        return self.received[before:]
 
     def ack(self) -> list[DownFrame]:
-        """Everything in hand is acknowledged."""
-        self.cursor = self.in_hand
-        for frame in self.words(Msg):
-            self.given.update({(item.slot, item.n): True for _, item in frame.entries})
-        return self.say(Ack(self.last_epoch, self.cursor))
+        """Acknowledge everything received."""
+        self.cursor = self.received_to
+        for frame in self.frames(Msg):
+            self.acknowledged.update({(item.slot, item.n): True for _, item in frame.entries})
+        return self.transmit(Ack(self.last_epoch, self.cursor))
 
     def send(self, body: bytes, to: str | None = None) -> list[DownFrame]:
-        """A new message, queued and sent."""
+        """Queue and send a new message."""
         self.own += 1
         self.outbox[self.own] = (to, body)
-        return self.say(Data(self.last_epoch, self.own, self.in_hand, to, body))
+        return self.transmit(Data(self.last_epoch, self.own, self.received_to, to, body))
 
     def publish(self, kind: Kind, topic: str, body: bytes = b"") -> list[DownFrame]:
-        """The same on a topic; SUB, UNSUB."""
+        """Queue and send a message on a topic, a SUB or an UNSUB."""
         self.own += 1
         self.outbox[self.own] = (None, body)
-        return self.say(TopicData(self.last_epoch, self.own, self.in_hand, kind, topic, body))
+        return self.transmit(TopicData(self.last_epoch, self.own, self.received_to, kind, topic, body))
 
     def live(
         self, body: bytes, to: str | None = None, *, topic: bool = False, deadline: int = SECOND, tag: int = 0
     ) -> list[Any]:
-        """A live message."""
-        return self.say(LiveData(self.last_epoch, self.own, to, topic, deadline, body, tag))
+        """Send a live message."""
+        return self.transmit(LiveData(self.last_epoch, self.own, to, topic, deadline, body, tag))
 
     def write(self, *bodies: bytes, to: str | None = None) -> None:
-        """Messages that arrive everywhere; what comes back of them is acknowledged."""
+        """Send messages, acknowledge what has come back, and deliver them to all stations."""
         for body in bodies:
             self.send(body, to)
         self.ack()
         self.net.deliver()
 
     def busy(self, seconds: int) -> None:
-        """Time passes while the host writes to itself."""
+        """Advance the time while the host sends messages to itself."""
         for _ in range(seconds // 2):
             self.write(b"-", to=self.name)
             self.net.run(2 * SECOND)
 
     def resend(self) -> None:
-        """Everything that no station has acknowledged."""
+        """Retransmit the outbox."""
         for number, (to, body) in list(self.outbox.items()):
-            self.say(Data(self.last_epoch, number, self.in_hand, to, body))
+            self.transmit(Data(self.last_epoch, number, self.received_to, to, body))
 
     def renew(self) -> None:
-        """All state is lost: a new incarnation."""
+        """Lose all state and become a new incarnation."""
         self.__init__(self.net, self.name, self.number, self.incarnation + 1)  # type: ignore[misc]
 
     def cut(self) -> None:
-        """The link breaks and the station notices."""
+        """Break the connection, so that the station notices."""
         self.net.lost(self.channel)
 
     # ---- down ----
 
-    def hear(self, channel: int, frame: DownFrame) -> None:
+    def receive(self, channel: int, frame: DownFrame) -> None:
         if channel != self.channel or isinstance(frame, self.misses):
             return
-        self.heard.append(frame)
+        self.received.append(frame)
         match frame:
             case Welcome() if frame.epoch == self.epoch:
-                self.last, self.last_epoch, self.cursor, self.in_hand = (
+                self.last, self.last_epoch, self.cursor, self.received_to = (
                     self.net.links[channel][0],
                     frame.epoch,
                     frame.at,
@@ -169,8 +173,8 @@ class Host:
                     self.got.append(GAP)
                 self._ended(frame.ended)
             case Msg(prev, last, entries):
-                assert prev == self.in_hand, f"{self.name} has {self.in_hand} in hand, the frame follows {prev}"
-                self.in_hand = last
+                assert prev == self.received_to, f"{self.name} is at {self.received_to}, but the frame follows {prev}"
+                self.received_to = last
                 behind_sub = False
                 for position, item in entries:
                     if position == prev and behind_sub:
@@ -179,13 +183,17 @@ class Host:
                     assert prev < position <= last, f"entry at {position} in a frame of ({prev}, {last}]"
                     prev, behind_sub = position, item.kind is Kind.SUB
                     ident = (item.slot, item.n)
-                    assert not self.given.get(ident), f"{self.name} has acknowledged {ident} {item.body!r} before"
-                    if ident not in self.given:
-                        self.given[ident] = False
-                        told = SIGNS[item.kind] + item.topic.encode() if item.kind in SIGNS else item.body
-                        self.got.append(told if item.kind is not Kind.REFUSED else b"refused")
+                    assert not self.acknowledged.get(ident), (
+                        f"{self.name} has acknowledged {ident} {item.body!r} before"
+                    )
+                    if ident not in self.acknowledged:
+                        self.acknowledged[ident] = False
+                        marked = MARKERS[item.kind] + item.topic.encode() if item.kind in MARKERS else item.body
+                        self.got.append(marked if item.kind is not Kind.REFUSED else b"refused")
             case LiveMsg(last=last):
-                assert last == self.in_hand, f"{self.name} has {self.in_hand} in hand, what is live follows {last}"
+                assert last == self.received_to, (
+                    f"{self.name} is at {self.received_to}, but the live message follows {last}"
+                )
                 self.got.append(b"*" + frame.body)
             case Unsubscribed():
                 self._ended(frame.ended)
@@ -201,13 +209,13 @@ class Host:
         self.outbox = {number: what for number, what in self.outbox.items() if number > last_number}
 
     def entries(self) -> list[bytes]:
-        """Bodies of all entries heard on the present connection."""
-        return [item.body for frame in self.words(Msg) for _, item in frame.entries]
+        """Return the bodies of all entries received on the current connection."""
+        return [item.body for frame in self.frames(Msg) for _, item in frame.entries]
 
-    def words(self, kind: type) -> list[Any]:
-        return [frame for frame in self.heard if isinstance(frame, kind)]
+    def frames(self, kind: type) -> list[Any]:
+        return [frame for frame in self.received if isinstance(frame, kind)]
 
-    def word(self, kind: type) -> Any:
-        """The last frame of that kind on the present connection."""
-        assert self.words(kind), f"{self.name} heard {self.heard}"
-        return self.words(kind)[-1]
+    def last_frame(self, kind: type) -> Any:
+        """Return the last frame of this type on the current connection."""
+        assert self.frames(kind), f"{self.name} received {self.received}"
+        return self.frames(kind)[-1]

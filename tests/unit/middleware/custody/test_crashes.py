@@ -1,4 +1,4 @@
-"""A station dies between any two effects, all positions in turn: the durability tables (causal-broadcast.md, 3.9)."""
+"""A station crashes before each of its effects in turn. This tests the durability table of the custody page."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from roamcast.middleware.model.writes import PlaceRow, PutHost
 
 
 def newest(net, host) -> list[int]:
-    """The incarnation that each station holds for the newest of the name."""
+    """Return the host's newest incarnation according to each station."""
     return [disk.hosts[host.number].incarnation for disk in net.disks.values()]
 
 
@@ -25,14 +25,14 @@ def revive(net) -> None:
 
 
 def attach(net, host, slot: int) -> None:
-    """Try until welcomed; then repeat what no station has acknowledged, and acknowledge what came."""
+    """Attach with retries, then retransmit the outbox and acknowledge what has arrived."""
     for _ in range(6):
         revive(net)
         host.hello(slot)
         net.deliver()
         revive(net)
         net.run(2 * SECOND)
-        if host.words(Welcome):
+        if host.frames(Welcome):
             host.resend()
             host.ack()
             net.deliver()
@@ -53,13 +53,13 @@ def send(net, host, slot: int, body: bytes, to: str | None = None) -> None:
     net.deliver()
 
 
-def story(net) -> bool:
-    """Broadcasts, mail, a handoff there and back, an absence with a spool. Returns whether nobody died."""
+def scenario(net) -> bool:
+    """Play messages, a handoff and return, and a spooled absence. Return whether no crash occurred."""
     a, b = net.enrol("a"), net.enrol("b")
     for host in (a, b):
         host.arrive(1)
     net.run(12 * SECOND)
-    net.doom = dict(net.plan)
+    net.crash_after = dict(net.plan)
     send(net, b, 1, b"1")
     attach(net, a, 2)
     send(net, b, 1, b"2", "a")
@@ -72,8 +72,8 @@ def story(net) -> bool:
     revive(net)
     attach(net, a, 1)
     send(net, a, 1, b"5", "b")
-    alive = bool(net.doom)
-    net.doom = {}
+    alive = bool(net.crash_after)
+    net.crash_after = {}
     revive(net)
     for host in (a, b):
         attach(net, host, 1)
@@ -90,40 +90,40 @@ def story(net) -> bool:
     return alive
 
 
-def every_death(make_net, slot: int, mutants: tuple[str, ...] = ()) -> int:
-    """The story with a death before every effect of the station in turn. Returns how many there were."""
+def crash_everywhere(make_net, slot: int, mutants: tuple[str, ...] = ()) -> int:
+    """Play the scenario with a crash before each effect of the station in turn. Return the number of effects."""
     for n in range(1_000):
         net = make_net(1, 2, mutants=mutants)
         net.plan = {slot: n}
-        if story(net):
+        if scenario(net):
             return n
-    raise AssertionError("the story does not end")
+    raise AssertionError("the scenario does not end")
 
 
 @pytest.mark.parametrize("slot", [1, 2])
-def test_dying_before_any_effect_loses_and_doubles_nothing(make_net, slot):
-    assert every_death(make_net, slot) > 30
+def test_a_crash_before_any_effect_loses_and_duplicates_nothing(make_net, slot):
+    assert crash_everywhere(make_net, slot) > 30
 
 
 @pytest.mark.parametrize(
     ("mutant", "slot"), [("own_split", 1), ("spool", 2), ("save:open", 2), ("save:moved", 1), ("save:deletion", 1)]
 )
-def test_a_line_that_is_not_durable_is_found(make_net, mutant, slot):
+def test_a_missing_durable_write_is_detected(make_net, mutant, slot):
     with pytest.raises((AssertionError, InvariantError)):
-        every_death(make_net, slot, (mutant,))
+        crash_everywhere(make_net, slot, (mutant,))
 
 
 @pytest.mark.parametrize(("mutant", "slot"), [("save:ready", 2), ("save:released", 2)])
-def test_what_need_not_be_durable(make_net, mutant, slot):
-    """`ready` is found again from what the host acknowledges; ACCEPT is said again and answered again."""
-    assert every_death(make_net, slot, (mutant,)) > 30
+def test_ready_and_released_need_not_be_durable(make_net, mutant, slot):
+    """`ready` is derived again from the host's acknowledgements, and ACCEPT is repeated and answered again."""
+    assert crash_everywhere(make_net, slot, (mutant,)) > 30
 
 
-# ---- what is written together ----
+# ---- atomic writes ----
 
 
-def test_membership_changes_with_the_position_of_its_row(make_net):
-    """A crash between the two would forget, or repeat, what the row means."""
+def test_membership_changes_atomically_with_the_position_of_its_entry(make_net):
+    """A crash between the two writes would lose or repeat the entry's effect."""
     net = make_net(1, 2)
     a = net.enrol("a")
     a.arrive(1)
@@ -142,8 +142,8 @@ def test_membership_changes_with_the_position_of_its_row(make_net):
     assert newest(net, a) == [a.incarnation] * 2
 
 
-def test_a_join_survives_any_death(make_net):
-    """The station dies before each effect of a join in turn and the host tries again: one record, all once."""
+def test_a_join_survives_a_crash_before_any_effect(make_net):
+    """The host tries again after each crash, and ends with one record and every message once."""
     for n in range(40):
         net = make_net(1, 2)
         a, w = net.enrol("a"), net.enrol("w", 2)
@@ -153,7 +153,7 @@ def test_a_join_survives_any_death(make_net):
         w.write(b"1")
         net.run(20 * SECOND)
         a.renew()
-        net.doom = {1: n}
+        net.crash_after = {1: n}
         for _ in range(3):
             a.hello(1)
             net.deliver()
@@ -161,7 +161,7 @@ def test_a_join_survives_any_death(make_net):
             net.deliver()
             if 1 not in net.cores:
                 net.start(1)
-        alive, net.doom = bool(net.doom), {}
+        alive, net.crash_after = bool(net.crash_after), {}
         w.write(b"2")
         a.attach(1)
         a.ack()
@@ -171,11 +171,11 @@ def test_a_join_survives_any_death(make_net):
         assert [body for body in a.got if body in (b"1", b"2")] == [b"1", b"2"]
         assert newest(net, a) == [a.incarnation] * 2
         assert [record.host_id for slot in (1, 2) for record in net.records(slot, a)] == [a.host_id]
-    assert alive, "every effect had its turn"
+    assert alive, "every effect was covered"
 
 
-def test_a_crash_between_the_spooling_and_its_acceptance_leaves_no_guard_behind(make_net):
-    """group seed 700567, retired_count=4 stations=4 crash_per_effect=0.01 one_by_one=True: the host stays away."""
+def test_a_crash_between_spooling_and_accept_leaves_no_record_at_the_former_station(make_net):
+    """The host stays away, so no acknowledgement triggers the ACCEPT."""
     for dies_after in range(12):
         net = make_net(1, 2)
         a, w = net.enrol("a"), net.enrol("w", home=2)
@@ -185,13 +185,13 @@ def test_a_crash_between_the_spooling_and_its_acceptance_leaves_no_guard_behind(
         a.misses = (Msg,)
         w.write(b"x")
         a.attach(2)
-        a.say(Ack(a.last_epoch, a.cursor))
+        a.transmit(Ack(a.last_epoch, a.cursor))
         a.cut()
         net.lose = lambda source, target, frame: isinstance(frame, Accept)
         net.run(4 * SECOND)
-        net.doom[2] = dies_after
+        net.crash_after[2] = dies_after
         net.run(20 * SECOND)
-        net.doom.clear()
+        net.crash_after.clear()
         net.lose = lambda *flight: False
         net.restart(2)
         net.run(300 * SECOND)

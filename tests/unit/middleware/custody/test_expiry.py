@@ -1,4 +1,4 @@
-"""Expiry and what the host is told (causal-broadcast.md B12, B13; one-order.md 7, 17; composition.md S3)."""
+"""Expiry of custody, and the gap that is reported to the host."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ EXPIRY = {"away_max": 20 * SECOND, "clock_settle": SECOND, "spool_grace": 2 * SE
 
 
 @pytest.mark.rules("tomb_no_u", **{**EXPIRY, "spool_grace": 60 * SECOND})
-def test_b12_a_tomb_covers_all_that_was_sent(net, pair):
-    """B12: expired with a message it had been given but not acknowledged; it is not given again elsewhere."""
+def test_a_tombstone_covers_all_that_was_sent(net, pair):
+    """A message that was delivered but not acknowledged before the expiry is not delivered again elsewhere."""
     a, b = pair
     net.hold = lambda source, target, frame: target == 2 and isinstance(frame, DataBatch)
     b.write(b"m")
@@ -27,8 +27,8 @@ def test_b12_a_tomb_covers_all_that_was_sent(net, pair):
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_b13_expired_at_a_tentative_station(net, pair):
-    """B13: the host names the old session; it is told of the gap, and both tombs go."""
+def test_expiry_of_an_unconfirmed_record_whose_host_names_the_old_session(net, pair):
+    """The host is notified of the gap, and both tombstones are deleted."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -45,8 +45,8 @@ def test_b13_expired_at_a_tentative_station(net, pair):
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_b13_expired_after_its_welcome(net, pair):
-    """B13: the host names the tentative session; a gap again, and both tombs go."""
+def test_expiry_of_an_unconfirmed_record_whose_host_names_the_new_session(net, pair):
+    """The host is notified of the gap, and both tombstones are deleted."""
     a, b = pair
     a.attach(2)
     a.cut()
@@ -58,8 +58,8 @@ def test_b13_expired_after_its_welcome(net, pair):
 
 
 @pytest.mark.rules("save:tombstone", **EXPIRY)
-def test_a_tomb_is_durable_before_xack(net, pair):
-    """The old station has answered EXPIRE and crashes; named later, it still tells of the gap."""
+def test_a_tombstone_is_durable_before_xack(net, pair):
+    """The former station crashes after answering EXPIRE, and still reports the gap later."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -75,8 +75,8 @@ def test_a_tomb_is_durable_before_xack(net, pair):
     assert a.attach(1).gap
 
 
-def test_a_host_whose_former_station_knows_nothing_any_more_may_call_again(net, pair):
-    """It did not hear its WELCOME, and what the former station kept has expired and gone: that session ends."""
+def test_a_host_may_attach_again_after_its_former_station_has_forgotten_it(net, pair):
+    """The host missed its WELCOME and the former station's record has expired, so only that session ends."""
     a, _ = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -84,12 +84,12 @@ def test_a_host_whose_former_station_knows_nothing_any_more_may_call_again(net, 
     (record,) = net.cores[1].station.records_of(a.number)
     net.tick(1, lambda core: core.station.drop(record))
     net.run(60 * SECOND)
-    assert [word.epoch for word in a.words(Replaced)] == [a.epoch], "0 would be: for good"
+    assert [answer.epoch for answer in a.frames(Replaced)] == [a.epoch], "epoch 0 would be final"
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_s3_tombs_do_not_ask(net, pair):
-    """S3: an expired pair in mid-handoff is silent once EXPIRE is acknowledged."""
+def test_tombstones_send_no_requests(net, pair):
+    """The two records of an expired handoff are silent once EXPIRE is acknowledged."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -103,8 +103,8 @@ def test_s3_tombs_do_not_ask(net, pair):
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_scenario_17_expired_again_while_the_gap_is_told(net, pair):
-    """one-order 17: the gap is told, and told again for the second expiry; confirmed, it is told no more."""
+def test_a_second_expiry_before_the_gap_is_confirmed(net, pair):
+    """The gap is reported for each expiry, and no more once it is confirmed."""
     a, b = pair
     a.cut()
     b.write(b"m1")
@@ -123,8 +123,8 @@ def test_scenario_17_expired_again_while_the_gap_is_told(net, pair):
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_own_messages_outlive_expiry(net, pair):
-    """What a host is told after expiry: messages missed; nothing of its own is lost or doubled."""
+def test_the_hosts_own_messages_survive_expiry(net, pair):
+    """The host is notified of a gap, and none of its own messages is lost or duplicated."""
     a, b = pair
     a.misses = (Uack, Msg)
     a.send(b"x")
@@ -141,7 +141,7 @@ def test_own_messages_outlive_expiry(net, pair):
 
 @pytest.mark.rules(**EXPIRY)
 def test_nothing_from_before_the_return_comes_after_the_gap(net, pair):
-    """What was written while the record was a tomb is missed as a whole, though some of it is still in the log."""
+    """All messages sent while the record was a tombstone are skipped, even those still in the log."""
     a, b = pair
     a.cut()
     b.busy(40)
@@ -153,13 +153,13 @@ def test_nothing_from_before_the_return_comes_after_the_gap(net, pair):
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_expired_before_it_was_past_the_arrival(net, pair):
-    """Confirmed, but something that the former station guards was never acknowledged: expiry frees that station."""
+def test_expiry_before_the_host_is_past_its_arrival(net, pair):
+    """The host has confirmed, but not acknowledged what the former station retains. Expiry releases that station."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m")
     a.attach(2)
-    a.say(Ack(a.last_epoch, a.in_hand))
+    a.transmit(Ack(a.last_epoch, a.received_to))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"]
     a.cut()
@@ -168,8 +168,8 @@ def test_expired_before_it_was_past_the_arrival(net, pair):
     assert not net.records(1, a)
 
 
-def test_questions_without_an_answer_become_rare(net, pair):
-    """QUERY and PROBE: from one second doubling to a minute."""
+def test_unanswered_requests_back_off(net, pair):
+    """The interval of QUERY and PROBE doubles from one second to one minute."""
     a, _ = pair
     a.misses = (Welcome, Msg)
     a.hello(2)

@@ -1,4 +1,4 @@
-"""Handoff: the clean one, and the races that settle it (causal-broadcast.md (d))."""
+"""The handoff, with and without races."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from roamcast.middleware.model.station_frames import Accept, Cancel, DataBatch, 
 
 
 def test_clean_handoff_is_four_messages(net, pair):
-    """HANDOFF_REQ, STATE, ACCEPT, RELEASED, all between old and new, and nothing more however long one waits."""
+    """HANDOFF_REQ, STATE, ACCEPT and RELEASED pass between the two stations, and nothing else ever follows."""
     a, b = pair
     b.send(b"one")
     a.ack()
@@ -27,14 +27,14 @@ def test_clean_handoff_is_four_messages(net, pair):
 
 
 @pytest.mark.rules("accept_early", "moved_spool")
-def test_b2_accept_only_past_the_arrival(net, pair):
-    """B2: the new station had announced R before custody came; until the host is past it only the old one guards."""
+def test_accept_waits_until_the_host_is_past_its_arrival(net, pair):
+    """The new station announced its GC watermark before custody came, so only the former one retains those entries."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2", b"m3")
     net.run(6 * SECOND)
     a.attach(2)
-    a.say(Ack(a.epoch, a.in_hand))
+    a.transmit(Ack(a.epoch, a.received_to))
     net.run(12 * SECOND)
     a.misses = ()
     a.attach(2)
@@ -42,8 +42,8 @@ def test_b2_accept_only_past_the_arrival(net, pair):
 
 
 @pytest.mark.rules("moved_spool")
-def test_b2_unconfirmed(net, pair):
-    """Welcomed, but nothing of it is known yet: the old station keeps what the new one cannot serve by itself."""
+def test_an_unconfirmed_session_sends_no_accept(net, pair):
+    """The former station keeps what the new one cannot serve alone."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
@@ -56,14 +56,14 @@ def test_b2_unconfirmed(net, pair):
 
 
 def test_accept_waits_for_the_last_entry_of_the_arrival(net, pair):
-    """Everything up to T but one is not enough."""
+    """Acknowledging all but the last entry before the arrival position is not enough."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
     a.misses = ()
     a.attach(2)
-    positions = [position for frame in a.words(Msg) for position, _ in frame.entries]
-    a.say(Ack(a.last_epoch, positions[-2]))
+    positions = [position for frame in a.frames(Msg) for position, _ in frame.entries]
+    a.transmit(Ack(a.last_epoch, positions[-2]))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"]
     a.ack()
@@ -72,17 +72,17 @@ def test_accept_waits_for_the_last_entry_of_the_arrival(net, pair):
 
 
 @pytest.mark.rules("accept_early")
-def test_b3_the_third_station_frees_the_first(net, pair):
-    """B3: the second cannot guard and is left; custody is released along the chain once the third is past."""
+def test_the_third_station_releases_the_first(net, pair):
+    """The host leaves the second station before that is ready. ACCEPT then passes back along the chain."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
     a.attach(2)
-    a.say(Ack(a.epoch, a.in_hand))
+    a.transmit(Ack(a.epoch, a.received_to))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"]
     a.attach(3)
-    a.say(Ack(a.epoch, a.in_hand))
+    a.transmit(Ack(a.epoch, a.received_to))
     net.deliver()
     assert [record.state for record in net.records(1, a)] == ["moved"], "still needed"
     net.run(12 * SECOND)
@@ -96,8 +96,8 @@ def test_b3_the_third_station_frees_the_first(net, pair):
 
 
 @pytest.mark.rules("accept_on_state")
-def test_b4_welcome_lost_and_back_again(net, pair):
-    """B4: custody is not given up before the host has shown that it was welcomed."""
+def test_a_host_that_missed_its_welcome_returns_to_the_former_station(net, pair):
+    """Custody is not released before the host has confirmed the new session."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -112,7 +112,7 @@ def test_b4_welcome_lost_and_back_again(net, pair):
 
 
 @pytest.mark.rules("no_epoch")
-def test_b5_an_overtaken_request_moves_nothing(net, pair):
+def test_a_superseded_request_moves_nothing(net, pair):
     """B5: the request of attempt 2 reaches the old station after that of attempt 3."""
     a, _ = pair
     net.hold = lambda source, target, frame: (
@@ -128,8 +128,8 @@ def test_b5_an_overtaken_request_moves_nothing(net, pair):
 
 
 @pytest.mark.rules("no_probe")
-def test_b8_promised_to_a_station_that_forgot(net, pair):
-    """B8: STATE was lost, the new station has crashed, the host never returns: custody falls back and logs drain."""
+def test_custody_returns_if_the_new_station_has_no_record(net, pair):
+    """STATE is lost, the new station crashes and the host never returns. The logs are still collected."""
     a, b = pair
     net.lose = lambda source, target, frame: isinstance(frame, State)
     a.hello(2)
@@ -143,9 +143,9 @@ def test_b8_promised_to_a_station_that_forgot(net, pair):
     assert net.spooled(1, a) == [b"m"] and not net.rows
 
 
-@pytest.mark.rules("no_query", holds=("no_cancel_push",))
-def test_b9_cancel_lost(net, pair):
-    """B9: a tentative record at an abandoned station asks, and goes."""
+@pytest.mark.rules("no_query", survivors=("no_cancel_push",))
+def test_a_lost_cancel_is_repaired_by_query(net, pair):
+    """The unconfirmed record at the abandoned station sends QUERY and is deleted."""
     a, _ = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -161,8 +161,8 @@ def test_b9_cancel_lost(net, pair):
 
 
 @pytest.mark.rules("save:moved")
-def test_b10_moved_is_durable_before_state(net, pair):
-    """B10: the old station crashes after STATE; asked later, it still knows whom custody was promised to."""
+def test_moved_is_durable_before_state(net, pair):
+    """The former station crashes after STATE, and still knows to which station it has promised custody."""
     a, _ = pair
     a.attach(2)
     net.restart(1)
@@ -175,7 +175,7 @@ def test_b10_moved_is_durable_before_state(net, pair):
 
 @pytest.mark.rules("save:confirm")
 def test_confirmed_is_durable_before_accept(net, pair):
-    """ACCEPT has freed the old station; after a crash the new one still knows that the host is its own."""
+    """ACCEPT has released the former station, so the new one must still have custody after a crash."""
     a, _ = pair
     net.lose = lambda source, target, frame: isinstance(frame, Released)
     a.arrive(2)
@@ -189,8 +189,8 @@ def test_confirmed_is_durable_before_accept(net, pair):
 
 
 @pytest.mark.rules("moving_by_h")
-def test_b11_accept_hits_one_record(net, pair):
-    """A1, B11: A -> B -> A -> C; the ACCEPT of the first handoff arrives last and frees only its own record."""
+def test_accept_releases_only_its_own_record(net, pair):
+    """A -> B -> A -> C, and the ACCEPT of the first handoff arrives last."""
     a, _ = pair
     net.hold = lambda source, target, frame: (source, target) == (2, 1) and isinstance(frame, Accept)
     a.arrive(2)
@@ -208,9 +208,9 @@ def test_b11_accept_hits_one_record(net, pair):
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [1, 0, 0]
 
 
-@pytest.mark.rules(holds=("no_cancel_push",))
+@pytest.mark.rules(survivors=("no_cancel_push",))
 def test_there_and_back_within_one_round_trip(net, pair):
-    """A -> B -> A and A -> B -> C before anything is answered: one record at the end, and all once."""
+    """A -> B -> A and A -> B -> C before any answer end with one record and every message once."""
     a, b = pair
     b.write(b"m")
     a.hello(2)
@@ -229,8 +229,8 @@ def test_there_and_back_within_one_round_trip(net, pair):
 
 
 @pytest.mark.rules()
-def test_b14_second_attempt_at_the_same_station(net, pair):
-    """B14: the first WELCOME was lost; the second claim names the older session, and its vector is still there."""
+def test_a_second_attempt_at_the_same_station(net, pair):
+    """The first WELCOME was lost, so the second HELLO names the older session, whose vector is still stored."""
     a, b = pair
     b.write(b"m1")
     a.ack()
@@ -247,8 +247,8 @@ def test_b14_second_attempt_at_the_same_station(net, pair):
 
 
 @pytest.mark.rules("no_epoch")
-def test_b16_hello_of_an_abandoned_attempt(net, pair):
-    """B16: it arrives after the host was elsewhere and came back; the session lives on."""
+def test_a_late_hello_of_an_abandoned_attempt(net, pair):
+    """It arrives after the host has been elsewhere and has returned. The current session is unaffected."""
     a, b = pair
     late = Hello((1, 0), a.name, a.incarnation, False, 2, 1, 1, a.cursor, 1, 240)
     a.epoch = 2
@@ -262,8 +262,8 @@ def test_b16_hello_of_an_abandoned_attempt(net, pair):
 
 
 @pytest.mark.rules()
-def test_b18_a_tentative_record_is_not_used_again(net, pair):
-    """B18: a new attempt at the station of an abandoned one opens a record of its own."""
+def test_an_unconfirmed_record_is_not_reused(net, pair):
+    """A new attempt at the station of an abandoned one opens a new record."""
     a, b = pair
     b.write(b"m1")
     a.misses = (Welcome, Msg)
@@ -282,8 +282,8 @@ def test_b18_a_tentative_record_is_not_used_again(net, pair):
     assert a.got == [b"m1"]
 
 
-def test_the_clock_that_came_with_custody_outlives_a_crash(make_net):
-    """few seed 201: what the host sent next was earlier than what it had been given."""
+def test_the_clock_that_came_with_custody_survives_a_crash(make_net):
+    """Otherwise the host's next message would have an earlier clock than one that it has received."""
     net = make_net(1, 2)
     a, w = net.enrol("a"), net.enrol("w")
     for host in (a, w):
@@ -292,11 +292,11 @@ def test_the_clock_that_came_with_custody_outlives_a_crash(make_net):
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch)
     net.skews[1] = 600 * SECOND
     w.write(b"late")
-    given = max(row.hlc for row in net.disks[1].rows.values())
+    delivered = max(row.hlc for row in net.disks[1].rows.values())
     a.ack()
     a.attach(2)
     net.restart(2)
     a.attach(2)
     a.send(b"next")
     net.deliver()
-    assert max(row.hlc for row in net.disks[2].rows.values() if row.slot == 2) > given
+    assert max(row.hlc for row in net.disks[2].rows.values() if row.slot == 2) > delivered

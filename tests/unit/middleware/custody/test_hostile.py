@@ -1,4 +1,4 @@
-"""Hostile numbers and frames out of place: refused, counted, nothing changed (P10, P12; security.md)."""
+"""Invalid numbers and unexpected frames are refused and counted, and change nothing."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def pair(make_net):
 
 
 def untouched(net, a, b) -> None:
-    """Whatever was refused: the host attaches as before and its stream goes on."""
+    """Check that the host still attaches and its stream continues."""
     b.send(b"next")
     a.attach(1)
     a.ack()
@@ -82,15 +82,15 @@ def untouched(net, a, b) -> None:
 def test_hello_with_a_hostile_number(pair, changes, code):
     net, a, b = pair
     session = net.cores[1].status()["attached"]
-    (word,) = a.hello(1, **changes)
-    assert isinstance(word, Refused) and word.code == code
+    (answer,) = a.hello(1, **changes)
+    assert isinstance(answer, Refused) and answer.code == code
     assert code in net.rejected()
-    assert net.cores[1].status()["attached"] == session, "the session that was there lives on"
+    assert net.cores[1].status()["attached"] == session, "the existing session is unaffected"
     untouched(net, a, b)
 
 
-def test_claims_above_the_log_raise_the_alarm(pair):
-    """Perhaps the host lies, perhaps this store went back in time."""
+def test_a_cursor_beyond_the_log_raises_an_alarm(pair):
+    """Either the host lies or this store has rolled back."""
     net, a, _ = pair
     a.hello(1, cursor=HUGE)
     assert "host-knows-more" in net.rejected()
@@ -100,8 +100,8 @@ def test_claims_above_the_log_raise_the_alarm(pair):
 
 
 @pytest.mark.parametrize("changes", [{"cursor": -HUGE}, {"last_epoch": 77}, {"last_epoch": 0}], ids=str)
-def test_hello_that_forgot(pair, changes):
-    """c below the acknowledged one, a session that never was: the agent's state went back, RESET."""
+def test_a_host_whose_state_has_rolled_back_is_reset(pair, changes):
+    """Its cursor is below the acknowledged one, or it names a session that never existed."""
     net, a, b = pair
     assert a.hello(1, **changes) == [Reset(a.epoch)]
     untouched(net, a, b)
@@ -114,7 +114,7 @@ def test_an_old_epoch_is_answered_with_the_highest(pair):
     untouched(net, a, b)
 
 
-def test_a_leap_of_epochs_is_bounded_and_small_leaps_are_taken(pair):
+def test_an_epoch_may_increase_only_by_a_bounded_amount(pair):
     _net, a, _ = pair
     a.epoch = 1 << 32
     assert isinstance(a.hello(1)[0], Welcome)
@@ -126,57 +126,57 @@ def test_a_leap_of_epochs_is_bounded_and_small_leaps_are_taken(pair):
 @pytest.mark.parametrize("c", [HUGE, -HUGE])
 def test_acknowledgement_of_what_was_not_sent(pair, frame, c):
     net, a, b = pair
-    (word,) = a.say(frame(a.last_epoch, c))
-    assert isinstance(word, Refused) and word.code == "bad-ack"
+    (answer,) = a.transmit(frame(a.last_epoch, c))
+    assert isinstance(answer, Refused) and answer.code == "bad-ack"
     assert ("host-knows-more" in net.rejected()) == (c == HUGE)
-    assert isinstance(a.say(Ping(a.last_epoch, a.in_hand))[0], Pong)
+    assert isinstance(a.transmit(Ping(a.last_epoch, a.received_to))[0], Pong)
     untouched(net, a, b)
 
 
 @pytest.mark.parametrize("number", [0, -1])
 def test_data_with_an_impossible_number(pair, number):
     net, a, b = pair
-    words = a.say(Data(a.last_epoch, number, 0, None, b"x"))
-    assert [type(word) for word in words] == [Refused, Uack] and words[0].code == "bad-number"
+    answers = a.transmit(Data(a.last_epoch, number, 0, None, b"x"))
+    assert [type(answer) for answer in answers] == [Refused, Uack] and answers[0].code == "bad-number"
     assert b.got == [b"m"]
     untouched(net, a, b)
 
 
-def test_data_beyond_the_next_number_is_answered_and_not_taken(pair):
-    """P12."""
+def test_data_beyond_the_next_number_is_answered_but_not_accepted(pair):
+    """The UACK shows the host where to resume."""
     net, a, b = pair
-    (word,) = a.say(Data(a.last_epoch, 5, 0, None, b"x"))
-    assert isinstance(word, Uack) and word.last_number == 0
+    (answer,) = a.transmit(Data(a.last_epoch, 5, 0, None, b"x"))
+    assert isinstance(answer, Uack) and answer.last_number == 0
     untouched(net, a, b)
 
 
 def test_a_body_beyond_the_limit_is_refused_and_blocks_nothing(pair):
     net, a, b = pair
     a.send(bytes(net.settings.message_bytes_max + 1))
-    assert a.got[-1] == b"refused" and not a.outbox and not a.words(Refused)
+    assert a.got[-1] == b"refused" and not a.outbox and not a.frames(Refused)
     assert a.entries()[-1] == b"message body is too large: 262145 bytes; settings/message-bytes-max is 262144"
     a.send(b"small")
     assert b.got == [b"m", b"small"]
 
 
 @pytest.mark.parametrize("frame", [Ack(1, 0), Data(1, 1, 0, None, b"x"), Ping(1, 0), Detach(1), Leave(1)], ids=str)
-def test_no_session_no_frame(pair, frame):
-    """On a fresh channel, on somebody else's, and of another epoch."""
+def test_frames_without_a_session_are_refused(pair, frame):
+    """This covers a new channel, another host's channel, and another epoch."""
     net, a, b = pair
     fresh = net.connect(a, 1)
     for channel, host in ((fresh, a), (b.channel, a)):
         effects = net.tick(1, lambda core, c=channel, h=host: core.receive_host(c, h.number, frame))
         assert NoSession() in [effect.frame for effect in effects if hasattr(effect, "frame")]
-    assert a.say(replace(frame, epoch=9)) == [NoSession()]
+    assert a.transmit(replace(frame, epoch=9)) == [NoSession()]
     untouched(net, a, b)
 
 
-def test_a_hostile_claim_through_another_station(pair):
-    """HANDOFF_REQ carries a host's words: checked again, refused, the record untouched."""
+def test_an_invalid_cursor_through_another_station(pair):
+    """HANDOFF_REQ repeats the host's report, so it is checked again. The record is unchanged."""
     net, a, b = pair
     a.hello(2, cursor=HUGE)
     net.deliver()
-    assert a.words(Refused) and "bad-claim" in net.rejected()
+    assert a.frames(Refused) and "bad-claim" in net.rejected()
     assert net.cores[1].status()["attached"] == ["a", "b"]
     untouched(net, a, b)
 
@@ -191,7 +191,7 @@ def test_a_request_for_a_host_that_is_not_here(pair, host_id):
 
 
 def test_custody_frames_that_nobody_asked_for_change_nothing(pair):
-    """Unordered, lost and repeated frames are normal; so are those of attempts that never were."""
+    """Reordered, lost and duplicate frames are normal, as are frames about unknown attempts."""
     net, a, b = pair
     host_id = a.host_id
     before = dict(net.disks[1].records)
@@ -214,7 +214,7 @@ def test_custody_frames_that_nobody_asked_for_change_nothing(pair):
 
 
 def test_custody_frames_of_a_station_that_is_not_concerned(make_net):
-    """RELEASED frees nothing but from the former station; CANCEL touches no confirmed record."""
+    """RELEASED counts only from the former station, and CANCEL never affects a confirmed record."""
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     a.arrive(1)
@@ -228,7 +228,7 @@ def test_custody_frames_of_a_station_that_is_not_concerned(make_net):
 
 
 def test_custody_of_an_older_attempt_is_not_taken(make_net):
-    """STATE and parts of the spool count for exactly the attempt that waits, and from the station that it named."""
+    """STATE and spool parts count only for the pending attempt, and only from the station that it named."""
     net = make_net(1, 2, 3)
     a, w = net.enrol("a"), net.enrol("w")
     a.arrive(1)
@@ -261,7 +261,7 @@ def test_a_state_wider_than_the_configuration_is_refused(pair):
     assert not net.records(2, a)
 
 
-def test_a_station_that_is_not_counted_changes_nothing(pair):
+def test_a_non_member_changes_nothing(pair):
     net, a, b = pair
     net.hand(9, 1, Accept((1, 1), 1))
     untouched(net, a, b)

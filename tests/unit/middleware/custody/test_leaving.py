@@ -1,4 +1,4 @@
-"""Leaving, revocation, refused mail (overview 6, 7, 8)."""
+"""Leaving, revocation, and refused direct messages."""
 
 from __future__ import annotations
 
@@ -23,22 +23,22 @@ from roamcast.middleware.model.station_frames import (
 
 def test_leave_is_answered_when_it_is_durable(trio):
     net, a, w = trio()
-    assert a.say(Leave(a.last_epoch)) == [Left()]
+    assert a.transmit(Leave(a.last_epoch)) == [Left()]
     assert net.records(1, a)[0].state == "tomb"
     net.restart(1)
     w.arrive(1)
     net.run(2 * SECOND)
     assert all(disk.hosts[a.number].gone for disk in net.disks.values())
     for slot in (1, 2, 3):
-        (word,) = a.hello(slot)
-        assert isinstance(word, Refused) and word.code == "gone"
+        (answer,) = a.hello(slot)
+        assert isinstance(answer, Refused) and answer.code == "gone"
     w.write(b"after")
     net.run(60 * SECOND)
     assert not any(disk.rows or net.records(slot, a) for slot, disk in net.disks.items())
 
 
 def test_leave_ends_what_other_stations_still_hold(trio):
-    """A tentative record that nobody has cancelled."""
+    """Another station has an unconfirmed record that was never cancelled."""
     net, a, _ = trio()
     a.misses = (Welcome, Msg)
     a.hello(3)
@@ -47,7 +47,7 @@ def test_leave_ends_what_other_stations_still_hold(trio):
     net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     a.attach(2)
     assert [record.state for record in net.records(3, a)] == ["open"]
-    a.say(Leave(a.last_epoch))
+    a.transmit(Leave(a.last_epoch))
     net.deliver()
     assert [record.state for record in net.records(3, a)] != ["open"]
 
@@ -55,13 +55,13 @@ def test_leave_ends_what_other_stations_still_hold(trio):
 def test_leave_frees_the_former_station(trio):
     net, a, _ = trio()
     a.attach(2)
-    a.say(Leave(a.last_epoch))
+    a.transmit(Leave(a.last_epoch))
     net.run(10 * SECOND)
     assert not net.records(1, a)
 
 
 def test_custody_that_comes_after_the_host_has_left_ends(trio):
-    """Its name has left by another incarnation, and STATE was on its way: the host would never call for it again."""
+    """Another incarnation left while STATE was in transit, so the host would never claim the record."""
     net, a, _ = trio()
     net.hold = lambda source, target, frame: isinstance(frame, State)
     a.misses = (Welcome, Msg)
@@ -85,22 +85,22 @@ def revoke(net, host) -> None:
     net.deliver()
 
 
-def test_revoked(trio):
-    """Told, hung up, refused everywhere; nothing is kept for it."""
+def test_a_revoked_host_is_notified_and_refused_everywhere(trio):
+    """Its channel is closed, and no messages are kept for it."""
     net, a, w = trio()
     channel = a.channel
     revoke(net, a)
-    assert a.word(Refused).code == "revoked" and channel in net.closed
+    assert a.last_frame(Refused).code == "revoked" and channel in net.closed
     for slot in (1, 2, 3):
-        (word,) = a.hello(slot)
-        assert isinstance(word, Refused) and word.code == "revoked"
+        (answer,) = a.hello(slot)
+        assert isinstance(answer, Refused) and answer.code == "revoked"
     w.write(b"m")
     net.run(60 * SECOND)
     assert not any(disk.rows or net.records(slot, a) for slot, disk in net.disks.items())
 
 
-def test_revoked_before_its_enrolment_is_heard_of(make_net):
-    """The row that arrives later makes it no member again."""
+def test_revocation_before_the_enrolment_arrives(make_net):
+    """The late ENROL entry does not make the host a member again."""
     net = make_net(1, 2)
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch)
     a = net.enrol("a")
@@ -112,7 +112,7 @@ def test_revoked_before_its_enrolment_is_heard_of(make_net):
 
 
 def test_custody_of_a_revoked_host_does_not_move(trio):
-    """The other station has not heard of it yet."""
+    """The other station does not know of the revocation yet."""
     net, a, _ = trio()
     net.tick(1, lambda core: core.revoke(a.number))
     net.sent.clear()
@@ -122,23 +122,23 @@ def test_custody_of_a_revoked_host_does_not_move(trio):
     assert not net.records(2, a)
 
 
-def test_mail_to_one_that_has_left_or_was_revoked(trio):
-    """one-order 18: refused where it enters."""
+def test_a_direct_message_to_a_host_that_has_left_or_was_revoked(trio):
+    """The sender's station refuses it."""
     net, a, w = trio()
     revoke(net, a)
     c = net.enrol("c", 2)
     c.arrive(2)
-    c.say(Leave(c.last_epoch))
+    c.transmit(Leave(c.last_epoch))
     net.deliver()
     w.write(b"1", to="a")
     w.write(b"2", to="c")
     assert w.got == [b"refused", b"refused"]
 
 
-# ---- refused mail ----
+# ---- refused direct messages ----
 
 
-def test_refused_mail_is_answered_in_order_and_takes_its_number(trio):
+def test_a_refusal_is_delivered_in_order_and_uses_the_sequence_number(trio):
     net, a, w = trio()
     w.write(b"1")
     w.write(b"2", to="nobody")
@@ -148,8 +148,8 @@ def test_refused_mail_is_answered_in_order_and_takes_its_number(trio):
     assert [(row.number, row.kind) for row in rows] == [(1, Kind.BROADCAST), (2, Kind.REFUSED), (3, Kind.BROADCAST)]
 
 
-def test_a_refusal_waits_like_mail(trio):
-    """UACK lost, host gone: it comes from the spool, once."""
+def test_a_refusal_is_spooled_like_a_direct_message(trio):
+    """The UACK is lost and the host disconnects. The refusal arrives from the spool, once."""
     net, _, w = trio()
     w.misses = (object,)
     w.send(b"x", "nobody")

@@ -1,4 +1,4 @@
-"""Enrolment, joins of new incarnations (one-order.md O-3; overview 8)."""
+"""Enrolment, and the joins of new incarnations."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from roamcast.middleware.model.writes import PutRecord, PutRow
 
 
 def newest(net, host) -> list[int]:
-    """The incarnation that each station holds for the newest of the name."""
+    """Return the host's newest incarnation according to each station."""
     return [disk.hosts[host.number].incarnation for disk in net.disks.values()]
 
 
 # ---- enrolment ----
 
 
-def test_record_and_row_of_an_enrolment_are_one_write(make_net):
+def test_the_record_and_entry_of_an_enrolment_are_one_write(make_net):
     net = make_net(1, 2)
     effects = net.tick(1, lambda core: core.enrol(1 << 32 | 7, "x"))
     writes = next(effect.writes for effect in effects if isinstance(effect, Persist))
@@ -36,7 +36,7 @@ def test_first_attach_at_home_binds(trio):
 
 
 def test_first_attach_elsewhere_binds_through_the_enrolling_station(make_net):
-    """And the host is owed everything since its enrolment."""
+    """The host receives everything since its enrolment."""
     net = make_net(1, 2, 3)
     w, c = net.enrol("w"), net.enrol("c")
     w.arrive(1)
@@ -50,13 +50,13 @@ def test_first_attach_elsewhere_binds_through_the_enrolling_station(make_net):
 
 
 def test_binding_survives_a_crash_before_the_welcome(make_net):
-    """BIND row and record in one write: the same incarnation attaches again and is no join."""
+    """The BIND entry and the record are one write, so the same incarnation attaches again without a join."""
     for deaths in range(6):
         net = make_net(1, 2)
         c = net.enrol("c")
-        net.doom = {1: deaths}
+        net.crash_after = {1: deaths}
         c.hello(1)
-        net.doom = {}
+        net.crash_after = {}
         if 1 not in net.cores:
             net.start(1)
         assert not c.attach(1).gap
@@ -69,8 +69,8 @@ def test_binding_survives_a_crash_before_the_welcome(make_net):
 # ---- a new incarnation ----
 
 
-def test_join_where_the_older_one_is_held(trio):
-    """What waited arrives; the gap is not told."""
+def test_a_join_at_the_station_of_the_older_incarnation(trio):
+    """The backlog is inherited, and no gap is reported."""
     net, a, w = trio()
     w.write(b"1")
     a.ack()
@@ -89,8 +89,8 @@ def test_join_where_the_older_one_is_held(trio):
     assert not net.disks[1].items and not any(disk.rows for disk in net.disks.values())
 
 
-def test_what_the_older_one_acknowledged_does_not_come_again(trio):
-    """Also when no collection has written it down yet."""
+def test_what_the_older_incarnation_acknowledged_is_not_repeated(trio):
+    """This also holds before a checkpoint has stored the acknowledgement."""
     _, a, w = trio()
     w.write(b"1")
     a.ack()
@@ -103,7 +103,7 @@ def test_what_the_older_one_acknowledged_does_not_come_again(trio):
 
 
 def test_join_elsewhere(trio):
-    """From now on, with a gap; where the row is delivered the older record expires."""
+    """The stream starts now, with a gap. The older record expires where the JOIN entry is delivered."""
     net, a, w = trio()
     a.cut()
     w.write(b"missed")
@@ -116,33 +116,33 @@ def test_join_elsewhere(trio):
     a.ack()
     assert a.got[1:] == [b"new"]
     w.write(b"mail", to="a")
-    assert a.got[2:] == [b"mail"], "mail to a name is owed to its newest incarnation"
+    assert a.got[2:] == [b"mail"], "a direct message goes to the newest incarnation of the name"
     a.ack()
     net.run(60 * SECOND)
     assert newest(net, a) == [a.incarnation] * 3
     assert [record.host_id for slot in (1, 2, 3) for record in net.records(slot, a)] == [a.host_id]
 
 
-def test_the_older_one_is_told_for_good(trio):
-    """Its channel where the row is delivered, and its HELLO anywhere."""
+def test_the_older_incarnation_is_finally_replaced(trio):
+    """REPLACED is sent on its channel when the entry is delivered, and answers its HELLO at any station."""
     net, a, _ = trio()
     old_channel, old = a.channel, (a.incarnation, a.epoch, a.last, a.last_epoch)
-    told = []
+    received = []
     a.renew()
-    hear = a.hear
-    a.hear = lambda channel, frame: told.append(frame) if channel == old_channel else hear(channel, frame)
+    receive = a.receive
+    a.receive = lambda channel, frame: received.append(frame) if channel == old_channel else receive(channel, frame)
     a.attach(2)
     a.ack()
     net.deliver()
-    assert told == [Replaced(0)] and old_channel in net.closed
-    a.hear = hear
+    assert received == [Replaced(0)] and old_channel in net.closed
+    a.receive = receive
     incarnation, e, last, last_epoch = old
     for slot in (1, 2, 3):
         assert a.hello(slot, incarnation=incarnation, epoch=e + slot, last=last, last_epoch=last_epoch) == [Replaced(0)]
 
 
 def test_messages_between_welcome_and_confirmation(trio):
-    """A member from its WELCOME on: they come, if they are still here ..."""
+    """The host is a member from its WELCOME on, and receives these messages if they are still in the log."""
     net, a, w = trio()
     a.renew()
     a.attach(2)
@@ -152,8 +152,8 @@ def test_messages_between_welcome_and_confirmation(trio):
     assert a.got[1:] == [b"between"]
 
 
-def test_a_late_confirmation_is_told_of_a_gap_again(trio):
-    """... and if they were collected, since an unconfirmed join holds nothing, the gap is told again."""
+def test_a_late_confirmation_gets_another_gap(trio):
+    """An unconfirmed join retains nothing, so the messages since its WELCOME may have been collected."""
     net, a, w = trio()
     a.cut()
     a.renew()
@@ -169,20 +169,20 @@ def test_a_late_confirmation_is_told_of_a_gap_again(trio):
     assert a.got[-1] == b"after" and b"between" not in a.got
 
 
-def test_tentative_joins_of_a_name_are_few(trio):
-    """Nobody fills the books with incarnations; the last one called is among those kept."""
+def test_unconfirmed_joins_of_a_name_are_bounded(trio):
+    """The most recent join is among those kept."""
     net, a, _ = trio()
     for _ in range(20):
         a.renew()
         a.attach(2)
     assert len(net.records(2, a)) == JOINS_MAX
-    assert [record.state for record in net.records(1, a)] == ["open"], "the present one is not touched"
+    assert [record.state for record in net.records(1, a)] == ["open"], "the current incarnation is unaffected"
     a.ack()
     net.run(2 * SECOND)
     assert newest(net, a) == [a.incarnation] * 3
 
 
-def test_an_abandoned_join_goes_when_its_name_joins_elsewhere(trio):
+def test_an_abandoned_join_is_deleted_when_the_host_joins_elsewhere(trio):
     net, a, _ = trio()
     a.renew()
     a.attach(2)
@@ -196,7 +196,7 @@ def test_an_abandoned_join_goes_when_its_name_joins_elsewhere(trio):
 
 
 def test_devices_that_take_turns_with_one_identity_are_slowed_down(trio):
-    """Each is a new incarnation that ends the other, attached one (BL-18); after a minute they may go on."""
+    """Each is a new incarnation that displaces the attached one. The suspension ends after a minute."""
     net, a, w = trio()
     for _ in range(net.cores[1].station.settings.takeovers_max):
         a.renew()
@@ -220,7 +220,7 @@ def test_a_device_that_changes_its_network_often_is_served(trio):
 
 @pytest.mark.parametrize(("mutants", "right"), [((), True), (("join_by_clock",), False)])
 def test_of_two_joins_the_later_is_the_newer(trio, mutants, right):
-    """The enrolling station orders them; the clock of the first one's station is far ahead."""
+    """The enrolling station orders them, although the clock of the first join's station is far ahead."""
     net, a, _ = trio(mutants=mutants)
     net.skews[2] = 600 * SECOND
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 2
@@ -239,7 +239,7 @@ def test_of_two_joins_the_later_is_the_newer(trio, mutants, right):
 
 
 def test_a_second_binding_is_a_join(make_net):
-    """Two copies of one credential: the second incarnation is a join at the station that it calls."""
+    """With two copies of one credential, the second incarnation joins at the station that it contacts."""
     net = make_net(1, 2)
     a, b = net.enrol("a"), net.enrol("b")
     b.arrive(1)
@@ -253,8 +253,8 @@ def test_a_second_binding_is_a_join(make_net):
     assert net.disks[1].hosts[a.number].replaced == (first,)
 
 
-def test_an_incarnation_without_a_record_that_is_no_new_one_is_reset(trio):
-    """I5: le = 0 of the incarnation that is the newest already: its record is gone, its fate unknown."""
+def test_a_known_incarnation_without_a_record_is_reset(trio):
+    """The newest incarnation sends a first HELLO, but its record is gone, so its progress is unknown."""
     net, a, _ = trio()
     a.arrive(2)
     net.run(5 * SECOND)
@@ -262,7 +262,7 @@ def test_an_incarnation_without_a_record_that_is_no_new_one_is_reset(trio):
 
 
 def test_an_older_incarnation_that_is_confirmed_late_does_not_end_the_newer(make_net):
-    """The JOIN row of the newer waits for its second copy, and its name is still that of the one before both."""
+    """The newer JOIN entry awaits its second copy, so the name is still bound to an incarnation before both."""
     net = make_net(1, 2, copies=2)
     a = net.enrol("a")
     a.arrive(1)

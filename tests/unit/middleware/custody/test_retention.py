@@ -1,4 +1,4 @@
-"""Collection, expiry by time and by size, clocks, tombs (overview 5, 10; one-order.md O-4, 3.5)."""
+"""Garbage collection, expiry by time and by size, clock jumps, and tombstones."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SLOW = {"heartbeat": 600 * SECOND, "down_after": 1_800 * SECOND, "away_max": 10 
 
 
 def write(w, body: bytes = b"-", to: str | None = "w") -> None:
-    """A message, to w itself unless said otherwise; every collection that it causes is over afterwards."""
+    """Send a message, by default to w itself, and let all resulting collections finish."""
     if w.channel in w.net.closed:
         w.arrive(1)
     w.send(body, to)
@@ -25,7 +25,7 @@ def state(net, host) -> list[str]:
     return [record.state for record in net.records(1, host)]
 
 
-def test_rows_go_everywhere_once_all_have_them(duo):
+def test_entries_are_dropped_everywhere_once_all_hosts_have_them(duo):
     net, a, w = duo()
     w.send(b"m", None)
     net.deliver()
@@ -33,14 +33,14 @@ def test_rows_go_everywhere_once_all_have_them(duo):
     assert all(len(disk.rows) == 1 for disk in net.disks.values()), "a and w have not acknowledged"
     a.ack()
     net.run(12 * SECOND)
-    assert all(len(disk.rows) == 1 for disk in net.disks.values()), "w has not"
+    assert all(len(disk.rows) == 1 for disk in net.disks.values()), "w has not acknowledged"
     w.ack()
     net.run(12 * SECOND)
     assert not any(disk.rows for disk in net.disks.values())
     assert net.disks[1].streams == net.disks[2].streams
 
 
-def test_a_station_that_is_down_holds_rows_back_and_is_named(duo):
+def test_a_station_that_is_down_holds_back_collection_and_is_named(duo):
     net, a, w = duo()
     net.crash(2)
     w.send(b"m", None)
@@ -55,7 +55,7 @@ def test_a_station_that_is_down_holds_rows_back_and_is_named(duo):
 
 
 def test_a_large_log_is_collected_by_its_size(duo):
-    """After collect_rows rows, not only when the interval is over."""
+    """A collection starts after `collect_rows` entries, without waiting for the interval."""
     net, a, w = duo(collect_rows=50, collect_interval=1_000 * SECOND)
     most = 0
     for i in range(300):
@@ -86,7 +86,7 @@ def test_expiry_by_time(duo):
 
 @pytest.mark.parametrize("jump", [9_000 * HOUR, -9_000 * HOUR])
 def test_a_jump_of_the_wall_clock_expires_nobody(duo, jump):
-    """Not within an hour of it: a dead clock battery expires nobody."""
+    """Expiry by time pauses for an hour after a jump, so a dead clock battery expires no host."""
     net, a, w = duo(**SLOW)
     net.run(2 * HOUR)
     a.cut()
@@ -102,7 +102,7 @@ def test_a_jump_of_the_wall_clock_expires_nobody(duo, jump):
     assert state(net, a) == ["open"]
 
 
-def test_nobody_expires_in_the_first_hour_of_a_life(duo):
+def test_nobody_expires_in_the_first_hour_after_a_start(duo):
     """A station that was switched off for longer than the limit waits for its hosts first."""
     net, a, w = duo(**SLOW)
     a.cut()
@@ -119,7 +119,7 @@ def test_nobody_expires_in_the_first_hour_of_a_life(duo):
 
 
 def test_expiry_by_size(duo):
-    """The limit is per host's spool; told as a gap."""
+    """The limit applies to each host's spool, and the host is notified of a gap."""
     net, a, w = duo(spool_bytes_max=1_000, spool_grace=SECOND)
     a.cut()
     for _ in range(5):
@@ -131,7 +131,7 @@ def test_expiry_by_size(duo):
     assert a.attach(2).gap
 
 
-def test_a_tomb_is_purged_and_its_host_reset(duo):
+def test_a_tombstone_is_purged_and_its_host_reset(duo):
     net, a, w = duo(**SLOW)
     a.cut()
     net.run(11 * HOUR)
@@ -146,7 +146,7 @@ def test_a_tomb_is_purged_and_its_host_reset(duo):
     assert a.hello(1) == [Reset(a.epoch)]
 
 
-def test_an_ephemeral_member_goes_after_a_minute(duo):
+def test_an_ephemeral_member_expires_after_a_minute(duo):
     net, a, w = duo(clock_settle=9_000 * HOUR)
     a.attach(1, ephemeral=True)
     a.ack()
@@ -158,8 +158,8 @@ def test_an_ephemeral_member_goes_after_a_minute(duo):
     assert state(net, a) in (["tomb"], [])
 
 
-def test_time_alone_ends_an_ephemeral_member(duo):
-    """Also when nothing is sent any more."""
+def test_an_ephemeral_member_expires_without_traffic(duo):
+    """Collections also run while the log is empty."""
     net, a, _ = duo()
     a.attach(1, ephemeral=True)
     a.ack()
@@ -203,7 +203,7 @@ def test_a_start_finds_spools_and_their_size(duo):
     assert a.got == [bytes(100)]
 
 
-def test_numbers_that_were_taken_are_kept_as_few_ranges():
+def test_dropped_sequence_numbers_are_kept_in_few_ranges():
     assert with_numbers((), [3, 1, 2, 7]) == ((1, 3), (7, 7))
     assert with_numbers(((1, 3), (7, 7)), [5, 6]) == ((1, 3), (5, 7))
     assert with_numbers(((1, 3), (5, 7)), [4, 4]) == ((1, 7),)

@@ -1,4 +1,4 @@
-"""Skip rules, checkpoints and spools (one-order.md 3.2-3.6, 7)."""
+"""Skipping entries for other hosts, checkpoints, and spools."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch, SpoolPart, State
 
 
-@pytest.mark.rules(holds=("claim_exact",))
-def test_scenario_2_a_claim_passes_what_is_not_owed(net, pair):
-    """one-order 2: R has announced what the host only skipped; the base that moves is not below it.
+@pytest.mark.rules(survivors=("claim_exact",))
+def test_the_transferred_base_covers_skipped_entries(net, pair):
+    """The GC watermark has passed entries that the host only skipped, and the base in STATE is not below it.
 
-    (R is announced and base written in one collection, so the claim has nothing left to pass.)
+    One collection announces the watermark and writes the base, so the host's cursor has nothing left to skip.
     """
     a, b = pair
     b.send(b"to myself", to="b")
@@ -31,8 +31,8 @@ def test_scenario_2_a_claim_passes_what_is_not_owed(net, pair):
 
 
 @pytest.mark.rules("skip_holds")
-def test_what_is_not_owed_holds_nothing(net, pair):
-    """Mail for others passes an attached host that has nothing to acknowledge."""
+def test_entries_for_other_hosts_hold_nothing_back(net, pair):
+    """An attached host passes direct messages to others without acknowledging anything."""
     a, b = pair
     b.send(b"to myself", to="b")
     b.ack()
@@ -42,8 +42,8 @@ def test_what_is_not_owed_holds_nothing(net, pair):
 
 
 @pytest.mark.rules("ckpt", "ckpt_acked_only")
-def test_scenario_3_checkpoint_before_rows_go(net, pair):
-    """one-order 3: after a crash the record stands where the rows were dropped, also of a host that only skipped."""
+def test_a_checkpoint_precedes_the_dropping_of_entries(net, pair):
+    """After a crash the record is past the dropped entries, even if its host only skipped them."""
     a, b = pair
     b.send(b"to myself", to="b")
     b.ack()
@@ -54,8 +54,8 @@ def test_scenario_3_checkpoint_before_rows_go(net, pair):
 
 
 @pytest.mark.rules("claim_c_old")
-def test_scenario_4_an_older_claim_means_nothing_here(net, pair):
-    """one-order 4: c of the older session is above every spool position of the present one."""
+def test_a_cursor_of_an_older_session_is_ignored(net, pair):
+    """That cursor is above every spool position of the current session."""
     a, b = pair
     b.write(b"m1")
     a.ack()
@@ -72,8 +72,8 @@ def test_scenario_4_an_older_claim_means_nothing_here(net, pair):
 
 
 @pytest.mark.rules("no_spooled")
-def test_scenario_5_gone_between_state_and_welcome(net, pair):
-    """one-order 5: custody stuck in mid-handoff holds no log; the host is served whichever session it names."""
+def test_the_host_disappears_between_state_and_welcome(net, pair):
+    """A stalled handoff retains no log entries, and the host is served whichever session it names."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -88,8 +88,8 @@ def test_scenario_5_gone_between_state_and_welcome(net, pair):
 
 
 @pytest.mark.rules("no_spooled")
-def test_scenario_5_welcomed_and_gone(net, pair):
-    """The same, but WELCOME was heard: the host names the new station's session, which it never confirmed."""
+def test_the_host_disappears_after_welcome(net, pair):
+    """The host then names the new station's session, which it never confirmed."""
     a, b = pair
     a.attach(2)
     a.cut()
@@ -104,7 +104,7 @@ def test_scenario_5_welcomed_and_gone(net, pair):
 
 @pytest.mark.rules("no_spool")
 def test_an_absent_host_holds_no_log(net, pair):
-    """What waits for it waits in its spool, at one station; broadcasts and its mail, nobody else's."""
+    """Its broadcasts and its own direct messages wait in its spool, at one station."""
     a, b = pair
     a.cut()
     b.write(b"m1")
@@ -122,7 +122,7 @@ def test_an_absent_host_holds_no_log(net, pair):
 
 @pytest.mark.rules("no_spool", spool_behind_time=6 * SECOND)
 def test_a_host_that_never_acknowledges_is_spooled_too(net, pair):
-    """Attached and far behind: what it has not acknowledged is spooled; what follows comes all the same, once."""
+    """The host is attached but far behind. Its backlog is spooled, and later messages still arrive once."""
     a, b = pair
     b.write(b"m1")
     net.run(20 * SECOND)
@@ -137,12 +137,12 @@ def test_a_host_that_never_acknowledges_is_spooled_too(net, pair):
 
 @pytest.mark.rules("front_kept", slots=(1,), spool_behind_rows=2, collect_rows=3)
 def test_spooled_before_the_frame_was_made(net):
-    """Rows are placed, spooled and collected in the tick in which the shared frame is due: it does not hold them."""
+    """Entries are delivered, spooled and collected in the tick of their shared frame, which then omits them."""
     a, b = net.enrol("a"), net.enrol("b")
     a.arrive(1)
     b.arrive(1)
     net.run(12 * SECOND)
-    channel, c = b.channel, b.in_hand
+    channel, c = b.channel, b.received_to
     frames = [Data(b.last_epoch, n, c, None, b"m%d" % n) for n in (1, 2, 3, 4)]
     net.tick(1, *[lambda core, frame=frame: core.receive_host(channel, b.number, frame) for frame in frames])
     assert not net.rows
@@ -151,7 +151,7 @@ def test_spooled_before_the_frame_was_made(net):
 
 @pytest.mark.rules(spool_part_bytes=1_000, spool_parts_per_answer=2)
 def test_a_spool_moves_with_custody(net, pair):
-    """A spool in parts, some of them lost at first; the order is kept and the old station forgets it."""
+    """Some parts are lost at first. The order is preserved, and the former station deletes the spool."""
     a, b = pair
     a.cut()
     bodies = [b"%03d" % i + bytes(100) for i in range(30)]
@@ -171,7 +171,7 @@ def test_a_spool_moves_with_custody(net, pair):
 
 
 def test_a_spool_keeps_what_the_host_has_beyond_the_log(net, pair):
-    """It came with more than is logged here and goes to sleep: given once all the same."""
+    """The host arrives ahead of this log and disconnects. It still receives each message once."""
     a, b = pair
     net.hold = lambda source, target, frame: target == 2 and isinstance(frame, DataBatch)
     b.write(b"early")
@@ -188,8 +188,8 @@ def test_a_spool_keeps_what_the_host_has_beyond_the_log(net, pair):
     assert a.got == [b"early", b"late"]
 
 
-def test_spooled_by_one_successor_is_not_spooled_by_the_next(net, pair):
-    """SPOOLED of an abandoned attempt means nothing for the station that custody is promised to now."""
+def test_spooled_counts_only_for_its_own_attempt(net, pair):
+    """SPOOLED of an abandoned attempt does not apply to the station to which custody is promised now."""
     a, _ = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -202,8 +202,8 @@ def test_spooled_by_one_successor_is_not_spooled_by_the_next(net, pair):
     assert [(record.moved_to, record.successor_spooled) for record in net.records(1, a)] == [((3, a.epoch), False)]
 
 
-def test_a_host_is_told_at_once_that_its_spool_is_gathered(net, pair):
-    """Else it looks elsewhere, and the parts that came are for nothing."""
+def test_a_host_gets_wait_at_once_while_its_spool_is_transferred(net, pair):
+    """Otherwise it would try another station, and the transferred parts would be wasted."""
     a, b = pair
     a.cut()
     b.write(b"x")
@@ -211,6 +211,6 @@ def test_a_host_is_told_at_once_that_its_spool_is_gathered(net, pair):
     net.hold = lambda source, target, frame: isinstance(frame, SpoolPart)
     a.hello(2)
     net.deliver()
-    assert [wait.reason for wait in a.words(Wait)] == ["fetching the backlog from the former station"]
+    assert [wait.reason for wait in a.frames(Wait)] == ["fetching the backlog from the former station"]
     net.release()
     assert a.got == [b"x"]

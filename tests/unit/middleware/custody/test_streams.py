@@ -1,4 +1,4 @@
-"""What a host is given: nothing lost on the air, one order, skip rules, spools (one-order.md 3, 7; B1, B6, B7)."""
+"""A host's stream is complete and in causal order across lost frames, handoffs and crashes."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from roamcast.middleware.model.station_frames import Accept, DataBatch
 
 
 @pytest.mark.rules("no_acked")
-def test_b1_sent_but_lost_on_the_air(net, pair):
-    """B1: what was sent to a host but not acknowledged is not collected."""
+def test_a_message_lost_on_the_host_link_is_kept(net, pair):
+    """A message that was sent to a host but not acknowledged is not collected."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m")
@@ -22,10 +22,10 @@ def test_b1_sent_but_lost_on_the_air(net, pair):
 
 
 @pytest.mark.rules("late_data")
-def test_b6_late_data_of_the_old_session(net, pair):
-    """B6: a frame of the old session arrives after STATE has left; the host repeats it at the new station."""
+def test_late_data_of_the_old_session(net, pair):
+    """It arrives after STATE has left, and the host repeats it at the new station."""
     a, b = pair
-    old, e, c = a.channel, a.last_epoch, a.in_hand
+    old, e, c = a.channel, a.last_epoch, a.received_to
     a.own, a.outbox[1] = 1, (None, b"x")
     net.hold = lambda source, target, frame: isinstance(frame, Accept)
     a.arrive(2)
@@ -36,8 +36,8 @@ def test_b6_late_data_of_the_old_session(net, pair):
 
 
 @pytest.mark.rules("no_lastseq")
-def test_b7_uack_lost_then_moved(net, pair):
-    """B7: the number of the last message stored travels with custody."""
+def test_a_lost_uack_before_a_handoff(net, pair):
+    """The host's last sequence number travels with custody."""
     a, b = pair
     a.misses = (Uack, Msg)
     a.send(b"x")
@@ -49,8 +49,8 @@ def test_b7_uack_lost_then_moved(net, pair):
 
 
 @pytest.mark.rules("no_sent")
-def test_b7_what_was_seen_elsewhere_comes_first(net, pair):
-    """B7: what a host sends at the new station follows what it was given at the old one."""
+def test_messages_received_elsewhere_come_first(net, pair):
+    """A message that a host sends at the new station follows those that it received at the former one."""
     a, b = pair
     c = net.enrol("c", 3)
     c.arrive(3)
@@ -67,8 +67,8 @@ def test_b7_what_was_seen_elsewhere_comes_first(net, pair):
 
 
 @pytest.mark.rules("no_sent", "sdep")
-def test_the_past_of_a_host_outlives_a_crash(net, pair):
-    """Durability, Sdep: the new station crashes between the arrival of custody and the host's next message."""
+def test_the_causal_past_of_a_host_survives_a_crash(net, pair):
+    """The new station crashes between the arrival of custody and the host's next message."""
     a, b = pair
     c = net.enrol("c", 3)
     c.arrive(3)
@@ -85,9 +85,9 @@ def test_the_past_of_a_host_outlives_a_crash(net, pair):
     assert c.got == [b"first", b"second"]
 
 
-@pytest.mark.rules(holds=("own_stamps",))
-def test_stamps_of_own_rows_outlive_a_crash(net, pair):
-    """SENT contains the stamps of own rows: the next message there follows them (as FIFO per origin demands anyway)."""
+@pytest.mark.rules(survivors=("own_stamps",))
+def test_the_timestamps_of_own_entries_survive_a_crash(net, pair):
+    """SENT includes them, so the station's next message follows them, as FIFO order per origin requires."""
     a, b = pair
     c, d = net.enrol("c", 3), net.enrol("d", 2)
     c.arrive(3)
@@ -100,7 +100,7 @@ def test_stamps_of_own_rows_outlive_a_crash(net, pair):
     net.deliver()
     a.arrive(1)
     net.run(2 * SECOND)
-    assert not net.records(2, a), "its floor went with its record"
+    assert not net.records(2, a), "the send floor was deleted with the record"
     net.restart(2)
     d.attach(2)
     d.send(b"third")
@@ -111,8 +111,8 @@ def test_stamps_of_own_rows_outlive_a_crash(net, pair):
 
 
 @pytest.mark.rules("mail_apart")
-def test_scenario_1_mail_and_broadcasts_in_one_order(net, pair):
-    """one-order 1: u mails g, then broadcasts; x sees the broadcast and mails g: g is given all three in that order."""
+def test_direct_messages_and_broadcasts_share_one_order(net, pair):
+    """u sends to g, then broadcasts; x receives the broadcast and sends to g. g receives all three in that order."""
     a, _b = pair
     g, x = net.enrol("g", 2), net.enrol("x", 3)
     g.arrive(2)
@@ -130,8 +130,8 @@ def test_scenario_1_mail_and_broadcasts_in_one_order(net, pair):
 
 
 @pytest.mark.rules()
-def test_scenario_18_mail_to_a_host_that_never_attached(net, pair):
-    """one-order 18: it waits in the spool of the enrolment's record; one order with the broadcasts."""
+def test_a_direct_message_to_a_host_that_never_attached(net, pair):
+    """It waits in the spool of the enrolment's record, in one order with the broadcasts."""
     _, b = pair
     c = net.enrol("c", 2)
     b.send(b"mail", to="c")
@@ -143,10 +143,10 @@ def test_scenario_18_mail_to_a_host_that_never_attached(net, pair):
 
 
 @pytest.mark.rules("mail_shared")
-def test_mail_rides_beside_the_shared_frame(net, pair):
-    """A tick with a broadcast and mail: the addressee's frame holds both, the others' only the broadcast."""
+def test_a_direct_message_goes_beside_the_shared_frame(net, pair):
+    """In a tick with both, the addressee's frame has both messages, and the shared frame only the broadcast."""
     a, b = pair
-    channel, c = b.channel, b.in_hand
+    channel, c = b.channel, b.received_to
     net.tick(
         1,
         lambda core: core.receive_host(channel, b.number, Data(b.last_epoch, 1, c, "a", b"mail")),

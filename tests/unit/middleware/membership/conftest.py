@@ -1,4 +1,4 @@
-"""A net whose group changes: stations join, are retired, are lost."""
+"""A test network in which stations join, retire and are lost."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from roamcast.middleware.model.writes import DurableState
 
 
 class Membership:
-    """What a `Net` is told of its group, and what operators do to it."""
+    """A mixin for `Net` that handles membership effects and performs operators' commands."""
 
     def __init__(self, *slots: int, **options: Any) -> None:
         self.groups: list[tuple[int, fx.GroupEffect]] = []
-        """(station, what it told of the group)."""
+        """(slot, effect) of all membership effects so far."""
         super().__init__(*slots, **options)
 
     def _perform(self, slot: int, effect: fx.Effect) -> None:
@@ -31,18 +31,18 @@ class Membership:
         elif isinstance(effect, fx.Halt):
             self.crash(slot)
 
-    def told(self, kind: type) -> list[tuple[int, Any]]:
-        """What stations have told of the group, of that kind."""
+    def group_effects(self, kind: type) -> list[tuple[int, Any]]:
+        """Return (slot, effect) of the membership effects of this type."""
         return [(slot, effect) for slot, effect in self.groups if isinstance(effect, kind)]
 
     def view(self, slot: int) -> View:
-        """The view of the group that a station has stored."""
+        """Return the view that a station has stored."""
         return self.disks[slot].view
 
     # ---- stations ----
 
     def join(self, sponsor: int, slot: int) -> None:
-        """A newcomer whose slot is settled: a member at its sponsor, and started for the first time."""
+        """Add the station `slot` at its sponsor, and start it for the first time."""
         self.tick(sponsor, lambda core: core.add_station(slot))
         self.slots = (*self.slots, slot)
         self.skews[slot] = 0
@@ -51,23 +51,23 @@ class Membership:
         self.start(slot)
 
     def renewed(self, slot: int) -> None:
-        """A newcomer has its snapshot; its driver has made it anew."""
-        assert [other for other, _ in self.told(fx.Renew)] == [slot]
+        """Check that the joining station has completed its snapshot and has been rebuilt."""
+        assert [other for other, _ in self.group_effects(fx.Renew)] == [slot]
 
-    def hand_over(self, slot: int, heir: int) -> None:
-        """`stations retire`, until nothing more is in the way."""
-        self.tick(slot, lambda core: core.retire(heir))
+    def hand_over(self, slot: int, successor: int) -> None:
+        """Retire a station and wait until it has handed everything over."""
+        self.tick(slot, lambda core: core.retire(successor))
         self.run(10 * SECOND)
-        assert [(other, effect.heir) for other, effect in self.told(fx.HandedOver)] == [(slot, heir)]
+        assert [(other, effect.heir) for other, effect in self.group_effects(fx.HandedOver)] == [(slot, successor)]
 
-    def end(self, slot: int, heir: int) -> None:
-        """The configuration says at every other station that this one has ended."""
+    def end(self, slot: int, successor: int) -> None:
+        """Close the retired station at all other stations."""
         for other in [other for other in self.cores if other != slot]:
-            self.tick(other, lambda core: core.close_station(slot, heir))
+            self.tick(other, lambda core: core.close_station(slot, successor))
         self.run(10 * SECOND)
 
     def lose_station(self, slot: int) -> None:
-        """It burns down, and the configuration of every other one says so."""
+        """Crash a station and declare it lost at all other stations."""
         self.crash(slot)
         for other in list(self.cores):
             self.tick(other, lambda core: core.close_station(slot, 0))
@@ -78,23 +78,23 @@ class Membership:
 
     @staticmethod
     def seen(host: Any, stands: tuple = (), highest_sent: int = 0, stored: tuple[int, ...] = ()) -> Seen:
-        """What a host with these books says of itself; `stands`: what stations have told it of where it stands."""
+        """Return the host's SEEN. `stands` is the vector that stations have reported to the host."""
         highest: dict[int, int] = dict(stands)
-        for (slot, n), acked in host.given.items():
+        for (slot, n), acked in host.acknowledged.items():
             if acked:
                 highest[slot] = max(n, highest.get(slot, 0))
         return Seen(
             host.epoch, tuple(sorted(highest.items())), max(stored, default=0), highest_sent or host.own, tuple(stored)
         )
 
-    def admit(self, host: Any, slot: int, **said: Any) -> Welcome:
-        """Attach at a station that has to ask."""
+    def admit(self, host: Any, slot: int, **fields: Any) -> Welcome:
+        """Attach the host of a lost station, and answer ASK with `seen(host, **fields)`."""
         host.hello(slot)
         self.deliver()
-        assert host.words(Ask)
-        host.say(self.seen(host, **said))
+        assert host.frames(Ask)
+        host.transmit(self.seen(host, **fields))
         self.deliver()
-        return host.word(Welcome)
+        return host.last_frame(Welcome)
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""copies = 2: a message counts once a second station that serves has it (composition.md C6)."""
+"""With `copies` = 2, a message counts only once a second serving station has stored it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MUTANTS = [(), ("no_copies",)]
 
 @pytest.fixture
 def alone(make_net):
-    """Build two stations, under mutants: a and b at the first, whose rows reach nobody from now on."""
+    """A factory of two stations, with hosts a and b at the first, whose entries no longer reach the second."""
 
     def build(*mutants: str, copies: int = 2):
         net = make_net(1, 2, copies=copies, mutants=mutants)
@@ -30,23 +30,23 @@ def alone(make_net):
 
 
 @pytest.mark.parametrize("mutants", MUTANTS)
-def test_nothing_is_acknowledged_or_given_to_anybody_before(alone, mutants):
+def test_nothing_is_acknowledged_or_delivered_before_the_second_copy(alone, mutants):
     net, a, b = alone(*mutants)
     a.send(b"x")
     net.run(SECOND)
     counts = bool(mutants)
-    assert (b.got == [b"x"], bool(a.words(Uack))) == (counts, counts)
+    assert (b.got == [b"x"], bool(a.frames(Uack))) == (counts, counts)
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
     assert b.got == [b"x"]
-    assert a.word(Uack).last_number == 1
+    assert a.last_frame(Uack).last_number == 1
 
 
 def test_one_copy_is_enough_by_default(alone):
     _, a, b = alone(copies=1)
     a.send(b"x")
     assert b.got == [b"x"]
-    assert a.words(Uack)
+    assert a.frames(Uack)
 
 
 def test_of_several_those_that_have_a_copy_are_acknowledged_at_once(alone):
@@ -57,10 +57,10 @@ def test_of_several_those_that_have_a_copy_are_acknowledged_at_once(alone):
     net.deliver()
     a.send(b"y")
     net.run(SECOND)
-    assert a.word(Uack).last_number == 1
+    assert a.last_frame(Uack).last_number == 1
 
 
-def test_custody_does_not_move_away_from_what_is_here_alone(alone):
+def test_custody_does_not_move_while_messages_of_the_host_are_unreplicated(alone):
     net, a, _ = alone()
     a.send(b"x")
     a.hello(2)
@@ -69,10 +69,10 @@ def test_custody_does_not_move_away_from_what_is_here_alone(alone):
     assert net.frames(State) == []
     net.lose = lambda *flight: False
     net.run(10 * SECOND)
-    assert a.word(Welcome).last_number == 1
+    assert a.last_frame(Welcome).last_number == 1
 
 
-def test_a_welcome_counts_only_what_has_its_copy(alone):
+def test_a_welcome_counts_only_replicated_messages(alone):
     net, a, _ = alone()
     a.send(b"x")
     a.cut()
@@ -81,11 +81,11 @@ def test_a_welcome_counts_only_what_has_its_copy(alone):
     net.run(5 * SECOND)
     a.resend()
     net.run(SECOND)
-    assert a.word(Uack).last_number == 1
+    assert a.last_frame(Uack).last_number == 1
 
 
 def test_the_copy_of_a_station_that_does_not_serve_yet_does_not_count(alone):
-    """Its loss, before anybody else counts it, is no loss."""
+    """The loss of such a station, before the others count it, must lose nothing."""
     net, a, b = alone()
     net.lose = lambda source, target, frame: target == 2 and isinstance(frame, DataBatch | Claims)
     net.join(1, 3)
@@ -106,7 +106,7 @@ def test_the_last_station_counts_its_own_copy_alone(alone):
     net.lose_station(2)
     a.send(b"x")
     assert b.got == [b"x"]
-    assert a.words(Uack)
+    assert a.frames(Uack)
 
 
 def test_the_loss_of_one_station_loses_nothing_that_was_acknowledged(make_net):
@@ -120,7 +120,7 @@ def test_the_loss_of_one_station_loses_nothing_that_was_acknowledged(make_net):
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and target == 2
     a.send(b"x")
     net.run(SECOND)
-    assert a.word(Uack).last_number == 1, "the third has it"
+    assert a.last_frame(Uack).last_number == 1, "the third has it"
     net.held.clear()
     net.release()
     net.lose_station(1)

@@ -1,4 +1,4 @@
-"""How views grow and endings are settled, station by station, without a coordinator (composition.md 6 and 7)."""
+"""The growth of views and the agreement on removals, without a coordinator."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from tests.mutation.harness import use_mutants
 
 
 def finals(net) -> list[dict]:
-    """What every station that is up holds for settled."""
+    """Return the final removals of every running station."""
     return [dict(net.view(slot).final) for slot in net.cores]
 
 
 @pytest.mark.parametrize(("mutants", "members"), [((), (1, 2, 3)), (("late_member",), (1, 2))])
-def test_whom_one_station_counts_all_count_as_soon_as_they_hear_of_it(make_net, mutants, members):
+def test_a_new_member_spreads_to_all_stations(make_net, mutants, members):
     net = make_net(1, 2, mutants=mutants)
     net.tick(1, lambda core: core.add_station(3))
     net.run(3 * SECOND)
@@ -36,7 +36,7 @@ def test_a_view_only_grows(make_net):
 
 
 @pytest.mark.parametrize(("mutants", "cuts"), [((), 1), (("no_third_party",), 2)])
-def test_the_cut_is_what_any_living_station_has_and_all_fetch_it(three, mutants, cuts):
+def test_the_cut_is_the_most_that_any_remaining_station_has_and_all_fetch_it(three, mutants, cuts):
     net, a, _ = three
     use_mutants(mutants)
     for slot in net.slots:
@@ -53,33 +53,33 @@ def test_the_cut_is_what_any_living_station_has_and_all_fetch_it(three, mutants,
     )
 
 
-def test_the_end_waits_for_the_claim_of_a_station_that_is_down(three):
+def test_a_removal_waits_for_the_report_of_a_station_that_is_down(three):
     net, *_ = three
     net.crash(3)
     net.lose_station(1)
     net.run(20 * SECOND)
     assert finals(net) == [{}]
-    net.start(3)  # its configuration does not say it yet; CLAIMS do
+    net.start(3)  # it learns of the removal from CLAIMS, before its configuration has it
     net.run(3 * SECOND)
     one, other = finals(net)
     assert one == other
     assert one.keys() == {1}
 
 
-def test_guards_of_all_that_claim_an_end_are_merged(three):
+def test_the_retention_holds_of_all_reports_are_merged(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, Claims) and (source, target) == (1, 3)
     w.write(b"x")
     a.ack()
     net.run(12 * SECOND)
     rows = [net.cores[slot].station.fifo.reduce.claims[1] for slot in (2, 3)]
-    assert rows[0] != rows[1], "the third has not heard what the lost one announced last"
+    assert rows[0] != rows[1], "the third station has missed the last watermark of the lost one"
     net.lose = lambda *flight: False
     net.lose_station(1)
     assert net.view(2).closed[1] == net.view(3).closed[1] == (0, tuple(rows[0]))
 
 
-def test_two_that_end_at_once_are_settled_alike_everywhere(make_net):
+def test_two_concurrent_removals_have_the_same_result_everywhere(make_net):
     net = make_net(1, 2, 3, 4)
     a, b = net.enrol("a", home=1), net.enrol("b", home=2)
     a.arrive(1)
@@ -100,7 +100,7 @@ def test_two_that_end_at_once_are_settled_alike_everywhere(make_net):
     assert [one[slot].cut for slot in (1, 2)] == [net.disks[slot].streams[slot].stored for slot in (1, 2)]
 
 
-def test_what_the_second_lost_station_alone_had_of_the_first_is_waited_for_by_nobody(make_net):
+def test_entries_that_only_a_second_lost_station_had_are_not_awaited(make_net):
     net = make_net(1, 2, 3, 4)
     a = net.enrol("a")
     a.arrive(1)
@@ -118,7 +118,7 @@ def test_what_the_second_lost_station_alone_had_of_the_first_is_waited_for_by_no
     assert one[1].cut == net.disks[3].streams[1].stored < net.disks[2].streams[1].stored
 
 
-def test_nothing_of_a_closed_station_is_taken(three):
+def test_nothing_from_a_closed_station_is_accepted(three):
     net, a, _ = three
     stored = net.disks[2].streams[1].stored
     net.hold = lambda source, target, frame: source == 1
@@ -132,34 +132,34 @@ def test_nothing_of_a_closed_station_is_taken(three):
 
 
 @pytest.mark.parametrize("told_by", ["configuration", "claims"])
-def test_a_station_that_has_ended_stops(three, told_by):
+def test_a_removed_station_halts(three, told_by):
     net, *_ = three
     if told_by == "configuration":
         net.tick(1, lambda core: core.close_station(1, 2))
     else:
         net.tick(2, lambda core: core.close_station(1, 2))
         net.run(2 * SECOND)
-    assert [slot for slot, _ in net.told(fx.Halt)] == [1]
+    assert [slot for slot, _ in net.group_effects(fx.Halt)] == [1]
 
 
-def test_an_end_is_durable_before_any_claim_that_names_it_counts(three):
-    """Found by the simulator too: late:PutView."""
+def test_a_removal_is_durable_before_the_claims_that_name_it_are_used(three):
+    """The simulator detects this too, with the disk fault late:PutView."""
     net, *_ = three
     net.crash(1)
     net.hold = lambda source, target, frame: isinstance(frame, Claims)
     net.tick(3, lambda core: core.close_station(1, 0))
     net.run(SECOND)
-    told = next(frame for source, _, frame in net.held if source == 3 and frame.view.closed)
-    effects = net.tick(2, lambda core: core.receive_peer(3, told))
+    claims = next(frame for source, _, frame in net.held if source == 3 and frame.view.closed)
+    effects = net.tick(2, lambda core: core.receive_peer(3, claims))
     assert isinstance(effects[0], fx.Persist)
     assert net.view(2).closed.keys() == {1}
 
 
-# ---- guards ----
+# ---- retention holds ----
 
 
 @pytest.mark.parametrize(("mutants", "dropped"), [((), frozenset()), (("release_alone",), frozenset({1}))])
-def test_a_guard_stands_until_every_station_can_do_without_it(three, mutants, dropped):
+def test_a_hold_stays_until_no_station_needs_it(three, mutants, dropped):
     net, *_ = three
     use_mutants(mutants)
     net.restart(2)
@@ -173,8 +173,8 @@ def test_a_guard_stands_until_every_station_can_do_without_it(three, mutants, dr
     assert net.view(2).dropped == net.view(3).dropped == {1}
 
 
-def guarded_by_the_first(net):
-    """A host whose record at station 2 came from station 1, which alone guards a message that it still needs."""
+def retained_by_the_first(net):
+    """Return a host that has moved to station 2, and needs a message that only station 1 retains for it."""
     b, w = net.enrol("b"), net.enrol("w", home=2)
     b.arrive(1)
     w.arrive(2)
@@ -187,10 +187,10 @@ def guarded_by_the_first(net):
 
 
 @pytest.mark.parametrize(("mutants", "got"), [((), [b"x"]), (("release_alone",), [])])
-def test_a_guard_stands_while_a_record_that_came_from_the_lost_station_needs_it(make_net, mutants, got):
-    """R here had run ahead of the host before it came; what it still needs only the lost station had guarded."""
+def test_a_hold_stays_while_a_record_from_the_lost_station_needs_it(make_net, mutants, got):
+    """The local GC watermark was ahead of the host when it arrived, so only the lost station retained its backlog."""
     net = make_net(1, 2, 3, mutants=mutants, spool_grace=3_600 * SECOND)
-    b = guarded_by_the_first(net)
+    b = retained_by_the_first(net)
     net.lose_station(1)
     net.tick(3, lambda core: core.release_station(1))
     net.run(60 * SECOND)
@@ -203,7 +203,7 @@ def test_a_guard_stands_while_a_record_that_came_from_the_lost_station_needs_it(
     assert net.view(2).dropped == net.view(3).dropped == {1}
 
 
-def test_guards_go_together(make_net):
+def test_holds_end_together(make_net):
     net = make_net(1, 2, 3, 4)
     for lost in (1, 2):
         net.lose_station(lost)
@@ -215,7 +215,7 @@ def test_guards_go_together(make_net):
     assert net.view(3).guards() == net.view(4).guards() == {}
 
 
-def test_a_guard_that_was_given_up_does_not_come_back_with_the_next_loss(make_net):
+def test_an_ended_hold_does_not_return_with_the_next_loss(make_net):
     net = make_net(1, 2, 3)
     net.lose_station(1)
     net.tick(2, lambda core: core.release_station(1))
@@ -226,10 +226,10 @@ def test_a_guard_that_was_given_up_does_not_come_back_with_the_next_loss(make_ne
     assert net.view(3).guards().keys() == {2}
 
 
-def test_a_guard_is_not_given_up_in_the_tick_in_which_its_station_ends(make_net):
-    """The other one can do without it and has said so; that a record here cannot, its end has to show first."""
+def test_a_hold_does_not_end_in_the_tick_in_which_the_loss_becomes_final(make_net):
+    """The peer has reported that it needs no hold. The loss must first reach the local record that needs it."""
     net = make_net(1, 2, 3, spool_grace=3_600 * SECOND)
-    b = guarded_by_the_first(net)
+    b = retained_by_the_first(net)
     net.crash(1)
     net.lose = lambda source, target, frame: (source, target) == (3, 2)
     for slot in (2, 3):

@@ -1,4 +1,4 @@
-"""Frames of the group with every number that the wire can carry: nothing crashes, nothing grows without bound."""
+"""Membership frames with any values that the wire can carry cause neither a crash nor unbounded growth."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ COUNTER = (1 << 40) - 1
 PLACE = (1 << 62) - 1
 NATURAL = (1 << 63) - 1
 WIDE = (COUNTER,) * (SLOT + 1)
-"""A vector as long as the wire takes, of the highest numbers."""
+"""The longest vector that the wire allows, with the highest numbers."""
 
 NOBODY = (3 << 32 | 77, 5)
 ITEM = SpoolItem(1, COUNTER, b"item", 4)
@@ -43,8 +43,8 @@ IMAGE = Record(
 GROUP = GroupView((1, 2, 3))
 
 
-def claims(view: GroupView | None = GROUP, **said: object) -> Claims:
-    return replace(Claims(True, (), (), (), 0, 0, (), view), **said)
+def claims(view: GroupView | None = GROUP, **fields: object) -> Claims:
+    return replace(Claims(True, (), (), (), 0, 0, (), view), **fields)
 
 
 FRAMES = {
@@ -72,7 +72,7 @@ FRAMES = {
 
 
 @pytest.mark.parametrize("name", FRAMES)
-def test_a_frame_that_makes_no_sense_changes_nothing_that_is_served(three, name):
+def test_a_nonsensical_frame_does_not_affect_service(three, name):
     net, a, w = three
     view, records = net.cores[2].station.view, dict(net.disks[2].records)
     for _ in range(3):
@@ -89,18 +89,18 @@ def test_a_frame_that_makes_no_sense_changes_nothing_that_is_served(three, name)
     assert w.got == [b"m", b"n"]
 
 
-def test_repeated_they_leave_nothing_behind(three):
+def test_repeated_nonsensical_frames_leave_no_state(three):
     net, *_ = three
-    heir = net.cores[2].heir
+    drain = net.cores[2].drain
     for _, frame in product(range(200), FRAMES.values()):
         net.hand(3, 2, frame)
-    assert len(heir._arriving) <= 1
+    assert len(drain._arriving) <= 1
     assert len(net.cores[2].reservation._open) == 0
     assert net.disks[2].reserved == {}
     assert len(net.cores[2].station.fifo.words.views) <= 2
 
 
-def test_a_newcomer_believes_its_sponsor_alone_and_only_what_it_asked_for(make_net):
+def test_a_joining_station_accepts_only_requested_parts_from_its_sponsor(make_net):
     net = make_net(1, 2)
     net.lose = lambda source, target, frame: isinstance(frame, SnapshotReq)
     net.join(1, 3)
@@ -120,8 +120,8 @@ def test_a_newcomer_believes_its_sponsor_alone_and_only_what_it_asked_for(make_n
     assert net.view(3).serving
 
 
-def test_an_heir_of_impossible_vectors_serves_on(three):
-    """A record whose vectors name what nobody has; its end is settled, and it is ours."""
+def test_a_successor_keeps_serving_after_adopting_impossible_vectors(three):
+    """The record's vectors name entries that do not exist, and the succession activates it."""
     net, a, w = three
     net.hand(1, 2, Adopt(IMAGE, 0, PLACE, NATURAL))
     net.crash(1)
@@ -146,35 +146,35 @@ def test_an_heir_of_impossible_vectors_serves_on(three):
     ],
     ids=["a number that nobody has", "a vector of them", "more sent than can be", "stored beyond ack", "no number"],
 )
-def test_what_a_host_cannot_have_seen_is_refused(three, frame):
+def test_seen_with_entries_that_do_not_exist_is_refused(three, frame):
     net, a, _ = three
     a.cut()
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    a.say(replace(frame, epoch=a.epoch))
-    assert a.word(Refused).code == "bad-seen"
+    a.transmit(replace(frame, epoch=a.epoch))
+    assert a.last_frame(Refused).code == "bad-seen"
     assert net.records(2, a) == []
 
 
-def test_what_a_host_says_of_slots_that_nobody_has_is_nothing(three):
+def test_unknown_slots_in_seen_are_ignored(three):
     net, a, _ = three
     a.cut()
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    a.say(Seen(a.epoch, ((2, 0), (SLOT, COUNTER)), 0, 0, ()))
-    assert a.words(Welcome)
+    a.transmit(Seen(a.epoch, ((2, 0), (SLOT, COUNTER)), 0, 0, ()))
+    assert a.frames(Welcome)
     assert len(net.records(2, a)[0].base) == net.cores[2].station.table.width
 
 
-def test_seen_out_of_turn_says_nothing(three):
+def test_an_unexpected_seen_is_ignored(three):
     net, a, w = three
-    before = len(a.heard)
-    a.say(Seen(a.last_epoch + 1, ((2, COUNTER),), 0, 0, ()))
+    before = len(a.received)
+    a.transmit(Seen(a.last_epoch + 1, ((2, COUNTER),), 0, 0, ()))
     net.tick(2, lambda core: core.receive_host(w.channel, a.number, Seen(w.last_epoch, (), 0, 0, ())))
     net.tick(2, lambda core: core.receive_host(999, a.number, Seen(1, (), 0, 0, ())))
-    assert len(a.heard) == before
+    assert len(a.received) == before
 
 
 @pytest.mark.parametrize("vector", ["base", "send_floor", "arrival_vector"])
@@ -187,8 +187,8 @@ def test_an_adopted_record_has_no_more_slots_than_there_are(three, vector):
     assert net.disks[2].held.keys() == {image.key}
 
 
-def test_no_more_records_are_on_their_way_than_are_offered_together(three):
-    """The oldest makes room; it is offered again."""
+def test_the_arriving_records_are_bounded(three):
+    """The oldest is discarded, and offered again later."""
     net, *_ = three
     images = [Record((3 << 32 | 77 + i, 5), 1).image() for i in range(RECORDS_AT_ONCE + 1)]
     for image in images:
@@ -198,7 +198,7 @@ def test_no_more_records_are_on_their_way_than_are_offered_together(three):
     assert list(net.disks[2].held) == [image.key for image in images[1:]]
 
 
-def test_an_order_that_is_no_clock_is_not_followed(three):
+def test_a_join_order_out_of_range_does_not_move_the_clock(three):
     net, *_ = three
     net.hand(1, 2, Adopt(Record(NOBODY, 1).image(), 0, 0, NATURAL))
     assert len(net.disks[2].held) == 1

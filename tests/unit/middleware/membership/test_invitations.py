@@ -1,4 +1,4 @@
-"""What a sponsor keeps of its invitations: the image is the writes, in their order."""
+"""A sponsor's stored invitations are the result of its writes, in order."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ OPEN = Invitation("key", 4, 1_000)
 USED = replace(OPEN, used_by=Newcomer(77, "other key"))
 
 
-def test_the_last_write_of_a_key_holds() -> None:
+def test_the_last_write_of_a_key_wins() -> None:
     image = InvitationImage()
     image.apply(PutInvitation(OPEN))
     image.apply(PutInvitation(replace(OPEN, key="second")))
@@ -18,7 +18,7 @@ def test_the_last_write_of_a_key_holds() -> None:
     assert image.invitations == {"key": USED, "second": replace(OPEN, key="second")}
 
 
-def test_what_is_dropped_is_gone_and_may_be_dropped_again() -> None:
+def test_dropping_an_invitation_is_idempotent() -> None:
     image = InvitationImage({"key": USED})
     image.apply(DropInvitation("key"))
     image.apply(DropInvitation("key"))

@@ -1,4 +1,4 @@
-"""Lean bodies when the group changes: pulled from whoever lives, handed over, held for custody that nobody guards."""
+"""Header-only entries while the group changes: bodies are pulled from any station, handed over, or declared lost."""
 
 from __future__ import annotations
 
@@ -15,20 +15,18 @@ LARGE = b"x" * 400
 
 
 def lean(net, slot: int) -> list[tuple[int, int]]:
-    """Lean rows in the store of a station."""
+    """Return the ids of the header-only entries in a station's store."""
     return sorted(ident for ident, row in net.disks[slot].rows.items() if row.lean)
 
 
 def alarms(net) -> list[str]:
-    """Events of alarms so far."""
+    """Return the events of all alarms so far."""
     return [fault.event for fault in net.faults if isinstance(fault, Notice) and fault.level == "alarm"]
 
 
 @pytest.fixture
 def world(make_net):
-    """Build four stations, under mutants: w writes at the first; b, enrolled at the second, has last spoken there. c is
-    at the third.
-    """
+    """A factory of four stations: w sends at 1, b was enrolled and last sent at 2, and c is at 3."""
 
     def build(*mutants: str, slots: tuple[int, ...] = (1, 2, 3, 4), **settings: int):
         net = make_net(*slots, lean_bytes=300, mutants=mutants, **settings)
@@ -49,7 +47,7 @@ def world(make_net):
 
 @pytest.mark.parametrize(("mutants", "got"), [((), [LARGE, b"after"]), (("one_lacks",), [b"after"])])
 def test_another_station_has_the_body_of_a_lost_one(world, mutants, got):
-    """Asked in turn: the fourth lacks it, the second has it."""
+    """The stations are asked in turn: the fourth lacks the body, and the second has it."""
     net, w, b = world(*mutants)
     b.misses = (Msg,)
     w.send(LARGE, "b")
@@ -71,7 +69,7 @@ def test_another_station_has_the_body_of_a_lost_one(world, mutants, got):
 
 @pytest.fixture
 def gone(world):
-    """The same, and both the first and the second station are lost; b is at the third, which has the header alone."""
+    """As `world`, with the first two stations lost. b is at the third, which has only the header."""
 
     def build(*mutants: str):
         net, w, b = world(*mutants)
@@ -90,13 +88,13 @@ def gone(world):
     return build
 
 
-def test_a_body_that_no_living_station_has_is_given_up_and_never_in_silence(gone):
+def test_a_body_that_no_remaining_station_has_is_declared_lost_with_an_alarm(gone):
     net, b = gone()
     net.crash(4)
     net.run(30 * SECOND)
     assert alarms(net) == [], "the fourth may have it"
     net.hosts["c"].send(b"after", "b")
-    assert b.entries() == [], "its stream waits, in order"
+    assert b.entries() == [], "the stream waits, to keep its order"
     net.held.clear()
     net.start(4)
     net.release()
@@ -114,8 +112,8 @@ def test_a_body_that_no_living_station_has_is_given_up_and_never_in_silence(gone
     assert net.cores[3].station.lost_bodies == set()
 
 
-def test_an_answer_of_an_older_group_does_not_count(gone):
-    """A station that lacked it may have got it since, from one that is lost now."""
+def test_an_answer_from_before_a_membership_change_does_not_count(gone):
+    """A station that lacked the body may have received it since, from a station that is now lost."""
     net, _ = gone()
     net.hold = lambda *flight: False
     net.lose = lambda source, target, frame: source == 4 and isinstance(frame, Body)
@@ -130,7 +128,7 @@ def test_an_answer_of_an_older_group_does_not_count(gone):
     assert alarms(net) == ["body-lost"]
 
 
-def test_the_last_station_gives_up_by_itself(world):
+def test_the_last_station_declares_a_body_lost_by_itself(world):
     net, w, b = world(slots=(1, 2, 3))
     b.misses = (Msg,)
     w.send(LARGE, "b")
@@ -140,17 +138,17 @@ def test_the_last_station_gives_up_by_itself(world):
     b.hello(3)
     net.deliver()
     for _ in range(2):
-        b.say(net.seen(b, stands=((2, 1),)))
+        b.transmit(net.seen(b, stands=((2, 1),)))
         net.run(SECOND)
-    assert b.word(Welcome)
+    assert b.last_frame(Welcome)
     assert alarms(net) == ["body-lost"]
 
 
-# ---- custody that nobody guards for ----
+# ---- custody without a former station ----
 
 
 @pytest.mark.parametrize("mutants", [(), ("lean_unguarded",)])
-def test_a_host_of_a_lost_station_is_admitted_once_no_body_below_r_is_missing(world, mutants):
+def test_a_host_of_a_lost_station_is_admitted_once_no_body_below_the_watermark_is_missing(world, mutants):
     net, w, b = world(*mutants)
     b.misses = (Msg,)
     w.send(LARGE, "b")
@@ -161,21 +159,21 @@ def test_a_host_of_a_lost_station_is_admitted_once_no_body_below_r_is_missing(wo
     b.misses = ()
     b.hello(3)
     net.deliver()
-    b.say(net.seen(b, stands=((2, 1),)))
+    b.transmit(net.seen(b, stands=((2, 1),)))
     net.run(2 * SECOND)
     admitted = bool(net.records(3, b))
     assert admitted is bool(mutants)
-    assert bool([wait for wait in b.words(Wait) if "bodies" in wait.reason]) is not admitted
+    assert bool([wait for wait in b.frames(Wait) if "bodies" in wait.reason]) is not admitted
     net.release()
     net.run(SECOND)
-    b.say(net.seen(b, stands=((2, 1),)))
+    b.transmit(net.seen(b, stands=((2, 1),)))
     net.run(SECOND)
     assert LARGE in b.entries()
 
 
 @pytest.fixture
 def asleep(world):
-    """b sleeps at the second station, which hands over to the third; the body of the mail is at the first two alone."""
+    """b is absent from station 2, which hands over to 3. Only stations 1 and 2 have the body of its message."""
 
     def build(*mutants: str):
         net, w, b = world(*mutants, slots=(1, 2, 3))
@@ -187,7 +185,7 @@ def asleep(world):
 
 
 @pytest.mark.parametrize(("mutants", "rows"), [((), 1), (("lean_held",), 0)])
-def test_r_of_an_heir_does_not_pass_a_body_that_a_held_record_lacks(asleep, mutants, rows):
+def test_the_watermark_of_a_successor_does_not_pass_a_body_that_a_held_record_lacks(asleep, mutants, rows):
     net, w, b = asleep(*mutants)
     net.hand_over(2, 3)
     net.hold = lambda source, target, frame: isinstance(frame, Body)
@@ -205,8 +203,8 @@ def test_r_of_an_heir_does_not_pass_a_body_that_a_held_record_lacks(asleep, muta
 
 
 @pytest.mark.parametrize("mutants", [(), ("lean_unguarded",)])
-def test_an_heir_holds_a_record_once_no_body_below_its_r_is_missing(asleep, mutants):
-    """R of the heir has passed the mail, since nobody there is owed it; the record comes with a base before that."""
+def test_a_successor_holds_a_record_once_no_body_below_its_watermark_is_missing(asleep, mutants):
+    """No host of the successor needed the message, so its GC watermark has passed it; the record's base has not."""
     net, w, _ = asleep(*mutants)
     net.hold = lambda source, target, frame: isinstance(frame, Body | Adopt)
     net.tick(2, lambda core: core.retire(3))
@@ -226,12 +224,12 @@ def test_an_heir_holds_a_record_once_no_body_below_its_r_is_missing(asleep, muta
     assert (bool(net.disks[3].held), lean(net, 3)) == (True, [])
 
 
-# ---- a station leaves in order, or comes ----
+# ---- retiring and joining ----
 
 
 @pytest.mark.parametrize("mutants", [(), ("no_keep",)])
-def test_a_station_that_ends_in_order_leaves_no_body_behind(world, mutants):
-    """The first one goes; its mail waits for b, whose station has only the header and does not get at the body."""
+def test_a_retiring_station_hands_over_its_bodies(world, mutants):
+    """Station 1 retires with a message for b, whose station has only the header and cannot fetch the body."""
     net, w, b = world(*mutants, slots=(1, 2, 3))
     net.cores[1].station.fifo.body_to = lambda row: frozenset()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Body) and 2 in (source, target)
@@ -240,7 +238,7 @@ def test_a_station_that_ends_in_order_leaves_no_body_behind(world, mutants):
     net.run(2 * SECOND)
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
-    assert [slot for slot, _ in net.told(HandedOver)] == [1]
+    assert [slot for slot, _ in net.group_effects(HandedOver)] == [1]
     net.end(1, 3)
     net.crash(1)
     net.lose = lambda *flight: False
@@ -249,7 +247,7 @@ def test_a_station_that_ends_in_order_leaves_no_body_behind(world, mutants):
     assert alarms(net) == (["body-lost"] if mutants else [])
 
 
-def test_what_is_still_to_be_handed_over_is_named_and_said_again_to_another_heir(world):
+def test_outstanding_bodies_are_reported_and_offered_again_to_another_successor(world):
     net, w, b = world()
     b.misses = (Msg,)
     net.cores[1].station.fifo.body_to = lambda row: frozenset()
@@ -259,18 +257,18 @@ def test_what_is_still_to_be_handed_over_is_named_and_said_again_to_another_heir
     net.run(2 * SECOND)
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
-    assert net.told(HandedOver) == []
+    assert net.group_effects(HandedOver) == []
     assert net.cores[1].drain.obstacles() == ["message bodies not handed over yet: 1"]
     net.lose = lambda *flight: False
     net.sent.clear()
     net.tick(1, lambda core: core.retire(4))
     net.run(30 * SECOND)
     assert {target for _, target, frame in net.sent if isinstance(frame, Keep)} == {4}
-    assert [effect.heir for _, effect in net.told(HandedOver)] == [4]
+    assert [effect.heir for _, effect in net.group_effects(HandedOver)] == [4]
     assert lean(net, 4) == []
 
 
-def test_a_newcomer_gets_lean_rows_as_lean(world):
+def test_a_joining_station_gets_header_only_entries_unchanged(world):
     net, w, b = world(slots=(1, 2))
     net.cores[1].station.fifo.body_to = lambda row: frozenset()
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
@@ -287,8 +285,8 @@ def test_a_newcomer_gets_lean_rows_as_lean(world):
     assert b.entries()[-1] == LARGE
 
 
-def test_rows_of_a_lost_station_are_fetched_as_they_are(world):
-    """The fourth missed it; what it gets from the third is a header, from the second the whole."""
+def test_entries_of_a_lost_station_are_fetched_with_or_without_their_body(world):
+    """The fourth station missed the entry. The third supplies the header, and the second the complete entry."""
     net, w, b = world()
     b.misses = (Msg,)
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and target == 4

@@ -1,4 +1,4 @@
-"""A station is lost for good (composition.md section 6): cut, guard, and the hosts that it had."""
+"""The loss of a station: the cut, the retention hold, and the recovery of its hosts."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_the_log_is_held_for_its_hosts_until_they_are_released(three):
     assert net.view(2).dropped == net.view(3).dropped == {1}
 
 
-def test_without_the_guard_the_log_is_dropped(make_net):
+def test_without_the_retention_hold_the_log_is_dropped(make_net):
     net = make_net(1, 2, 3, mutants=["no_guard"])
     w = net.enrol("w", home=2)
     w.arrive(2)
@@ -54,12 +54,12 @@ def test_without_the_guard_the_log_is_dropped(make_net):
     assert not net.disks[2].rows
 
 
-def test_a_host_that_may_have_missed_something_is_told_and_skips_nothing_that_is_here(three):
+def test_a_host_that_may_have_missed_messages_gets_a_gap_and_all_that_is_in_the_log(three):
     net, a, w = three
     a.cut()
     w.write(b"gone")
     net.run(60 * SECOND)
-    assert net.rows == 0, "spooled at the station that will be lost, dropped by the others"
+    assert net.rows == 0, "spooled at the station that will be lost, and dropped by the others"
     net.lose_station(1)
     w.write(b"here")
     welcome = net.admit(a, 2, stands=((2, 0),))
@@ -68,20 +68,20 @@ def test_a_host_that_may_have_missed_something_is_told_and_skips_nothing_that_is
     assert a.got == [b"<gap>", b"here"]
 
 
-def test_a_host_that_was_never_told_where_it_stands_starts_at_the_end(three):
+def test_a_host_that_never_learned_its_vector_starts_at_the_end(three):
     net, a, w = three
     a.cut()
     net.lose_station(1)
     w.write(b"x")
     a.hello(2)
     net.deliver()
-    a.say(Seen(a.epoch, (), 0, 0, ()))
+    a.transmit(Seen(a.epoch, (), 0, 0, ()))
     net.deliver()
-    assert a.word(Welcome).gap
+    assert a.last_frame(Welcome).gap
     assert a.got == [b"<gap>"]
 
 
-def test_own_messages_that_no_station_has_are_named(three):
+def test_messages_of_the_host_that_no_station_has_are_reported(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.send(b"acknowledged")
@@ -113,7 +113,7 @@ def test_what_was_delivered_and_dropped_is_not_sent_again(three, mutants, absent
     assert (welcome.last_number, welcome.absent) == (1, absent)
 
 
-def test_an_attached_host_is_asked_until_it_has_heard_of_its_losses(three):
+def test_an_attached_host_is_asked_until_it_has_learned_of_its_losses(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.send(b"alone")
@@ -122,62 +122,62 @@ def test_an_attached_host_is_asked_until_it_has_heard_of_its_losses(three):
     net.lose = lambda *flight: False
     a.arrive(2)
     net.lose_station(1)
-    assert a.words(Ask)
-    a.say(replace(net.seen(a, stored=(1,)), epoch=a.last_epoch))
-    assert a.word(Fates).absent == (1,)
+    assert a.frames(Ask)
+    a.transmit(replace(net.seen(a, stored=(1,)), epoch=a.last_epoch))
+    assert a.last_frame(Fates).absent == (1,)
     net.run(2 * SECOND)
-    assert len(a.words(Ask)) > 1, "the answer may have been lost"
-    a.say(replace(net.seen(a), epoch=a.last_epoch))
-    asked = len(a.words(Ask))
+    assert len(a.frames(Ask)) > 1, "the answer may have been lost"
+    a.transmit(replace(net.seen(a), epoch=a.last_epoch))
+    asked = len(a.frames(Ask))
     net.run(10 * SECOND)
-    assert len(a.words(Ask)) == asked
+    assert len(a.frames(Ask)) == asked
     assert w.got == []
 
 
-def test_an_orphan_goes_when_its_host_is_in_custody_elsewhere(three):
+def test_an_orphaned_record_is_deleted_when_its_host_is_in_custody_elsewhere(three):
     net, a, w = three
     b = net.enrol("b", home=2)
     b.arrive(2)
     b.arrive(1)
     w.write(b"x")
-    b.attach(3)  # not acknowledged past its arrival: the second and first still guard
+    b.attach(3)  # not past its arrival, so the first two stations still retain the log
     net.lose_station(1)
     b.ack()
     net.run(60 * SECOND)
     living = {slot: [record.state for record in net.records(slot, b)] for slot in (2, 3)}
     assert living == {2: [], 3: ["open"]}
-    assert a.heard is not None
+    assert a.received is not None
 
 
-def test_a_station_that_only_seemed_lost_ends_when_it_hears_of_it(three):
+def test_a_station_wrongly_declared_lost_halts_when_it_learns_so(three):
     net, *_ = three
     for slot in (2, 3):
         net.tick(slot, lambda core: core.close_station(1, 0))
     net.run(10 * SECOND)
-    assert [slot for slot, _ in net.told(fx.Halt)] == [1]
+    assert [slot for slot, _ in net.group_effects(fx.Halt)] == [1]
 
 
 @pytest.mark.parametrize(
-    "said",
+    "fields",
     [
         Seen(3, ((2, 1 << 60),), 0, 0, ()),
         Seen(3, ((2, 0),), 0, 1 << 40, ()),
         Seen(3, ((2, 0),), 5, 5, (9,)),
     ],
 )
-def test_what_cannot_be_is_refused(three, said):
+def test_an_impossible_report_is_refused(three, fields):
     net, a, _ = three
     a.cut()
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    a.say(replace(said, epoch=a.epoch))
-    assert a.word(Refused).code == "bad-seen"
+    a.transmit(replace(fields, epoch=a.epoch))
+    assert a.last_frame(Refused).code == "bad-seen"
     assert net.records(2, a) == []
 
 
-def test_what_was_taken_counts_before_its_host_is_bound_again(make_net):
-    """The row that bound it went with the lost station, to which it had come back."""
+def test_dropped_sequence_numbers_count_before_the_host_is_bound_again(make_net):
+    """The binding entry was lost with the station to which the host had returned."""
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1

@@ -1,4 +1,4 @@
-"""Custody that a lost station had a part in: who has it now, and how all come to agree (CLAIMED, GROUP_QUERY)."""
+"""Handoffs that involved a lost station, and the agreement on who has custody (CLAIMED, GROUP_QUERY)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.mutation.harness import use_mutants
 
 
 def states(net, host) -> dict[int, list[tuple[int, str, bool]]]:
-    """(attempt, state, linked) of all records of the host at the stations that are up."""
+    """Return (arrival epoch, state, link) of the host's records at each running station."""
     return {
         slot: [(record.arrival_epoch, record.state, record.link) for record in net.records(slot, host)]
         for slot in net.cores
@@ -41,11 +41,11 @@ def test_all_note_where_the_host_of_a_lost_station_is_now(three, mutants, linked
     net.run(10 * SECOND)
     assert states(net, a) == {2: [(a.epoch, "open", linked)], 3: []}
     noted = [(source, target) for source, target, frame in net.sent if isinstance(frame, Noted)]
-    assert noted == ([] if mutants else [(3, 2)]), "the own station is asked without a frame"
+    assert noted == ([] if mutants else [(3, 2)]), "a station asks itself without a frame"
 
 
 def test_what_was_promised_to_a_lost_station_is_open_again(three):
-    """WELCOME of the lost station never came: the host names the one before."""
+    """The lost station's WELCOME never arrived, so the host names the station before it."""
     net, a, w = three
     a.arrive(2)
     a.misses = (Welcome, Msg)
@@ -61,7 +61,7 @@ def test_what_was_promised_to_a_lost_station_is_open_again(three):
     assert states(net, a) == {2: [], 3: [(a.epoch, "open", False)]}
 
 
-def test_an_older_record_at_the_station_that_admits_the_host_goes_too(three):
+def test_an_older_record_at_the_admitting_station_is_deleted_too(three):
     net, a, w = three
     a.arrive(2)
     w.write(b"x")
@@ -78,7 +78,7 @@ def test_an_older_record_at_the_station_that_admits_the_host_goes_too(three):
 
 
 def promised_on(make_net):
-    """Four stations; a is at 3, came there from 2, and 1 does not know that 2 needs no guard any more."""
+    """Four stations. Host a has moved from 1 over 2 to 3, and 1 does not know that 2 no longer depends on it."""
     net = make_net(1, 2, 3, 4)
     a = net.enrol("a")
     a.arrive(1)
@@ -91,7 +91,7 @@ def promised_on(make_net):
 
 
 def test_a_claim_meets_a_later_record_that_is_promised_on(make_net):
-    """group seed 2000336: nobody said so, and the orphan was kept beside it for good."""
+    """Unless the later record is reported, the orphaned record stays beside it forever."""
     net, a = promised_on(make_net)
     a.misses = (Welcome, Msg)
     a.hello(4)
@@ -109,7 +109,7 @@ def test_a_claim_meets_a_later_record_that_is_promised_on(make_net):
 
 @pytest.mark.parametrize("lost", [((1, 3),), ((1, 3), (4, 1))])
 def test_a_claim_that_was_noted_meets_a_custody_that_was_on_its_way(make_net, lost):
-    """Station 4 had nothing when it noted the claim, station 3 has nothing any more; what 4 says may be lost, too."""
+    """Station 4 had no record when it noted the claim, and station 3 has none left. The correction may be lost too."""
     net, a = promised_on(make_net)
     net.lose = lambda source, target, frame: isinstance(frame, Claimed) and (source, target) in lost
     net.lose_station(2)
@@ -121,7 +121,7 @@ def test_a_claim_that_was_noted_meets_a_custody_that_was_on_its_way(make_net, lo
     assert states(net, a) == {1: [], 3: [], 4: [(a.epoch, "open", False)]}
 
 
-def test_of_two_that_claim_a_host_the_later_attempt_has_it(three):
+def test_of_two_claims_the_later_attempt_wins(three):
     net, a, _ = three
     a.cut()
     net.lose_station(1)
@@ -146,8 +146,8 @@ def test_an_attempt_that_waits_here_is_over_when_the_host_is_elsewhere(three):
     assert net.closed[waits] == "the host is at another station"
 
 
-def test_custody_that_points_to_a_station_whose_end_is_not_settled_is_kept(three):
-    """Its end may yet say who had the host last."""
+def test_a_record_that_refers_to_a_removal_that_is_not_final_is_kept(three):
+    """The removal may still show which station had the host last."""
     net, a, _ = three
     a.arrive(2)
     net.lose = lambda source, target, frame: isinstance(frame, Accept)
@@ -162,8 +162,8 @@ def test_custody_that_points_to_a_station_whose_end_is_not_settled_is_kept(three
 
 
 @pytest.mark.parametrize(("mutants", "left"), [((), 0), (("no_group_query",), 1)])
-def test_an_unconfirmed_stay_asks_all_whether_the_host_has_been_elsewhere(three, mutants, left):
-    """The lost station knew; its CANCEL was lost with it."""
+def test_an_unconfirmed_record_asks_all_stations_whether_the_host_has_moved_on(three, mutants, left):
+    """Only the lost station knew, and its CANCEL was lost with it."""
     net, a, _ = three
     use_mutants(mutants)
     for slot in net.slots:
@@ -185,7 +185,7 @@ def test_an_unconfirmed_stay_asks_all_whether_the_host_has_been_elsewhere(three,
     assert bool(net.frames(GroupQuery)) is not bool(mutants)
 
 
-def test_what_waited_for_released_of_a_lost_station_goes(three):
+def test_a_record_that_awaited_released_from_a_lost_station_is_deleted(three):
     net, a, _ = three
     net.lose = lambda source, target, frame: isinstance(frame, Released)
     a.arrive(2)
@@ -198,19 +198,19 @@ def test_what_waited_for_released_of_a_lost_station_goes(three):
     assert states(net, a) == {2: [], 3: [(a.epoch, "open", False)]}
 
 
-# ---- what a message of such a host follows ----
+# ---- the causal past of a recovered host ----
 
 
-def test_nobody_is_asked_before_the_end_is_settled(three):
+def test_no_host_is_asked_before_the_loss_is_final(three):
     net, a, _ = three
     net.crash(3)
     net.lose_station(1)
     a.hello(2)
     net.run(5 * SECOND)
-    assert (a.words(Ask), bool(a.words(Wait))) == ([], True)
+    assert (a.frames(Ask), bool(a.frames(Wait))) == ([], True)
     net.start(3)
     net.run(5 * SECOND)
-    assert a.words(Ask)
+    assert a.frames(Ask)
 
 
 @pytest.mark.parametrize(("mutants", "asked"), [((), False), (("f_not_awaited",), True)])
@@ -228,16 +228,16 @@ def test_a_host_is_asked_when_all_that_it_may_have_seen_is_here(three, mutants, 
     net.lose_station(1)
     a.hello(2)
     net.deliver()
-    assert bool(a.words(Ask)) is asked
-    assert a.words(Wait)
+    assert bool(a.frames(Ask)) is asked
+    assert a.frames(Wait)
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
-    assert a.words(Ask)
+    assert a.frames(Ask)
 
 
 @pytest.mark.parametrize(("mutants", "order"), [((), [b"m", b"x", b"y"]), (("f_not_followed",), [b"m", b"y", b"x"])])
 def test_what_the_host_sends_next_follows_what_it_had_sent_at_the_lost_station(make_net, mutants, order):
-    """That one waits everywhere for m, whose second copy went with the lost station."""
+    """That message waits everywhere for m, whose second copy was lost with the station."""
     net = make_net(1, 2, 3, copies=2, mutants=mutants)
     a, w, reader = net.enrol("a"), net.enrol("w", home=2), net.enrol("reader", home=3)
     for host, slot in ((a, 1), (w, 2), (reader, 3)):
@@ -257,16 +257,16 @@ def test_what_the_host_sends_next_follows_what_it_had_sent_at_the_lost_station(m
     net.admit(a, 2, stands=((2, 0),))
     a.send(b"y")
     net.deliver()
-    net.held.clear()  # asked for again, m and y come in one frame
+    net.held.clear()  # retransmitted, m and y arrive in one frame
     net.release()
     net.run(10 * SECOND)
     assert reader.got == order
 
 
-@pytest.mark.parametrize("mutant", ["as-it-is", "no_void"])
-def test_what_exists_nowhere_holds_nobody_up(three, mutant):
+@pytest.mark.parametrize("mutant", ["unmutated", "no_void"])
+def test_entries_beyond_the_cut_block_nothing(three, mutant):
     net, a, w = three
-    use_mutants({mutant} - {"as-it-is"})
+    use_mutants({mutant} - {"unmutated"})
     for slot in net.slots:
         net.restart(slot)
     a.arrive(1)
@@ -278,10 +278,10 @@ def test_what_exists_nowhere_holds_nobody_up(three, mutant):
     a.write(b"after")
     net.held.clear()
     net.lose_station(1)
-    assert w.got == ([b"after"] if mutant == "as-it-is" else [])
+    assert w.got == ([b"after"] if mutant == "unmutated" else [])
 
 
-def test_vectors_of_custody_name_nothing_that_exists_nowhere(three):
+def test_vectors_of_records_are_limited_to_the_cut(three):
     net, a, _ = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.send(b"alone")
@@ -295,8 +295,8 @@ def test_vectors_of_custody_name_nothing_that_exists_nowhere(three):
     assert (record.send_floor[1], record.base[1]) == (cut, cut)
 
 
-def test_older_records_beside_the_newest_go_when_another_station_claims_one(three):
-    """The newest is free already and claims nothing; the one it stood for at the third station is gone."""
+def test_older_records_are_deleted_when_another_station_claims_one(three):
+    """The newest record is already released and claims nothing, and its counterpart at station 3 is gone."""
     net, a, _ = three
     a.arrive(2)
     net.lose = lambda source, target, frame: isinstance(frame, Accept) and (source, target) in ((3, 2), (1, 3))
@@ -310,8 +310,8 @@ def test_older_records_beside_the_newest_go_when_another_station_claims_one(thre
 
 
 @pytest.mark.parametrize(("mutants", "left"), [((), []), (("held_not_claimed",), [(0, "open", False)])])
-def test_a_claim_that_the_retiring_station_did_not_answer_ends_what_its_heir_holds(make_net, mutants, left):
-    """topics seed 811706: the later claimant was lost, too, and nobody said that the host had gone on."""
+def test_a_claim_that_the_retiring_station_ignored_ends_the_held_record(make_net, mutants, left):
+    """The later claimant is lost too, so no station would otherwise report that the host has moved on."""
     net = make_net(1, 2, 3, 4, 5, mutants=mutants)
     a = net.enrol("a")
     a.arrive(1)

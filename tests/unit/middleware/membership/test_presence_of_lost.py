@@ -1,4 +1,4 @@
-"""Presence of hosts of a station that is lost: somebody else says that they are away."""
+"""Another station publishes the hosts of a lost station as offline."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from roamcast.middleware.model.topics import Topics
 
 
 def away(net, host):
-    """Whether each station says that the host is away."""
+    """Return, for each station, whether it shows the host as offline."""
     return [bool(net.disks[slot].last[PRESENCE | host.number].order[2]) for slot in net.cores]
 
 
 @pytest.fixture
 def at_one(make_net):
-    """Two stations, presence is wanted; host w, enrolled at 2, is attached at 1."""
+    """Two stations with presence enabled. Host w is enrolled at 2 and attached at 1."""
     net = make_net(1, 2)
     w = net.enrol("w", home=2)
     for slot in net.slots:
@@ -29,15 +29,15 @@ def at_one(make_net):
     return net, w
 
 
-def test_who_was_attached_there_is_away(at_one):
+def test_a_host_attached_to_the_lost_station_goes_offline(at_one):
     net, w = at_one
     net.lose_station(1)
     net.run(10 * SECOND)
     assert away(net, w) == [True]
 
 
-def test_a_join_that_nobody_confirms_keeps_nobody_attached(at_one):
-    """Its device came to 2 with all state lost, never heard the answer, and was not seen again."""
+def test_an_unconfirmed_join_keeps_no_host_online(at_one):
+    """The device reached 2 with its state lost, missed the answer, and never returned."""
     net, w = at_one
     w.renew()
     w.misses = (Welcome,)
@@ -50,9 +50,9 @@ def test_a_join_that_nobody_confirms_keeps_nobody_attached(at_one):
     assert away(net, w) == [True]
 
 
-@pytest.mark.parametrize(("mutants", "told"), [((), True), (("p_of_former",), False)])
-def test_a_former_incarnation_is_away_wherever_custody_of_the_present_one_is(make_net, mutants, told):
-    """topics seed 1607080: it joined anew, went on to a station that it never confirmed, and was not seen again."""
+@pytest.mark.parametrize(("mutants", "offline"), [((), True), (("p_of_former",), False)])
+def test_a_former_incarnation_goes_offline_wherever_the_current_one_is_in_custody(make_net, mutants, offline):
+    """The host joined again, moved to a station without confirming the session, and never returned."""
     net = make_net(1, 2, 3, mutants=mutants)
     w = net.enrol("w", home=2)
     for slot in net.slots:
@@ -71,12 +71,12 @@ def test_a_former_incarnation_is_away_wherever_custody_of_the_present_one_is(mak
     for slot in (2, 3):
         net.tick(slot, lambda core: core.close_station(1, 0))
     net.run(30 * SECOND)
-    assert away(net, w) == [told] * 2
+    assert away(net, w) == [offline] * 2
 
 
-@pytest.mark.parametrize(("mutants", "told"), [((), True), (("p_older",), False)])
-def test_what_is_left_of_a_stay_from_before_keeps_nobody_attached(make_net, mutants, told):
-    """topics seed 3018079: its host had gone back, and CANCEL was lost with the station."""
+@pytest.mark.parametrize(("mutants", "offline"), [((), True), (("p_older",), False)])
+def test_a_leftover_record_keeps_no_host_online(make_net, mutants, offline):
+    """The host had returned to its former station, and the CANCEL was lost with that station."""
     net = make_net(1, 2, mutants=mutants)
     w = net.enrol("w")
     for slot in net.slots:
@@ -92,7 +92,7 @@ def test_what_is_left_of_a_stay_from_before_keeps_nobody_attached(make_net, muta
     net.deliver()
     w.ack()
     net.deliver()
-    assert [record.last_epoch for record in net.records(2, w)] != [w.epoch - 1], "nobody has confirmed it"
+    assert [record.last_epoch for record in net.records(2, w)] != [w.epoch - 1], "the record is unconfirmed"
     net.lose_station(1)
     net.run(30 * SECOND)
-    assert away(net, w) == [told]
+    assert away(net, w) == [offline]

@@ -1,4 +1,4 @@
-"""A station is retired in order: its hosts move, an heir takes its place for those that sleep."""
+"""Orderly retirement: attached hosts move, and a successor takes over the absent ones."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart
 
 
 @pytest.fixture
-def house(make_net):
-    """Two stations; a sleeps at the first with a message had and two waiting, w writes at the second."""
+def absent_host(make_net):
+    """Two stations. Host a is absent from 1, with one message received and two waiting; w sends at 2."""
     net = make_net(1, 2)
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
@@ -32,30 +32,30 @@ def test_attached_hosts_are_sent_away_and_lose_nothing(make_net):
     a.arrive(1)
     w.arrive(2)
     net.tick(1, lambda core: core.retire(2))
-    assert a.words(Move)
+    assert a.frames(Move)
     a.arrive(2)
     w.write(b"x")
     assert a.got == [b"x"]
 
 
-def test_nothing_is_handed_over_before_the_driver_has_nothing_in_the_way(house):
-    """Station mail that would be lost; and it goes on at once when that is settled."""
-    net, _, _ = house
+def test_the_handover_waits_for_the_obstacles_of_the_driver(absent_host):
+    """An example is station mail that would be lost. The handover begins as soon as the obstacle is gone."""
+    net, _, _ = absent_host
     net.tick(1, lambda core: core.drain.set_driver_obstacles(("a mail waits",)), lambda core: core.retire(2))
     net.run(30 * SECOND)
-    assert net.told(fx.HandedOver) == [] and not net.cores[1].station.view.handing
+    assert net.group_effects(fx.HandedOver) == [] and not net.cores[1].station.view.handing
     assert net.cores[1].drain.obstacles() == ["a mail waits"]
     net.tick(1, lambda core: core.drain.set_driver_obstacles(()))
     assert net.cores[1].station.view.handing
     net.run(10 * SECOND)
-    assert [(slot, effect.heir) for slot, effect in net.told(fx.HandedOver)] == [(1, 2)]
+    assert [(slot, effect.heir) for slot, effect in net.group_effects(fx.HandedOver)] == [(1, 2)]
 
 
-def test_a_host_that_slept_finds_what_waits_for_it_at_the_heir(house):
-    net, a, w = house
+def test_an_absent_host_finds_its_backlog_at_the_successor(absent_host):
+    net, a, w = absent_host
     net.hand_over(1, 2)
     net.end(1, 2)
-    assert [slot for slot, _ in net.told(fx.Halt)] == [1]
+    assert [slot for slot, _ in net.group_effects(fx.Halt)] == [1]
     w.write(b"three")
     a.attach(2)
     net.deliver()
@@ -66,13 +66,13 @@ def test_a_host_that_slept_finds_what_waits_for_it_at_the_heir(house):
     assert [record.state for record in net.records(2, a)] == ["open"]
 
 
-def test_a_claim_of_a_position_at_the_retired_station_is_understood(make_net):
+def test_a_cursor_from_the_retired_station_is_translated(make_net):
     net = make_net(1, 2)
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
     w.arrive(2)
     w.write(b"one", b"two", b"three")
-    a.cursor = a.in_hand  # had and acknowledged by the application; the station has not heard of it
+    a.cursor = a.received_to  # the application has acknowledged it, but the station does not know
     a.cut()
     net.run(20 * SECOND)
     net.hand_over(1, 2)
@@ -82,8 +82,8 @@ def test_a_claim_of_a_position_at_the_retired_station_is_understood(make_net):
     assert a.got == [b"one", b"two", b"three"]
 
 
-def test_what_a_host_sends_after_follows_what_it_had_before(house):
-    net, a, w = house
+def test_later_messages_of_a_host_follow_what_it_had_received(absent_host):
+    net, a, w = absent_host
     net.hand_over(1, 2)
     net.end(1, 2)
     a.arrive(2)
@@ -92,7 +92,7 @@ def test_what_a_host_sends_after_follows_what_it_had_before(house):
     assert net.records(2, a)[0].send_floor[2] >= 3
 
 
-def test_a_spool_goes_in_parts_that_may_be_lost_and_doubled(make_net):
+def test_spool_parts_may_be_lost_and_duplicated(make_net):
     net = make_net(1, 2, spool_part_bytes=30)
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
@@ -115,12 +115,12 @@ def test_a_spool_goes_in_parts_that_may_be_lost_and_doubled(make_net):
 
 @pytest.mark.parametrize("dies", [1, 2])
 @pytest.mark.parametrize("after", range(12))
-def test_a_crash_anywhere_on_either_side_loses_nothing(house, dies, after):
-    net, a, w = house
-    net.doom[dies] = after
+def test_a_crash_anywhere_on_either_side_loses_nothing(absent_host, dies, after):
+    net, a, w = absent_host
+    net.crash_after[dies] = after
     net.tick(1, lambda core: core.retire(2))
     net.run(5 * SECOND)
-    net.doom.clear()
+    net.crash_after.clear()
     if dies not in net.cores:
         net.start(dies)
     net.tick(1, lambda core: core.retire(2))
@@ -133,8 +133,8 @@ def test_a_crash_anywhere_on_either_side_loses_nothing(house, dies, after):
     assert a.got == [b"had", b"one", b"two", b"three"]
 
 
-def test_while_it_hands_over_nothing_is_dropped_that_the_heir_lacks(house):
-    net, _, w = house
+def test_nothing_that_the_successor_lacks_is_dropped_during_the_handover(absent_host):
+    net, _, w = absent_host
     net.lose = lambda source, target, frame: isinstance(frame, Adopted)
     net.tick(1, lambda core: core.retire(2))
     net.run(10 * SECOND)
@@ -144,7 +144,7 @@ def test_while_it_hands_over_nothing_is_dropped_that_the_heir_lacks(house):
     assert net.disks[2].rows
 
 
-def test_the_heir_is_another_one_if_the_first_has_ended(make_net):
+def test_another_successor_takes_over_if_the_first_is_removed(make_net):
     net = make_net(1, 2, 3)
     a, w = net.enrol("a"), net.enrol("w", home=3)
     a.arrive(1)
@@ -165,15 +165,15 @@ def test_the_heir_is_another_one_if_the_first_has_ended(make_net):
     assert a.got == [b"x"]
 
 
-def test_who_waits_for_a_station_that_ends_is_served_by_its_heir(house):
-    net, a, _ = house
+def test_a_host_that_waits_for_a_retiring_station_is_served_by_its_successor(absent_host):
+    net, a, _ = absent_host
     net.tick(1, lambda core: core.retire(2))
     net.run(10 * SECOND)
     a.hello(2)
     net.deliver()
-    assert a.words(Welcome) == []
-    assert isinstance(a.heard, list)
+    assert a.frames(Welcome) == []
+    assert isinstance(a.received, list)
     net.end(1, 2)
-    assert a.words(Welcome) or a.words(Wait)
+    assert a.frames(Welcome) or a.frames(Wait)
     net.deliver()
     assert a.got == [b"had", b"one", b"two"]

@@ -1,4 +1,4 @@
-"""An orderly retirement comes to its end although messages go on, and two of them do not mix."""
+"""A retirement completes under continuous traffic, and concurrent retirements do not interfere."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from roamcast.middleware.model.station_frames import Adopt, Adopted
 
 
 def asleep(make_net, **settings):
-    """Three stations: a sleeps at the first, w writes at the third."""
+    """Return three stations, with a absent from the first and w sending at the third."""
     net = make_net(1, 2, 3, **settings)
     a, w = net.enrol("a"), net.enrol("w", home=3)
     a.arrive(1)
@@ -18,7 +18,7 @@ def asleep(make_net, **settings):
 
 
 def write_on(net, writer, seconds: float, late: int = 0) -> None:
-    """A message every 300 ms; the station `late` always lacks the newest."""
+    """Send a message every 300 ms. The station `late` always lacks the newest."""
     net.hold = lambda source, target, frame: target == late
     for _ in range(int(seconds / 0.3)):
         before, net.held = net.held, []
@@ -29,12 +29,12 @@ def write_on(net, writer, seconds: float, late: int = 0) -> None:
     net.release()
 
 
-def test_sleeping_hosts_are_spooled_when_nothing_else_is_in_the_way(make_net):
-    """Between two messages there is never a moment at which the last collection had covered all of them."""
+def test_absent_hosts_are_spooled_when_no_other_obstacle_remains(make_net):
+    """Under this traffic the last collection never covers all messages."""
     net, a, w = asleep(make_net)
     net.tick(1, lambda core: core.retire(2))
     write_on(net, w, 14)
-    assert [effect for _, effect in net.told(fx.HandedOver)] == [fx.HandedOver(2)]
+    assert [effect for _, effect in net.group_effects(fx.HandedOver)] == [fx.HandedOver(2)]
     net.end(1, 2)
     a.attach(2)
     net.deliver()
@@ -53,13 +53,13 @@ def test_a_host_that_has_just_gone_is_given_time_to_arrive_elsewhere(make_net):
 
 
 def test_others_may_always_lack_the_newest_messages(make_net):
-    """What counts is that they have what was here when this station said that it does not serve any more."""
+    """They need only the messages that were stored here when this station stopped serving."""
     net, _, w = asleep(make_net)
     w.arrive(2)
     write_on(net, w, 12)
     net.tick(1, lambda core: core.retire(2))
     write_on(net, w, 6, late=3)
-    assert [effect for _, effect in net.told(fx.HandedOver)] == [fx.HandedOver(2)]
+    assert [effect for _, effect in net.group_effects(fx.HandedOver)] == [fx.HandedOver(2)]
 
 
 def test_a_station_that_lacks_what_was_here_is_waited_for(make_net):
@@ -70,13 +70,13 @@ def test_a_station_that_lacks_what_was_here_is_waited_for(make_net):
     net.tick(1, lambda core: core.retire(3))
     net.run(20 * SECOND)
     assert "some station lacks messages that this one has" in net.cores[1].drain.obstacles()
-    assert not net.told(fx.HandedOver)
+    assert not net.group_effects(fx.HandedOver)
     net.lose = lambda source, target, frame: False
     net.run(20 * SECOND)
-    assert net.told(fx.HandedOver)
+    assert net.group_effects(fx.HandedOver)
 
 
-def test_a_station_that_is_being_retired_is_nobodys_heir(make_net):
+def test_a_retiring_station_cannot_be_a_successor(make_net):
     net, _, w = asleep(make_net)
     net.hold = lambda source, target, frame: target == 2
     net.tick(2, lambda core: core.retire(3))
@@ -88,7 +88,7 @@ def test_a_station_that_is_being_retired_is_nobodys_heir(make_net):
     assert net.frames(Adopt) and not net.frames(Adopted)
 
 
-def test_an_heir_that_is_to_be_retired_waits_for_the_end_of_whom_it_stands_for(make_net):
+def test_a_successor_retires_only_after_the_removal_of_its_predecessor_is_final(make_net):
     net, a, w = asleep(make_net)
     w.write(b"x")
     net.run(12 * SECOND)
@@ -100,7 +100,7 @@ def test_an_heir_that_is_to_be_retired_waits_for_the_end_of_whom_it_stands_for(m
     ]
     net.end(1, 2)
     net.run(20 * SECOND)
-    assert [slot for slot, _ in net.told(fx.HandedOver)] == [1, 2]
+    assert [slot for slot, _ in net.group_effects(fx.HandedOver)] == [1, 2]
     net.end(2, 3)
     a.attach(3)
     net.deliver()

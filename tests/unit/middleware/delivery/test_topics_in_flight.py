@@ -1,6 +1,7 @@
-"""What a station sent and the host did not acknowledge comes at the next station in the order of the first.
+"""Messages that were sent but not acknowledged are repeated by the next station in the first station's order.
 
-So the order of two stations is never mixed: not where the application acknowledges late, nor where its link lost it.
+The orders of two stations are therefore never mixed, whether the application acknowledges late or the link loses
+frames.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from tests.unit.middleware.custody.on_topics import RETAINED, SUB, TOPIC, UNSUB,
 
 
 def hold(net, *ways):
-    """Data on these ways, (source, target), waits."""
+    """Hold back the log entries on these (source, target) links."""
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (source, target) in ways
 
 
-def tell(net, p):
-    """Publisher p says something to all, then m on the topic, then something to all that follows both."""
+def publish_between_broadcasts(net, p):
+    """Let p broadcast, publish m on the topic, and broadcast again."""
     p.send(b"first")
     p.publish(TOPIC, "t", b"m")
     p.send(b"all")
@@ -27,7 +28,7 @@ def tell(net, p):
 
 
 def move(net, a, to):
-    """Host a goes to this station; then everything that was held arrives."""
+    """Move host a to the station `to`, then release all held frames."""
     a.attach(to)
     net.release()
     net.run(SECOND)
@@ -35,7 +36,7 @@ def move(net, a, to):
 
 @pytest.fixture
 def changes_at_3(net, crowd):
-    """Host a says SUB or UNSUB at station 3, hears no answer, and moves on while data waits on the ways given."""
+    """Host a sends SUB or UNSUB at station 3, misses the answer, and moves on while the given links are held."""
     a, _, _, p = crowd
 
     def change(kind, *ways, to):
@@ -52,17 +53,17 @@ def changes_at_3(net, crowd):
 
 
 @pytest.mark.rules("order_anew")
-def test_passed_before_the_sub_here_and_behind_it_there(net, changes_at_3):
-    """m stands before the SUB at 1 and is passed; "all", which follows it, is given; at 3 m stands behind the SUB."""
+def test_a_message_skipped_before_the_sub_follows_it_at_the_next_station(net, changes_at_3):
+    """At 1, m precedes the SUB and is skipped, and its successor "all" is delivered. At 3, m follows the SUB."""
     a, p = changes_at_3(SUB, (3, 1), (3, 2), (2, 3), to=1)
-    tell(net, p)
+    publish_between_broadcasts(net, p)
     assert a.got == [b"first", b"all"]
     move(net, a, to=3)
     assert a.got == [b"first", b"all", b"+t"]
 
 
 @pytest.mark.rules("order_anew")
-def test_passed_behind_the_end_here_and_before_it_there(net, crowd, changes_at_3):
+def test_a_message_skipped_after_the_end_precedes_it_at_the_next_station(net, crowd, changes_at_3):
     subscribe(net, crowd[0])
     a, p = changes_at_3(UNSUB, (3, 2), to=1)
     p.publish(TOPIC, "t", b"m")
@@ -74,8 +75,8 @@ def test_passed_behind_the_end_here_and_before_it_there(net, crowd, changes_at_3
 
 
 @pytest.mark.rules("order_anew")
-def test_what_follows_a_message_given_behind_the_sub_is_given(net, changes_at_3):
-    """At 2 the SUB comes behind m; but a had the SUB and "all" at 1, which m follows."""
+def test_successors_of_a_message_after_the_sub_are_delivered(net, changes_at_3):
+    """At 2 the SUB follows m, but at 1 the host received the SUB and "all", which precedes m."""
     a, p = changes_at_3(SUB, (3, 2), to=1)
     p.send(b"all")
     net.deliver()
@@ -87,10 +88,10 @@ def test_what_follows_a_message_given_behind_the_sub_is_given(net, changes_at_3)
 
 
 @pytest.mark.rules("order_anew")
-def test_what_an_earlier_session_had_sent(net, changes_at_3):
-    """The host has called here again, and did not hear the answer: it names the session in which it was given that."""
+def test_messages_sent_in_an_earlier_session_keep_their_order(net, changes_at_3):
+    """The host has attached here again and missed the answer, so it names the session in which they were sent."""
     a, p = changes_at_3(SUB, (3, 1), (3, 2), (2, 3), to=1)
-    tell(net, p)
+    publish_between_broadcasts(net, p)
     a.misses = (Welcome, Msg)
     a.hello(1)
     net.deliver()
@@ -100,16 +101,16 @@ def test_what_an_earlier_session_had_sent(net, changes_at_3):
 
 
 @pytest.mark.rules("order_anew")
-def test_a_station_that_died_since_does_not_know_what_it_sent(net, changes_at_3):
+def test_a_restarted_station_does_not_know_what_it_sent(net, changes_at_3):
     a, p = changes_at_3(SUB, (3, 1), (3, 2), (2, 3), to=1)
-    tell(net, p)
+    publish_between_broadcasts(net, p)
     net.restart(1)
     configure(net, 1)
     move(net, a, to=3)
     assert a.got == [b"first", b"all", b"+t"]
 
 
-def test_the_value_that_came_with_a_sub_comes_again_with_it(net, crowd):
+def test_the_retained_message_is_repeated_with_its_sub(net, crowd):
     a, _, _, p = crowd
     p.publish(RETAINED, "t", b"w")
     net.deliver()
@@ -120,8 +121,8 @@ def test_the_value_that_came_with_a_sub_comes_again_with_it(net, crowd):
     assert a.got == [b"+t", b"=w"]
 
 
-def test_where_nothing_changes_nothing_is_copied(net, crowd):
-    """A host whose subscriptions are settled takes nothing along."""
+def test_nothing_is_copied_without_subscription_changes(net, crowd):
+    """A host whose subscriptions are settled takes no spool along."""
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
@@ -134,8 +135,8 @@ def test_where_nothing_changes_nothing_is_copied(net, crowd):
 
 
 @pytest.mark.rules("ready_by_ack")
-def test_custody_is_accepted_when_a_right_that_went_takes_what_was_owed_last(net, crowd):
-    """topics seed 1714906: no acknowledgement follows, and the station before would guard for it for good."""
+def test_custody_is_accepted_when_a_revocation_removes_the_last_pending_entry(net, crowd):
+    """No acknowledgement follows, so the former station would otherwise retain the log forever."""
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()

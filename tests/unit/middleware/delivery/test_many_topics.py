@@ -1,4 +1,4 @@
-"""Many topics and many subscriptions: the short ways give what the long ones give."""
+"""With many topics and subscriptions, the fast paths give the same results as the general ones."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NAMES = [f"t{i}" for i in range(6)]
 
 @pytest.fixture
 def busy(make_net):
-    """Hosts a, b, c at station 1, subscribed to t0-t1, t1-t4, and t1-t4 too; p at station 2."""
+    """Hosts a, b and c at station 1, subscribed to t0-t1, t1-t4 and t1-t4, and publisher p at station 2."""
     net = make_net(1, 2)
     for slot in net.slots:
         net.tick(slot, lambda core: core.set_topics(Topics([Topic(i, name) for i, name in enumerate(NAMES, 1)])))
@@ -37,10 +37,10 @@ def busy(make_net):
     return net, hosts, p
 
 
-def spoken_in_one_tick(net, p, *said):
-    """Messages (topic, or "" for all) of p that come to station 1 in one tick."""
+def publish_in_one_tick(net, p, *topics_sent):
+    """Let p's messages (a topic, or "" for a broadcast) reach station 1 in one tick."""
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and target == 1
-    for i, topic in enumerate(said):
+    for i, topic in enumerate(topics_sent):
         body = f"{topic}.{i}".encode()
         if topic:
             p.publish(TOPIC, topic, body)
@@ -52,20 +52,20 @@ def spoken_in_one_tick(net, p, *said):
 
 
 @pytest.mark.parametrize("broadcast", [False, True])
-def test_each_is_given_its_topics_of_a_tick_in_order_and_the_same_are_given_one_frame(busy, broadcast):
+def test_each_host_gets_its_topics_in_order_and_equal_subscribers_share_a_frame(busy, broadcast):
     net, (a, b, c), p = busy
-    said = ["t0", "t4", "t1", *([""] if broadcast else []), "t5", "t0", "t2"]
-    effects = spoken_in_one_tick(net, p, *said)
-    names = [f"{topic}.{i}".encode() for i, topic in enumerate(said)]
+    topics_sent = ["t0", "t4", "t1", *([""] if broadcast else []), "t5", "t0", "t2"]
+    effects = publish_in_one_tick(net, p, *topics_sent)
+    names = [f"{topic}.{i}".encode() for i, topic in enumerate(topics_sent)]
     for host, wanted in ((a, ("", "t0", "t1")), (b, ("", "t1", "t2", "t4")), (c, ("", "t1", "t2", "t4"))):
-        assert host.got == [name for name, topic in zip(names, said, strict=True) if topic in wanted]
+        assert host.got == [name for name, topic in zip(names, topics_sent, strict=True) if topic in wanted]
     frames = [effect.channels for effect in effects if type(effect).__name__ == "Deliver"]
     assert sorted(map(len, frames)) == [1, 2]
-    spoken_in_one_tick(net, p, "t1", "")
+    publish_in_one_tick(net, p, "t1", "")
     assert [host.got[-2:] for host in (a, b, c)] == [[b"t1.0", b".1"]] * 3
 
 
-def test_a_subscription_of_the_same_tick_counts_from_its_place(busy):
+def test_a_subscription_in_the_same_tick_counts_from_its_position(busy):
     net, (a, _, _), p = busy
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch)
     p.publish(TOPIC, "t5", b"before")
@@ -74,7 +74,7 @@ def test_a_subscription_of_the_same_tick_counts_from_its_place(busy):
     (second,), net.held = net.held, []
     net.hold = lambda source, target, frame: False
     a.own += 1
-    sub = TopicData(a.last_epoch, a.own, a.in_hand, SUB, "t5", b"")
+    sub = TopicData(a.last_epoch, a.own, a.received_to, SUB, "t5", b"")
     channel, number = a.channel, a.number
     net.tick(
         1,
@@ -85,11 +85,11 @@ def test_a_subscription_of_the_same_tick_counts_from_its_place(busy):
     assert a.got == [b"+t5", b"behind"]
 
 
-def test_few_messages_for_many_subscriptions_and_many_messages_for_few_are_found_alike(busy):
+def test_scanning_by_message_and_by_topic_give_the_same_stream(busy):
     net, (a, b, _), p = busy
     core = net.cores[1]
     for count in (1, 9):
-        spoken_in_one_tick(net, p, *(f"t{i % 6}" for i in range(count)), "")
+        publish_in_one_tick(net, p, *(f"t{i % 6}" for i in range(count)), "")
         for host in (a, b):
             (record,) = core.station.records_of(host.number)
             after = record.acked_cursor
@@ -108,7 +108,7 @@ def _is_row(holder):
     return not hasattr(holder, "topic")
 
 
-def test_what_has_changed_of_topics():
+def test_the_topics_that_a_configuration_change_affects():
     first = Topics([Topic(1, "a"), Topic(2, "b", receive=frozenset({7})), Topic(3, "c")])
     same = Topics([Topic(1, "a"), Topic(2, "b", receive=frozenset({7})), Topic(3, "c")])
     assert same.changed(first) == set()

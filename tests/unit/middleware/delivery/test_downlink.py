@@ -1,4 +1,4 @@
-"""The downlink: shared frames, frames of one's own, windows, full queues (overview 7; hot-path.md rules 4-10)."""
+"""The downlink: shared frames, individual frames, windows and full send queues."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from roamcast.middleware.simulator.engine.items import decode_item
 
 @pytest.fixture
 def crowd(make_net):
-    """One station with hosts a, b, c at the front and a writer w; settings by keyword."""
+    """A factory of one station with hosts a, b and c at the front and a sender w. It takes settings by keyword."""
 
     def build(**settings):
         net = make_net(1, **settings)
@@ -33,18 +33,18 @@ def crowd(make_net):
 
 
 def write(w, *messages: bytes | tuple[bytes, str]):
-    """Messages of w, all taken in one tick: b'x' to all, (b'x', 'a') to a. Returns the tick's frames."""
+    """Send w's messages in one tick, b'x' to all or (b'x', 'a') to a, and return the tick's frames."""
     net, calls = w.net, []
     for message in messages:
         body, to = message if isinstance(message, tuple) else (message, None)
         w.own += 1
-        frame = Data(w.last_epoch, w.own, w.in_hand, to, body)
+        frame = Data(w.last_epoch, w.own, w.received_to, to, body)
         calls.append(lambda core, frame=frame: core.receive_host(w.channel, w.number, frame))
     return frames(net, net.tick(1, *calls))
 
 
 def frames(net, effects) -> list[tuple[str, int, int, list[bytes]]]:
-    """(names of the receivers, prev, last, bodies) of the MSG frames among effects."""
+    """Return (names of the receivers, prev, last, bodies) of the MSG frames in `effects`."""
     found = []
     for effect in effects:
         if isinstance(effect, Deliver):
@@ -58,7 +58,7 @@ def body(holder) -> bytes:
 
 
 def test_one_frame_for_all_at_the_front(crowd):
-    """However many messages the tick took and however many hosts stand there."""
+    """This holds for any number of messages and hosts."""
     net, *_, w = crowd()
     others = [net.enrol(f"x{i}") for i in range(50)]
     for host in others:
@@ -73,8 +73,8 @@ def test_one_frame_for_all_at_the_front(crowd):
     assert all(host.got == [b"1", b"2", b"3"] for host in [*others, w])
 
 
-def test_mail_beside_a_broadcast(crowd):
-    """The addressee has a frame of its own with the same head; both stand at the front afterwards."""
+def test_a_direct_message_beside_a_broadcast(crowd):
+    """The addressee gets its own frame with the same range, and is at the front afterwards."""
     _net, _, _, _, w = crowd()
     (shared, own) = write(w, b"1", (b"mail", "a"), b"2")
     assert shared[0] == "bcw" and shared[3] == [b"1", b"2"]
@@ -83,16 +83,16 @@ def test_mail_beside_a_broadcast(crowd):
     assert [sorted(names) for names, *_ in write(w, b"3")] == [sorted("abcw")]
 
 
-def test_mail_last_in_the_tick_moves_the_front_over_it(crowd):
-    """A shared frame's last is the last position of its tick, mail included."""
+def test_the_front_passes_a_direct_message_at_the_end_of_the_tick(crowd):
+    """A shared frame extends to the last position of its tick, direct messages included."""
     _, _, _, _, w = crowd()
     (shared, own) = write(w, b"1", (b"mail", "a"))
     assert shared[2] == own[2] == shared[1] + 2
     assert [(len(names), prev) for names, prev, *_ in write(w, b"2")] == [(4, shared[2])]
 
 
-def test_mail_without_a_broadcast_then_a_broadcast(crowd):
-    """No shared frame in the first tick: its owner stands ahead, is served apart once, and is back at the front."""
+def test_a_direct_message_and_a_broadcast_in_separate_ticks(crowd):
+    """The addressee is beside the front after the first tick, and back at the front after the second."""
     _, _, _, _, w = crowd()
     (own,) = write(w, (b"mail", "a"))
     assert (own[0], own[3]) == ("a", [b"mail"])
@@ -103,11 +103,11 @@ def test_mail_without_a_broadcast_then_a_broadcast(crowd):
     assert [len(names) for names, *_ in write(w, b"2")] == [4]
 
 
-def test_hosts_owed_nothing_hear_nothing(crowd):
+def test_hosts_without_pending_entries_get_no_frame(crowd):
     _, a, b, _, w = crowd()
     write(w, (b"1", "a"))
     write(w, (b"2", "a"))
-    assert a.got == [b"1", b"2"] and b.words(Msg)[-1].last < a.in_hand
+    assert a.got == [b"1", b"2"] and b.frames(Msg)[-1].last < a.received_to
     write(w, b"3")
     assert b.got == [b"3"]
 
@@ -118,13 +118,13 @@ def test_the_only_empty_advance_is_to_the_front(crowd):
     a.ack()
     net.run(SECOND)
     a.attach(1)
-    (advance,) = a.words(Msg)
+    (advance,) = a.frames(Msg)
     assert (advance.prev, advance.last, advance.entries) == (-1, net.cores[1].downlink.position, ())
     assert [len(names) for names, *_ in write(w, b"2")] == [4]
 
 
-def test_frames_are_cut(crowd):
-    """At frame_bytes, one entry at least; the parts follow each other and the last reaches the tick's end."""
+def test_frames_are_split_at_frame_bytes(crowd):
+    """Each part has at least one entry and follows the previous part; the last extends to the end of the tick."""
     _, a, _, _, w = crowd(frame_bytes=300)
     tick = write(w, *[bytes(100)] * 4, bytes(1_000), b"x")
     assert [len(bodies) for *_, bodies in tick] == [2, 2, 1, 1]
@@ -134,7 +134,7 @@ def test_frames_are_cut(crowd):
 
 
 def backlog(net, a, w, *bodies: bytes) -> None:
-    """Host a is away while w writes; then it attaches."""
+    """Let w send while host a is away, then attach a."""
     a.cut()
     for text in bodies:
         write(w, text)
@@ -143,7 +143,7 @@ def backlog(net, a, w, *bodies: bytes) -> None:
 
 @pytest.mark.parametrize("spooled", [False, True])
 def test_window_of_entries(crowd, spooled):
-    """What is sent and not acknowledged never exceeds the window, from the log and from the spool."""
+    """The unacknowledged entries never exceed the window, whether they come from the log or from the spool."""
     net, a, _, _, w = crowd(window_entries=2)
     a.cut()
     for i in range(5):
@@ -159,7 +159,7 @@ def test_window_of_entries(crowd, spooled):
 
 
 def test_window_of_bytes(crowd):
-    """Items have about 50 bytes more than their bodies; one that is larger than the window goes alone."""
+    """An item is about 50 bytes larger than its body. An item larger than the window is sent alone."""
     net, a, _, _, w = crowd(window_bytes=400)
     backlog(net, a, w, bytes(100), bytes(100), bytes(1_000), bytes(100))
     for count in (2, 3, 4):
@@ -170,13 +170,13 @@ def test_window_of_bytes(crowd):
 def test_a_partial_acknowledgement_opens_as_much(crowd):
     net, a, _, _, w = crowd(window_entries=2)
     backlog(net, a, w, b"0", b"1", b"2", b"3")
-    first = a.words(Msg)[0].entries[0][0]
-    a.say(Ack(a.last_epoch, first))
+    first = a.frames(Msg)[0].entries[0][0]
+    a.transmit(Ack(a.last_epoch, first))
     assert a.got == [b"0", b"1", b"2"]
 
 
 def test_a_host_that_does_not_acknowledge_leaves_the_front(crowd):
-    """Swept once per quarter of a window; the others are not slowed, and it comes back when it has caught up."""
+    """The check runs once per quarter of a window. Other hosts are not slowed, and the host returns once caught up."""
     _, a, b, c, w = crowd(window_entries=4)
     for i in range(20):
         write(w, b"%d" % i)
@@ -191,7 +191,7 @@ def test_a_host_that_does_not_acknowledge_leaves_the_front(crowd):
 
 
 def test_a_full_queue_blocks_one_host_only(crowd):
-    """The driver says from where on nothing was taken: served again from there, on the next sign of life."""
+    """The driver reports the first refused position, and the host's next frame resumes delivery from there."""
     net, a, b, _, w = crowd()
     write(w, b"0")
     net.choke(a)
@@ -204,34 +204,34 @@ def test_a_full_queue_blocks_one_host_only(crowd):
     assert [len(names) for names, *_ in write(w, b"3")] == [4]
 
 
-def test_a_full_queue_in_the_middle_of_a_cut_frame(crowd):
+def test_a_full_queue_in_the_middle_of_a_split_frame(crowd):
     """The first part went through, the second did not."""
     net, a, _, _, w = crowd(frame_bytes=150)
     tick = write(w, bytes(100))
     assert len(tick) == 1
-    seen = a.in_hand
+    seen = a.received_to
     net.choke(a)
     write(w, b"1" + bytes(100), b"2" + bytes(100))
     assert net.choked[a.channel] == seen
     net.report_full(a)
-    a.say(Ping(a.last_epoch, a.in_hand))
+    a.transmit(Ping(a.last_epoch, a.received_to))
     assert [body[:1] for body in a.got] == [b"\0", b"1", b"2"]
 
 
 def test_a_lost_frame_shows_in_pong(crowd):
-    """`sent` above what the host has in hand: it attaches again and gets the rest."""
+    """PONG's `sent` exceeds what the host has received, so the host attaches again and gets the rest."""
     _, a, _, _, w = crowd()
     a.misses = (Msg,)
     write(w, b"1")
     a.misses = ()
-    (pong,) = a.say(Ping(a.last_epoch, a.in_hand))
-    assert isinstance(pong, Pong) and pong.sent > a.in_hand
+    (pong,) = a.transmit(Ping(a.last_epoch, a.received_to))
+    assert isinstance(pong, Pong) and pong.sent > a.received_to
     a.attach(1)
     assert a.got == [b"1"]
 
 
-def test_a_host_that_has_more_than_is_logged_here(make_net):
-    """It stands apart until the log covers it, is given nothing twice, and then joins the front."""
+def test_a_host_that_is_ahead_of_the_log(make_net):
+    """It is served apart until the log covers it, receives nothing twice, and then joins the front."""
     net = make_net(1, 2, 3)
     a, b, c, d = net.enrol("a"), net.enrol("b"), net.enrol("c", 2), net.enrol("d", 3)
     for host, slot in ((a, 1), (b, 1), (c, 2), (d, 3)):
@@ -250,18 +250,18 @@ def test_a_host_that_has_more_than_is_logged_here(make_net):
         host.ack()
     c.own += 1
     effects = net.tick(
-        2, lambda core: core.receive_host(c.channel, c.number, Data(c.last_epoch, 1, c.in_hand, None, b"x"))
+        2, lambda core: core.receive_host(c.channel, c.number, Data(c.last_epoch, 1, c.received_to, None, b"x"))
     )
     assert [sorted(names) for names, *_ in frames(net, effects)] == [["a", "c"]]
     assert a.got == [b"early", b"other", b"x"]
 
 
 def test_nothing_before_the_welcome(crowd):
-    """A HELLO on a living channel ends what went there; frames of the old session do not follow the new WELCOME."""
+    """A HELLO on an open channel ends its session, and frames of that session do not follow the new WELCOME."""
     net, a, _, _, w = crowd()
     write(w, b"1")
     a.attach(1)
-    kinds = [type(frame).__name__ for frame in a.heard]
+    kinds = [type(frame).__name__ for frame in a.received]
     assert kinds[0] == "Welcome" and kinds.count("Welcome") == 1
     assert a.got == [b"1"]
     assert len(net.cores[1].station.channels) == 4
@@ -294,7 +294,7 @@ def test_a_backlog_starts_with_small_frames(crowd):
     a.cut()
     write(w, *[(bytes(900), "a")] * 400)
     a.attach(1)
-    counts = [len(frame.entries) for frame in a.words(Msg)]
+    counts = [len(frame.entries) for frame in a.frames(Msg)]
     assert counts[0] == 2 and max(counts) > 48 and sum(counts) == 400
 
 
@@ -304,4 +304,4 @@ def test_a_long_run_of_acks_is_answered_with_progress(crowd, version, answers):
     a.attach(1, version=version)
     for _ in range(200):
         a.ack()
-    assert len(a.words(Progress)) == answers
+    assert len(a.frames(Progress)) == answers

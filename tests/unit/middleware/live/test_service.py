@@ -1,4 +1,4 @@
-"""Live messages in the one order, or not at all (one-order.md section 5)."""
+"""Live messages are delivered in the common causal order, or not at all."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast, State
-from tests.unit.middleware.custody.held_back import hold
 from tests.unit.middleware.custody.on_topics import configure, subscribe
+from tests.unit.middleware.live.held_back import hold
 
 
 def counts(net, slot):
@@ -49,7 +49,7 @@ def test_to_a_host_and_on_a_topic(net, live_trio):
 
 @pytest.mark.rules("live_floor")
 def test_live_never_overtakes_durable(net, live_trio):
-    """It waits for the rows that it follows, behind the frames of these."""
+    """A live message waits for the log entries that precede it, and follows their frames."""
     a, b, c = live_trio
     hold(net, DataBatch, 1, 2)
     a.send(b"row")
@@ -61,7 +61,7 @@ def test_live_never_overtakes_durable(net, live_trio):
 
 
 @pytest.mark.rules()
-def test_what_waits_for_a_row_too_long_is_dropped(net, live_trio):
+def test_a_message_that_waits_too_long_for_an_entry_is_dropped(net, live_trio):
     a, b, _ = live_trio
     hold(net, DataBatch, target=2)
     a.send(b"row")
@@ -73,7 +73,7 @@ def test_what_waits_for_a_row_too_long_is_dropped(net, live_trio):
 
 @pytest.mark.rules("live_settle")
 def test_durable_never_waits_for_live(net, live_trio):
-    """A row is given at once, and what is live and goes before it is not given after it."""
+    """A log entry is delivered at once, and a live message that precedes it is not delivered after it."""
     a, b, c = live_trio
     hold(net, LiveCast, 1, 3)
     a.live(b"x")
@@ -87,8 +87,8 @@ def test_durable_never_waits_for_live(net, live_trio):
 
 
 @pytest.mark.rules("live_settle")
-def test_a_row_lets_go_what_waits_for_something_that_has_not_come(net, live_trio):
-    """x is late at c; y, which follows it, waits there; the row follows y. So y goes out before the row, x never."""
+def test_an_entry_releases_a_live_message_whose_predecessor_is_missing(net, live_trio):
+    """x is late at c, so its successor y waits there. An entry follows y, so y is delivered before it, and x never."""
     a, b, c = live_trio
     hold(net, LiveCast, 1, 3)
     a.live(b"x")
@@ -104,8 +104,8 @@ def test_a_row_lets_go_what_waits_for_something_that_has_not_come(net, live_trio
 
 
 @pytest.mark.rules()
-def test_rows_of_one_tick_do_not_lock_live_messages_out(net, live_trio):
-    """row, x, row in one frame: x goes out between them."""
+def test_entries_of_one_tick_do_not_lock_out_live_messages(net, live_trio):
+    """Two entries arrive in one frame, and x is delivered between them."""
     a, b, c = live_trio
     hold(net, DataBatch, 1, 2)
     a.send(b"1")
@@ -134,8 +134,8 @@ def test_a_host_that_catches_up_gets_nothing_live(net, live_trio):
 
 
 @pytest.mark.rules("live_number")
-def test_what_follows_a_message_that_is_not_here_is_not_taken(net, live_trio):
-    """The row was lost on the air; it comes by another station."""
+def test_a_live_message_is_refused_if_an_earlier_durable_one_is_missing(net, live_trio):
+    """The durable message was lost on the host link, and arrives through another station."""
     a, b, _ = live_trio
     a.own, a.outbox[1] = 1, (None, b"row")
     a.live(b"x")
@@ -146,8 +146,8 @@ def test_what_follows_a_message_that_is_not_here_is_not_taken(net, live_trio):
 
 
 @pytest.mark.rules("live_state")
-def test_what_a_host_was_given_elsewhere_goes_before_what_it_sends(net, live_trio):
-    """b is given x at 2 and moves to 1, where it answers by a row: at 3 x is not given after that."""
+def test_live_messages_received_elsewhere_precede_what_the_host_sends(net, live_trio):
+    """b receives x at 2, moves to 1 and answers with a durable message. At 3, x is not delivered after the answer."""
     a, b, c = live_trio
     hold(net, LiveCast, 2)
     d = net.enrol("d", 2)
@@ -176,8 +176,8 @@ def test_a_handoff_repeats_nothing(net, live_trio):
 
 
 @pytest.mark.rules("live_sdep")
-def test_a_host_that_brings_a_row_gets_nothing_live_before_that_is_here(net, live_trio):
-    """b has been given a row at 2, not acknowledged it, and moves to 3, where the row and x before it are missing."""
+def test_a_host_that_is_ahead_of_the_log_gets_no_live_messages(net, live_trio):
+    """b has received an entry at 2 without acknowledging it, and moves to 3, which lacks it and its predecessor x."""
     a, b, c = live_trio
     hold(net, LiveCast, 1, 3)
     hold(net, DataBatch, 1, 3)
@@ -200,8 +200,8 @@ def test_a_host_that_brings_a_row_gets_nothing_live_before_that_is_here(net, liv
 
 
 @pytest.mark.rules("no_quarantine")
-def test_after_a_start_nothing_of_before_is_given(net, live_trio):
-    """b was given a row, which follows x, before its station fell: x does not come after it."""
+def test_earlier_live_messages_are_not_delivered_after_a_restart(net, live_trio):
+    """b received a successor of x before its station crashed, so x must not follow."""
     a, b, c = live_trio
     hold(net, LiveCast, 1, 2)
     a.live(b"x")
@@ -216,8 +216,8 @@ def test_after_a_start_nothing_of_before_is_given(net, live_trio):
 
 
 @pytest.mark.rules()
-def test_rows_of_a_station_that_has_started_follow_all_that_is_live(net, live_trio):
-    """b was given x; its station falls and forgets it; the row that b sends then is not followed by x at c."""
+def test_entries_of_a_restarted_station_follow_all_live_messages(net, live_trio):
+    """b received x, which its station forgets in a crash. At c, x does not follow the entry that b sends next."""
     a, b, c = live_trio
     hold(net, LiveCast, 1, 3)
     a.live(b"x")
@@ -234,7 +234,7 @@ def test_rows_of_a_station_that_has_started_follow_all_that_is_live(net, live_tr
 
 @pytest.mark.rules()
 def test_a_deadline_shorter_than_delta(net, live_trio):
-    """It is given to nobody later, and the order of others does not change."""
+    """The message is not delivered after its deadline, and the order of other messages is unaffected."""
     a, b, c = live_trio
     hold(net, LiveCast, 1, 2)
     a.live(b"x", deadline=20 * MS)
@@ -242,7 +242,7 @@ def test_a_deadline_shorter_than_delta(net, live_trio):
     net.run(30 * MS)
     net.release()
     assert b.got == [b"*y"] and c.got == [b"*x", b"*y"] and counts(net, 2)["expired"] == 1
-    left = [frame.left for frame in c.words(LiveMsg)]
+    left = [frame.left for frame in c.frames(LiveMsg)]
     assert left[0] == 20 * MS and left[1] == net.settings.live_delta + 1
 
 
@@ -255,12 +255,12 @@ def test_frames_stay_as_they_are_without_live_traffic(net, live_trio):
     net.deliver()
     assert len(net.frames(DataBatch)) >= 2 and not any(batch.live for batch in net.frames(DataBatch))
     assert not any("live" in state.extensions for state in net.frames(State))
-    assert not net.frames(LiveCast) and c.words(Msg)
+    assert not net.frames(LiveCast) and c.frames(Msg)
 
 
 @pytest.mark.rules("live_pair")
-def test_what_is_over_by_a_fast_clock_does_not_come_after_what_follows_it(net, live_trio):
-    """x is over at 2, whose clock is fast, when y is sent there, and so y does not name it; at 3 it is not over."""
+def test_a_message_expired_by_a_fast_clock_does_not_follow_its_successor(net, live_trio):
+    """x has expired at 2, whose clock is fast, so y does not name it. At 3, x has not expired."""
     a, b, c = live_trio
     net.skews[2] = 45 * MS
     hold(net, LiveCast, 1, 3)
@@ -275,8 +275,8 @@ def test_what_is_over_by_a_fast_clock_does_not_come_after_what_follows_it(net, l
 
 
 @pytest.mark.rules("live_own")
-def test_a_handoff_repeats_nothing_that_waits_where_it_was_taken(net, live_trio):
-    """x waits at 1 for a row that its host has brought along; b is given it at 3, where that row is, and moves to 1."""
+def test_a_handoff_does_not_repeat_a_message_that_waits_at_its_origin(net, live_trio):
+    """x waits at 1 for an entry from its sender's past. b receives x at 3, which has that entry, and moves to 1."""
     a, b, c = live_trio
     hold(net, DataBatch, 2, 1)
     b.send(b"row")
@@ -292,8 +292,8 @@ def test_a_handoff_repeats_nothing_that_waits_where_it_was_taken(net, live_trio)
 
 
 @pytest.mark.rules()
-def test_a_host_that_came_with_more_than_was_here_is_given_live_messages_once_it_is_here(net, live_trio):
-    """What it had elsewhere comes as a mail of another host: no frame goes to it, and none needs to."""
+def test_a_host_that_was_ahead_gets_live_messages_once_the_log_catches_up(net, live_trio):
+    """The missing entry is a direct message to another host, so no frame to this host signals its arrival."""
     a, b, c = live_trio
     hold(net, DataBatch, 1, 3)
     a.send(b"mail", "c")
@@ -303,7 +303,7 @@ def test_a_host_that_came_with_more_than_was_here_is_given_live_messages_once_it
     a.live(b"x")
     net.deliver()
     net.release()
-    assert c.got == [b"mail", b"*x"] and b.got == [], "b may have been given what follows the mail"
+    assert c.got == [b"mail", b"*x"] and b.got == [], "b may have received a successor of the direct message"
     for body in (b"y", b"z"):
         a.live(body)
         net.deliver()
@@ -311,7 +311,7 @@ def test_a_host_that_came_with_more_than_was_here_is_given_live_messages_once_it
 
 
 @pytest.mark.rules()
-def test_what_is_known_of_hosts_that_come_and_go_is_bounded_without_live_traffic(net, live_trio):
+def test_state_about_sessions_is_bounded_without_live_traffic(net, live_trio):
     _, b, _ = live_trio
     for _ in range(80):
         b.attach(2)
@@ -321,7 +321,7 @@ def test_what_is_known_of_hosts_that_come_and_go_is_bounded_without_live_traffic
 
 
 @pytest.mark.rules()
-def test_what_waits_for_a_row_that_never_comes_is_bounded_and_goes(net, live_trio):
+def test_messages_that_wait_for_a_missing_entry_are_bounded_and_expire(net, live_trio):
     floors = FloorQueue(net.cores[1].station)
     body = b"x" * (64 << 10)
     for stamp in range(1, 20_000):
@@ -337,7 +337,7 @@ def test_what_waits_for_a_row_that_never_comes_is_bounded_and_goes(net, live_tri
 
 
 @pytest.mark.rules()
-def test_a_station_with_another_delta_is_named(net, live_trio):
+def test_a_station_with_another_delta_is_reported(net, live_trio):
     a, b, _ = live_trio
     hold(net, LiveCast, 1, 2)
     a.live(b"x")

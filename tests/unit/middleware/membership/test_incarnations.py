@@ -1,4 +1,4 @@
-"""Who is who, when the station that knew it is lost: bindings and the order of joins."""
+"""The bindings and join orders of incarnations after the loss of a station."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from roamcast.middleware.state.record import Record
 
 
 def newest(net, host) -> list[int]:
-    """The incarnation that each living station holds for the newest of the name."""
+    """Return the host's newest incarnation according to each running station."""
     return [net.disks[slot].hosts[host.number].incarnation for slot in net.cores]
 
 
-def test_a_binding_that_went_with_the_lost_station_is_said_again(make_net):
+def test_a_binding_lost_with_a_station_is_repeated(make_net):
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -27,8 +27,8 @@ def test_a_binding_that_went_with_the_lost_station_is_said_again(make_net):
     assert newest(net, a) == [a.incarnation] * 2
 
 
-def test_a_start_before_it_could_be_said_forgets_no_binding(make_net):
-    """group seed 900174, copies=2: what was acknowledged would be told lost if the binding were forgotten."""
+def test_a_restart_before_the_repetition_forgets_no_binding(make_net):
+    """Otherwise acknowledged messages would be reported as lost."""
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -42,7 +42,7 @@ def test_a_start_before_it_could_be_said_forgets_no_binding(make_net):
     assert newest(net, a) == [a.incarnation] * 2
 
 
-def test_a_binding_of_a_host_that_the_lost_station_had_is_said_by_the_one_that_admits_it(make_net):
+def test_the_admitting_station_repeats_the_binding_of_a_host_of_the_lost_station(make_net):
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -56,7 +56,7 @@ def test_a_binding_of_a_host_that_the_lost_station_had_is_said_by_the_one_that_a
     assert newest(net, a) == [a.incarnation] * 2
 
 
-def test_joins_of_a_name_that_was_enrolled_at_a_lost_station_are_ordered_by_the_lowest_that_lives(three):
+def test_the_lowest_remaining_slot_orders_the_joins_in_place_of_a_lost_enrolling_station(three):
     net, a, w = three
     net.lose_station(1)
     for incarnation in range(2):
@@ -84,11 +84,11 @@ def test_an_enrolled_host_that_never_came_joins_when_its_station_is_lost(three):
     assert c.got[-1] == b"x"
 
 
-# ---- a first HELLO, and the row that binds it ----
+# ---- a first HELLO and its binding entry ----
 
 
-def test_a_first_hello_whose_binding_waits_for_its_delivery_is_asked(three):
-    """What it follows is on its way; the host had never heard WELCOME of the lost station."""
+def test_a_first_hello_whose_binding_awaits_delivery_gets_ask(three):
+    """A predecessor of the binding is in transit, and the host never received the lost station's WELCOME."""
     net, _, w = three
     c = net.enrol("c")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and (source, target) == (2, 3)
@@ -101,14 +101,14 @@ def test_a_first_hello_whose_binding_waits_for_its_delivery_is_asked(three):
     assert net.disks[3].hosts[c.number].incarnation == 0
     c.hello(3)
     net.deliver()
-    assert (c.words(Reset), bool(c.words(Wait))) == ([], True)
+    assert (c.frames(Reset), bool(c.frames(Wait))) == ([], True)
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
-    assert c.words(Ask)
+    assert c.frames(Ask)
 
 
-def test_a_binding_that_comes_while_its_order_is_asked_for_is_no_reset(make_net):
-    """The host says that it never was anywhere; while another station is asked, the row comes that knows better."""
+def test_a_binding_that_arrives_while_a_join_order_is_requested_causes_no_reset(make_net):
+    """The host reports no earlier session. While another station is asked, the entry that binds it arrives."""
     net = make_net(1, 2, 3, 4)
     a = net.enrol("a")
     net.lose_station(1)
@@ -121,19 +121,19 @@ def test_a_binding_that_comes_while_its_order_is_asked_for_is_no_reset(make_net)
     for flight in rows:
         net.hand(*flight)
     net.release()
-    assert (a.words(Reset), bool(a.words(Ask))) == ([], True)
+    assert (a.frames(Reset), bool(a.frames(Ask))) == ([], True)
 
 
-# ---- places among the joins of a name ----
+# ---- join orders ----
 
 
 def place(net, slot: int, host) -> int:
-    """Of the newest incarnation, as a station has it."""
+    """Return the join order of the newest incarnation according to a station."""
     return net.disks[slot].hosts[host.number].stamp[0]
 
 
-def test_the_place_of_an_incarnation_goes_with_its_custody(three):
-    """The JOIN row went with the lost station; the station that has the host now says it again."""
+def test_the_join_order_travels_with_custody(three):
+    """The JOIN entry was lost with a station, and the station with custody repeats it."""
     net, a, _ = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.renew()
@@ -149,7 +149,7 @@ def test_the_place_of_an_incarnation_goes_with_its_custody(three):
     assert order > 0
 
 
-def test_the_host_of_a_lost_station_keeps_its_place(three):
+def test_the_host_of_a_lost_station_keeps_its_join_order(three):
     net, a, _ = three
     a.renew()
     a.arrive(1)
@@ -159,13 +159,13 @@ def test_the_host_of_a_lost_station_keeps_its_place(three):
     assert Record.of(record).order == place(net, 2, a) > 0
 
 
-def test_an_incarnation_that_nobody_can_bind_any_more_is_outlived(make_net):
+def test_an_incarnation_that_can_no_longer_be_bound_is_superseded(make_net):
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.arrive(2)
     net.crash(2)
-    net.start(2, linked=False)  # it says nothing again
+    net.start(2, linked=False)  # it cannot repeat the binding
     net.lose_station(1)
     old = a.host_id
     a.renew()
@@ -176,8 +176,8 @@ def test_an_incarnation_that_nobody_can_bind_any_more_is_outlived(make_net):
     assert old[1] not in net.disks[2].hosts[a.number].replaced
 
 
-def test_a_newer_incarnation_is_not_outlived_by_the_one_that_is_known(three):
-    """Its JOIN row has not come yet."""
+def test_a_newer_incarnation_is_not_superseded_by_the_known_one(three):
+    """Its JOIN entry has not arrived yet."""
     net, a, _ = three
     a.renew()
     a.arrive(1)
@@ -192,8 +192,8 @@ def test_a_newer_incarnation_is_not_outlived_by_the_one_that_is_known(three):
     assert a.channel not in net.closed
 
 
-def test_an_order_that_was_given_is_not_given_again_after_a_crash(three):
-    """group seed 1930716 (lost_count=3 stations=4 wipes_count=3 late_hosts=3): the row that tells it was not heard."""
+def test_a_join_order_is_not_assigned_again_after_a_crash(three):
+    """The entry that carries the order has not reached the assigning station."""
     net, a, _ = three
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 2
     net.skews[1] = 600 * SECOND
@@ -209,8 +209,8 @@ def test_an_order_that_was_given_is_not_given_again_after_a_crash(three):
     assert newest(net, a) == [a.incarnation] * 3
 
 
-def test_joins_are_ordered_above_all_that_was_heard(three):
-    """The clock of the lost station, which had ordered them, was an hour ahead."""
+def test_joins_are_ordered_above_all_received_orders(three):
+    """The clock of the lost station, which assigned them, was an hour ahead."""
     net, a, _ = three
     a.arrive(2)
     net.skews[1] = 3_600 * SECOND
@@ -224,8 +224,8 @@ def test_joins_are_ordered_above_all_that_was_heard(three):
 
 
 @pytest.mark.parametrize(("mutants", "holds"), [((), True), (("no_generation",), False)])
-def test_joins_are_ordered_above_all_that_was_not_heard_either(make_net, mutants, holds):
-    """topics seed 1204822: the row of a join that the lost station had ordered, its clock ahead, came later."""
+def test_joins_are_ordered_above_orders_that_have_not_arrived(make_net, mutants, holds):
+    """The entry of a join that the lost station ordered, with its clock ahead, arrives later."""
     net = make_net(1, 2, 3, mutants=mutants)
     a = net.enrol("a")
     a.arrive(2)
@@ -241,8 +241,8 @@ def test_joins_are_ordered_above_all_that_was_not_heard_either(make_net, mutants
     assert (newest(net, a) == [a.incarnation] * 2) is holds
 
 
-def test_nobody_orders_in_the_place_of_another_while_an_end_is_not_settled(make_net):
-    """How many ends came before is not certain then."""
+def test_no_substitute_assigns_join_orders_while_a_removal_is_not_final(make_net):
+    """The generation, which counts the final removals, is uncertain until then."""
     net = make_net(1, 2, 3, 4)
     a = net.enrol("a")
     a.arrive(1)
@@ -254,7 +254,7 @@ def test_nobody_orders_in_the_place_of_another_while_an_end_is_not_settled(make_
     for slot in (2, 3):
         a.hello(slot)
         net.run(5 * SECOND)
-        assert not a.words(Welcome)
+        assert not a.frames(Welcome)
         net.tick(slot, lambda core: core.channel_lost(a.channel))
     a.hello(3)
     net.lose = lambda *flight: False

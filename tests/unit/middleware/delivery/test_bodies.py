@@ -1,4 +1,4 @@
-"""Bodies of mail that went elsewhere (one-order.md 3.7): whoever owes one pulls it, and that stream alone waits."""
+"""Header-only entries: a station pulls a body that it needs, and only the addressee's stream waits for it."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ LEAN = {"lean_bytes": 300}
 
 
 def lean(net, slot: int) -> list[tuple[int, int]]:
-    """Lean rows in the store of a station."""
+    """Return the ids of the header-only entries in a station's store."""
     return sorted(ident for ident, row in net.disks[slot].rows.items() if row.lean)
 
 
 def whole(net, slot: int) -> list[tuple[int, int]]:
-    """Whole mail in the store of a station."""
+    """Return the ids of the direct messages whose body is in a station's store."""
     rows = net.disks[slot].rows.items()
     return sorted(ident for ident, row in rows if row.kind is Kind.MAIL and not row.lean)
 
 
 @pytest.fixture
 def far(net):
-    """w writes at the first station, b was last heard at the second and has gone to the third without a word."""
+    """Host w sends at station 1. Host b last sent at station 2, and has moved to station 3 unnoticed."""
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
@@ -38,16 +38,16 @@ def far(net):
     return w, b
 
 
-# ---- where a body goes ----
+# ---- placement ----
 
 
 @pytest.mark.rules(**LEAN)
-def test_a_body_goes_to_the_station_where_the_addressee_has_last_spoken(net):
+def test_a_body_goes_to_the_station_where_the_addressee_last_sent(net):
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
     net.run(SECOND)
-    b.misses = (object,)  # its acknowledgements stay away, and so its rows stay
+    b.misses = (object,)  # b acknowledges nothing, so the entries stay
     w.send(LARGE, "b")
     w.send(b"small", "b")
     net.deliver()
@@ -60,7 +60,7 @@ def test_a_body_goes_to_the_station_where_the_addressee_has_last_spoken(net):
 
 
 @pytest.mark.rules(**LEAN)
-def test_whoever_pulls_gets_the_next_one_at_once(net, far):
+def test_a_station_that_pulls_a_body_gets_the_next_one_directly(net, far):
     w, b = far
     net.sent.clear()
     w.send(LARGE, "b")
@@ -101,7 +101,7 @@ def test_with_two_copies_every_station_gets_the_body(net):
 
 
 @pytest.mark.rules(**LEAN)
-def test_what_is_no_mail_goes_whole_and_so_does_mail_to_who_may_be_anywhere(net):
+def test_broadcasts_and_messages_to_unlocated_hosts_go_complete_to_all_stations(net):
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
@@ -115,12 +115,12 @@ def test_what_is_no_mail_goes_whole_and_so_does_mail_to_who_may_be_anywhere(net)
     assert [lean(net, slot) for slot in net.slots] == [[], [], []]
 
 
-# ---- scenario 15 ----
+# ---- pulling ----
 
 
 @pytest.mark.rules("hole", **LEAN)
-def test_scenario_15_header_without_body_origin_far_away_host_hops_on(net, far):
-    """The log of the third station goes on, its other hosts are served; b waits, moves on, and has all in one order."""
+def test_a_host_that_waits_for_a_body_can_move_on(net, far):
+    """Station 3 keeps delivering to its other hosts; b waits, moves on, and receives everything in order."""
     w, b = far
     c = net.enrol("c", home=3)
     c.arrive(3)
@@ -142,7 +142,7 @@ def test_scenario_15_header_without_body_origin_far_away_host_hops_on(net, far):
 
 
 @pytest.mark.rules("hole", **LEAN)
-def test_a_host_that_stays_gets_it_when_the_origin_is_near_again(net, far):
+def test_a_waiting_host_gets_the_body_when_the_origin_is_reachable_again(net, far):
     w, b = far
     net.lose = lambda source, target, frame: isinstance(frame, Body)
     for body in (LARGE, b"between", LARGE + b"2"):
@@ -156,7 +156,7 @@ def test_a_host_that_stays_gets_it_when_the_origin_is_near_again(net, far):
 
 
 @pytest.mark.rules(**LEAN)
-def test_a_pull_is_repeated_ever_more_slowly(net, far):
+def test_a_pull_is_repeated_with_backoff(net, far):
     w, _ = far
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
     w.send(LARGE, "b")
@@ -194,7 +194,7 @@ def test_several_bodies_come_in_one_frame_and_no_frame_is_too_large(net, far):
 
 
 @pytest.mark.rules(lean_bytes=300, nack_bytes_max=1_000)
-def test_an_answer_is_cut_and_the_rest_is_asked_for_again(net, far):
+def test_a_truncated_answer_is_completed_by_another_pull(net, far):
     w, b = far
     for i in range(10):
         w.send(LARGE + b"%d" % i, "b")
@@ -204,7 +204,7 @@ def test_an_answer_is_cut_and_the_rest_is_asked_for_again(net, far):
 
 
 @pytest.mark.rules(lean_bytes=300, window_entries=4)
-def test_a_window_that_is_full_asks_for_nothing(net, far):
+def test_a_full_window_causes_no_pull(net, far):
     w, b = far
     for i in range(9):
         w.send(b"%d" % i, "b")
@@ -217,11 +217,11 @@ def test_a_window_that_is_full_asks_for_nothing(net, far):
     assert b.entries()[-1] == LARGE
 
 
-# ---- what is durable, and what is kept ----
+# ---- durability and retention ----
 
 
 @pytest.mark.rules(**LEAN)
-def test_a_start_finds_lean_rows_lean_and_whole_ones_whole(net, far):
+def test_a_restart_preserves_which_entries_have_bodies(net, far):
     w, b = far
     net.lose = lambda source, target, frame: isinstance(frame, Pull) and bool(frame.numbers[0] % 2)
     w.send(LARGE, "b")
@@ -243,7 +243,7 @@ def test_a_start_finds_lean_rows_lean_and_whole_ones_whole(net, far):
 
 
 @pytest.mark.rules("hole", **LEAN)
-def test_an_absent_host_is_spooled_up_to_the_missing_body_and_its_row_stays_everywhere(net, far):
+def test_spooling_stops_at_a_missing_body_and_all_stations_keep_its_entry(net, far):
     w, b = far
     b.cut()
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
@@ -273,7 +273,7 @@ def test_a_long_backlog_of_an_absent_host_is_pulled_without_waiting_for_collecti
 
 
 @pytest.mark.rules("accept_early", **LEAN)
-def test_the_former_station_guards_what_r_of_the_new_one_has_passed(net):
+def test_the_former_station_retains_what_the_new_watermark_has_passed(net):
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
@@ -299,7 +299,7 @@ def test_the_former_station_guards_what_r_of_the_new_one_has_passed(net):
 
 
 @pytest.mark.rules(**LEAN)
-def test_what_nobody_needs_any_more_is_not_asked_for(net, far):
+def test_a_body_that_no_host_needs_is_no_longer_pulled(net, far):
     w, b = far
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
     w.send(LARGE, "b")
@@ -313,7 +313,7 @@ def test_what_nobody_needs_any_more_is_not_asked_for(net, far):
     assert net.cores[3].status()["bodies_awaited"] == 0
 
 
-# ---- hostile, late ----
+# ---- invalid and late frames ----
 
 
 @pytest.mark.rules(**LEAN)
@@ -328,7 +328,7 @@ def test_a_body_that_was_not_asked_for_or_does_not_fit_changes_nothing(net, far)
     short = frame.bodies[0].__class__(*ident, b"short", 5)
     net.hand(1, 3, Body(1, frame.since, (short,), ()))
     assert net.rejected()[-1] == "bad-body"
-    net.hand(1, 3, Body(1, frame.since, (), (ident[1],)))  # its origin lives: it has it
+    net.hand(1, 3, Body(1, frame.since, (), (ident[1],)))  # impossible, since the origin is still a member
     assert lean(net, 3) == [ident]
     assert b.entries() == []
     net.release()
@@ -343,7 +343,7 @@ def test_a_body_that_was_not_asked_for_or_does_not_fit_changes_nothing(net, far)
 
 
 @pytest.mark.rules(**LEAN)
-def test_only_bodies_of_mail_are_given_out_and_only_those_that_are_here(net, far):
+def test_only_stored_bodies_of_direct_messages_are_served(net, far):
     w, _ = far
     w.send(LARGE)
     w.send(LARGE, "b")
@@ -356,7 +356,7 @@ def test_only_bodies_of_mail_are_given_out_and_only_those_that_are_here(net, far
 
 
 @pytest.mark.rules(**LEAN)
-def test_a_lean_row_is_mail(net, far):
+def test_only_a_direct_message_may_be_header_only(net, far):
     w, _ = far
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch)
     w.send(LARGE)
@@ -367,11 +367,11 @@ def test_a_lean_row_is_mail(net, far):
     assert net.rejected()[-1] == "bad-row"
 
 
-# ---- nothing changes without the setting ----
+# ---- without the setting ----
 
 
 @pytest.mark.parametrize("settings", [{}, {"lean_bytes": 10_000}])
-def test_rows_go_to_all_in_one_frame_unless_some_are_lean(make_net, settings):
+def test_entries_share_one_frame_unless_some_are_header_only(make_net, settings):
     net = make_net(1, 2, 3, **settings)
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)

@@ -1,4 +1,4 @@
-"""Frames that a test keeps back."""
+"""A helper that delays frames between stations."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 
 def hold(net: Any, kind: type, source: int = 0, target: int = 0) -> None:
-    """Keep back frames of a kind from one station to another (0: any)."""
+    """Hold back frames of type `kind` from `source` to `target`; 0 matches any station."""
     before = net.hold
     net.hold = lambda s, t, frame: (
         before(s, t, frame) or (isinstance(frame, kind) and source in (0, s) and target in (0, t))

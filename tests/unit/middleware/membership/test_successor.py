@@ -1,4 +1,4 @@
-"""What an heir does with the records that it has got: it holds them, then it is the retired station to everybody."""
+"""A successor holds the records that it receives, and then acts as the retired station."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from roamcast.middleware.model.station_frames import Accept, Adopt, Adopted, Ado
 
 
 def states(net, host) -> dict[int, list[tuple[str, bool]]]:
-    """(state, linked) of all records of the host at the stations that are up."""
+    """Return (state, link) of the host's records at each running station."""
     return {slot: [(record.state, record.link) for record in net.records(slot, host)] for slot in net.cores}
 
 
 def rows(net) -> int:
-    """Rows at the stations that are up."""
+    """Return the number of log entries at the running stations."""
     return sum(len(net.disks[slot].rows) for slot in net.cores)
 
 
 @pytest.fixture
 def asleep(make_net):
-    """Build three stations, under mutants; a sleeps at the first with two messages waiting, w writes at the third."""
+    """A factory of three stations: a is absent from the first with two messages waiting, and w sends at the third."""
 
     def build(*mutants: str, **settings: int):
         net = make_net(1, 2, 3, mutants=mutants, **settings)
@@ -39,7 +39,7 @@ def asleep(make_net):
     return build
 
 
-def test_what_is_held_serves_nobody_before_the_end_is_settled(asleep):
+def test_held_records_serve_no_host_before_the_removal_is_final(asleep):
     net, a, _ = asleep()
     net.hand_over(1, 2)
     assert net.disks[2].held.keys() == {(*a.host_id, 0)}
@@ -59,14 +59,14 @@ def test_what_is_held_serves_nobody_before_the_end_is_settled(asleep):
     assert states(net, a)[2] == [("open", False)]
 
 
-def test_held_records_outlive_a_crash_and_are_activated_at_a_start_too(asleep):
+def test_held_records_survive_a_crash_and_are_activated_at_a_start(asleep):
     for dies_after in range(8):
         net, a, w = asleep()
         net.hand_over(1, 2)
         net.restart(2)
-        net.doom[2] = dies_after
+        net.crash_after[2] = dies_after
         net.end(1, 2)
-        net.doom.clear()
+        net.crash_after.clear()
         net.restart(2)
         net.run(10 * SECOND)
         w.write(b"three")
@@ -78,7 +78,7 @@ def test_held_records_outlive_a_crash_and_are_activated_at_a_start_too(asleep):
 @pytest.mark.parametrize(
     ("mutants", "got"), [((), [b"one", b"two", b"between"]), (("held_not_spooled",), [b"one", b"two"])]
 )
-def test_what_came_while_it_was_held_is_spooled_before_the_heir_lets_it_go(asleep, mutants, got):
+def test_messages_that_arrived_while_a_record_was_held_are_spooled_before_collection(asleep, mutants, got):
     net, a, w = asleep(*mutants)
     net.hand_over(1, 2)
     w.write(b"between")
@@ -91,7 +91,7 @@ def test_what_came_while_it_was_held_is_spooled_before_the_heir_lets_it_go(aslee
 
 
 @pytest.mark.parametrize(("mutants", "got"), [((), [b"one", b"two", b"between"]), (("r_runs_on",), [b"one", b"two"])])
-def test_r_of_the_retired_station_stays_where_it_is_while_it_hands_over(asleep, mutants, got):
+def test_the_watermark_of_the_retiring_station_is_frozen_during_the_handover(asleep, mutants, got):
     net, a, w = asleep(*mutants)
     net.hand_over(1, 2)
     w.write(b"between")
@@ -109,7 +109,7 @@ def test_positions_of_the_retired_station_are_translated(make_net, mutants, agai
     a.arrive(1)
     w.arrive(2)
     w.write(b"one", b"two", b"three")
-    a.cursor = a.in_hand - 1  # the application has acknowledged two; the station has not heard of it
+    a.cursor = a.received_to - 1  # the application has acknowledged two messages, but the station does not know
     a.cut()
     net.run(20 * SECOND)
     net.hand_over(1, 2)
@@ -128,7 +128,7 @@ def test_a_host_that_is_gone_meanwhile_is_not_activated(asleep):
     assert (net.disks[2].held, net.disks[2].items) == ({}, {})
 
 
-def test_records_of_a_station_that_is_lost_in_the_middle_are_given_up(asleep):
+def test_records_of_a_station_that_is_lost_while_retiring_are_discarded(asleep):
     net, a, w = asleep()
     net.hand_over(1, 2)
     net.lose_station(1)
@@ -139,7 +139,7 @@ def test_records_of_a_station_that_is_lost_in_the_middle_are_given_up(asleep):
     assert a.got[-1] == b"three"
 
 
-def test_a_station_that_is_not_the_heir_in_the_end_gives_up_what_it_holds(asleep):
+def test_a_station_that_is_not_the_final_successor_discards_its_held_records(asleep):
     net, a, _ = asleep()
     net.hand_over(1, 2)
     net.end(1, 3)
@@ -150,17 +150,17 @@ def test_a_station_that_is_not_the_heir_in_the_end_gives_up_what_it_holds(asleep
 # ---- pairs of records ----
 
 
-@pytest.mark.parametrize("heir", [2, 3])
-def test_a_host_that_was_on_its_way_to_the_heir_or_to_another_station_arrives(asleep, heir):
-    """WELCOME of the second station never came; the record at the first one guards for it."""
+@pytest.mark.parametrize("successor", [2, 3])
+def test_a_host_that_was_moving_to_the_successor_or_another_station_arrives(asleep, successor):
+    """The second station's WELCOME was lost, and the record at the first station retains the log for the host."""
     net, a, w = asleep()
     a.misses = (Welcome, Msg)
     a.hello(2)
     net.deliver()
     a.cut()
     net.run(60 * SECOND)
-    net.hand_over(1, heir)
-    net.end(1, heir)
+    net.hand_over(1, successor)
+    net.end(1, successor)
     w.write(b"three")
     a.misses = ()
     a.attach(2)
@@ -173,7 +173,7 @@ def test_a_host_that_was_on_its_way_to_the_heir_or_to_another_station_arrives(as
 
 
 @pytest.mark.parametrize("calls", [1, 2, 3])
-def test_a_host_that_was_on_its_way_from_the_heir_arrives(make_net, calls):
+def test_a_host_that_was_moving_from_the_successor_arrives(make_net, calls):
     net = make_net(1, 2, 3)
     a, w = net.enrol("a", home=2), net.enrol("w", home=3)
     a.arrive(2)
@@ -200,10 +200,8 @@ def test_a_host_that_was_on_its_way_from_the_heir_arrives(make_net, calls):
 
 
 @pytest.mark.parametrize(("mutants", "elsewhere"), [((), 0), (("by_hearsay",), 1)])
-def test_the_record_that_custody_came_from_counts_and_not_what_an_abandoned_stay_has_heard(
-    make_net, mutants, elsewhere
-):
-    """An overtaken stay at the retired station comes to the heir, which was the station before it."""
+def test_the_record_that_custody_came_from_takes_precedence_over_an_abandoned_one(make_net, mutants, elsewhere):
+    """A superseded record of the retired station passes to the successor, which was its former station."""
     net = make_net(1, 2, 3, 4, mutants=mutants, custody_retry=200 * SECOND)
     a = net.enrol("a", home=2)
     a.arrive(2)
@@ -225,7 +223,7 @@ def test_the_record_that_custody_came_from_counts_and_not_what_an_abandoned_stay
     assert states(net, a) == {2: [("moved", False)] * elsewhere, 3: [("open", True)] * elsewhere, 4: [("open", False)]}
 
 
-def test_a_chain_of_heirs_answers_for_the_first(make_net):
+def test_a_chain_of_successors_answers_for_the_first_station(make_net):
     net = make_net(1, 2, 3)
     a, w = net.enrol("a"), net.enrol("w", home=3)
     a.arrive(1)
@@ -256,11 +254,11 @@ def test_a_station_hands_nothing_over_while_a_host_is_on_its_way_to_one_that_is_
     assert "a is on its way to station 2" in net.cores[1].drain.obstacles()
 
 
-# ---- the order of joins ----
+# ---- join orders ----
 
 
-def test_the_heir_orders_joins_above_all_that_the_retired_station_has_ordered(asleep):
-    """Though its clock is an hour behind: else the older incarnation would win the name back."""
+def test_the_successor_assigns_join_orders_above_those_of_the_retired_station(asleep):
+    """Its clock is an hour behind, so the older incarnation would otherwise win the name back."""
     net, a, _ = asleep()
     net.skews[2] = -3_600 * SECOND
     a.renew()
@@ -278,7 +276,7 @@ def test_the_heir_orders_joins_above_all_that_the_retired_station_has_ordered(as
 # ---- frames lost, repeated, out of order ----
 
 
-def test_parts_in_any_order_and_of_another_cut_make_no_other_spool(asleep):
+def test_reordered_and_mismatched_parts_give_the_same_spool(asleep):
     net, a, _ = asleep(spool_part_bytes=1)
     net.hold = lambda source, target, frame: isinstance(frame, Adopt | AdoptPart)
     net.tick(1, lambda core: core.retire(2))
@@ -316,7 +314,7 @@ def test_a_spool_whose_positions_do_not_ascend_is_refused(asleep):
     assert net.disks[2].held == {}
 
 
-def test_so_many_records_are_offered_together_and_no_more(make_net):
+def test_the_records_offered_together_are_bounded(make_net):
     net = make_net(1, 2)
     for i in range(RECORDS_AT_ONCE + 2):
         net.enrol(f"h{i}")
@@ -329,7 +327,7 @@ def test_so_many_records_are_offered_together_and_no_more(make_net):
     assert len(net.disks[2].held) == RECORDS_AT_ONCE + 2
 
 
-# ---- what ends meanwhile ----
+# ---- removals and joins during the handover ----
 
 
 def test_a_join_that_was_confirmed_elsewhere_meanwhile_is_not_activated(make_net):
@@ -351,7 +349,7 @@ def test_a_join_that_was_confirmed_elsewhere_meanwhile_is_not_activated(make_net
     assert states(net, a) == {2: [], 3: [("open", False)]}
 
 
-def test_an_heir_whose_own_end_is_not_settled_is_waited_for(make_net):
+def test_a_successor_whose_own_removal_is_not_final_is_waited_for(make_net):
     net = make_net(1, 2, 3, 4)
     a = net.enrol("a")
     a.arrive(1)
@@ -363,14 +361,14 @@ def test_an_heir_whose_own_end_is_not_settled_is_waited_for(make_net):
     net.lose_station(2)
     a.hello(3)
     net.run(5 * SECOND)
-    assert (a.words(Ask), bool(a.words(Wait))) == ([], True)
+    assert (a.frames(Ask), bool(a.frames(Wait))) == ([], True)
     net.start(4)
     net.run(10 * SECOND)
-    assert a.words(Ask)
+    assert a.frames(Ask)
 
 
-def test_a_host_that_was_on_its_way_to_a_station_lost_meanwhile_is_back_at_the_heir(make_net):
-    """When that one ended, its record was held and nobody's."""
+def test_a_host_that_was_moving_to_a_station_lost_meanwhile_returns_to_the_successor(make_net):
+    """The record was held, and so belonged to no station, when that loss became final."""
     net = make_net(1, 2, 3, 4)
     a, w = net.enrol("a"), net.enrol("w", home=4)
     a.arrive(1)

@@ -1,4 +1,4 @@
-"""Field reports, played on topics (field-reports.md K02 to K07): repeats, windows, order, loss."""
+"""Failures reported from other messaging systems, played on topics: duplicates, windows, order and loss."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.unit.middleware.custody.on_topics import RETAINED, TOPIC, configure, 
 
 @pytest.fixture
 def two(make_net):
-    """a at station 1 and publisher p at 2; a is subscribed to t and has acknowledged it."""
+    """Host a at station 1, with an acknowledged subscription to t, and publisher p at station 2."""
 
     def build(**settings):
         net = make_net(1, 2, **settings)
@@ -27,8 +27,8 @@ def two(make_net):
 
 
 @pytest.mark.parametrize("spooled", [False, True])
-def test_bl_12_13_a_backlog_beyond_the_window_comes_before_what_is_new(two, spooled):
-    """BL-12, BL-13: 60 messages wait, the window takes 5, and more are sent all the while."""
+def test_a_backlog_beyond_the_window_precedes_new_messages(two, spooled):
+    """60 messages wait, the window takes 5, and more are sent meanwhile."""
     net, a, p = two(window_entries=5)
     a.cut()
     sent = [f"m{i}".encode() for i in range(60)]
@@ -47,7 +47,7 @@ def test_bl_12_13_a_backlog_beyond_the_window_comes_before_what_is_new(two, spoo
     assert a.got == [b"+t", *sent]
 
 
-def test_bl_08_two_sends_of_one_body_are_two_messages(two):
+def test_two_sends_of_one_body_are_two_messages(two):
     net, a, p = two()
     for _ in range(2):
         p.publish(TOPIC, "t", b"same")
@@ -57,7 +57,7 @@ def test_bl_08_two_sends_of_one_body_are_two_messages(two):
     assert a.got == [b"+t", b"same", b"same", b"same"]
 
 
-def test_bl_05_what_was_acknowledged_does_not_come_again_after_a_crash(two):
+def test_acknowledged_messages_are_not_repeated_after_a_crash(two):
     net, a, p = two()
     for i in range(20):
         p.publish(TOPIC, "t", f"m{i}".encode())
@@ -69,8 +69,8 @@ def test_bl_05_what_was_acknowledged_does_not_come_again_after_a_crash(two):
     assert a.got == [b"+t", *(f"m{i}".encode() for i in range(20))]
 
 
-def test_bl_09_what_was_stored_on_a_topic_outlives_its_station(two):
-    """A message whose number a UACK has covered is given, though the station died right after it."""
+def test_a_stored_topic_message_survives_a_crash_of_its_station(two):
+    """The station crashes right after the UACK, and the message is still delivered."""
     net, a, p = two()
     net.lose = lambda source, target, frame: True
     p.publish(TOPIC, "t", b"m")
@@ -82,7 +82,7 @@ def test_bl_09_what_was_stored_on_a_topic_outlives_its_station(two):
     assert a.got == [b"+t", b"m"]
 
 
-def test_bl_10_a_receiver_on_a_dead_link_comes_back_elsewhere(two):
+def test_a_receiver_on_a_dead_link_comes_back_elsewhere(two):
     net, a, p = two()
     a.misses = (Msg,)
     for i in range(10):
@@ -95,8 +95,8 @@ def test_bl_10_a_receiver_on_a_dead_link_comes_back_elsewhere(two):
     assert a.got == [b"+t", *(f"m{i}".encode() for i in range(10)), b"last"]
 
 
-def test_bl_78_what_a_station_keeps_of_topics_does_not_grow_with_the_hosts_that_came(two):
-    """Two hundred hosts subscribe, leave their subscription and go: nothing of them is left in the log."""
+def test_topic_state_does_not_grow_with_departed_hosts(two):
+    """Two hundred hosts subscribe and disconnect without unsubscribing. None of them holds back the log."""
     net, _, p = two()
     for i in range(200):
         host = net.enrol(f"x{i}")
@@ -112,4 +112,4 @@ def test_bl_78_what_a_station_keeps_of_topics_does_not_grow_with_the_hosts_that_
     assert len(net.disks[1].last) == 1
     assert {len(net.disks[1].items), len(net.disks[2].items)} <= {0, 1}
     spooled = [entries for entries in net.disks[1].spools.values() if entries]
-    assert len(spooled) == 200, "each has its own line, all of them one item"
+    assert len(spooled) == 200, "each host has a spool entry, and all share one item"

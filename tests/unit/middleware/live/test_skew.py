@@ -1,4 +1,4 @@
-"""Live service of a station whose clock is wrong, was set, or went on while the machine slept."""
+"""The live service of a station whose clock is wrong, was set, or advanced while the machine slept."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.mutation.harness import use_mutants
 
 
 @pytest.mark.rules()
-def test_no_live_service_with_a_wrong_clock_and_all_else_goes_on(net, live_trio):
+def test_a_wrong_clock_stops_only_the_live_service(net, live_trio):
     a, b, c = live_trio
     for peer in (2, 3):
         net.tick(1, lambda core, slot=peer: core.peer_clock(slot, 90 * MS))
@@ -33,8 +33,8 @@ def test_no_live_service_with_a_wrong_clock_and_all_else_goes_on(net, live_trio)
 
 @pytest.mark.rules()
 @pytest.mark.parametrize(("mutants", "got"), [((), [b"row", b"*z"]), (("live_frozen",), [b"row"])])
-def test_a_step_of_the_own_clock_counts_at_once_and_not_for_an_hour(net, live_trio, mutants, got):
-    """Nobody has to tell it that its clock was set, and set right; then it starts anew, with the pause of a start."""
+def test_a_step_of_the_local_clock_and_its_correction_take_effect_at_once(net, live_trio, mutants, got):
+    """The station notices both steps by itself, and then restarts the service with the usual pause."""
     a, _, c = live_trio
     use_mutants(mutants)
     for peer in (2, 3):
@@ -58,8 +58,8 @@ def test_a_step_of_the_own_clock_counts_at_once_and_not_for_an_hour(net, live_tr
 
 @pytest.mark.rules()
 @pytest.mark.parametrize("asked", [(2, 3), ()])
-def test_a_clock_that_went_on_while_the_machine_slept_is_compared_before_anybody_is_accused(net, live_trio, asked):
-    """Its UTC has gained on the monotonic clock, as after a step; a peer that is gone is not waited for for ever."""
+def test_after_a_sleep_the_clock_is_compared_before_any_alarm(net, live_trio, asked):
+    """UTC has gained on the monotonic clock, as after a step. A silent peer is awaited only for a limited time."""
     a, _, _ = live_trio
     for peer in (2, 3):
         net.tick(1, lambda core, slot=peer: core.peer_clock(slot, 0))
@@ -76,7 +76,7 @@ def test_a_clock_that_went_on_while_the_machine_slept_is_compared_before_anybody
 
 
 @pytest.mark.rules()
-def test_a_small_pause_does_not_add_to_what_clocks_differ_by(net, live_trio):
+def test_a_short_pause_does_not_add_to_the_measured_skew(net, live_trio):
     a, _, c = live_trio
     for peer in (2, 3):
         net.tick(1, lambda core, slot=peer: core.peer_clock(slot, -30 * MS))
@@ -87,7 +87,7 @@ def test_a_small_pause_does_not_add_to_what_clocks_differ_by(net, live_trio):
 
 
 @pytest.mark.rules()
-def test_status_tells_of_the_pause_after_a_change_of_delta(net, live_trio):
+def test_status_shows_the_pause_after_a_change_of_delta(net, live_trio):
     core = net.cores[1]
     net.run(SECOND)
     net.tick(1, lambda core: None)

@@ -1,4 +1,4 @@
-"""Presence (one-order.md 4.5, scenario 16)."""
+"""The publication of hosts' presence."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from roamcast.middleware.model.station_frames import DataBatch, HandoffReq, Spoo
 from tests.unit.middleware.custody.on_topics import configure, subscribe
 
 
-def said(net, host):
-    """Every word about the host's presence, as the stations have sent it to each other."""
+def published(net, host):
+    """Return the presence entries about the host that the stations have sent to each other."""
     rows = {row.id: row for frame in net.frames(DataBatch) for row in frame.rows if row.kind in PRESENCE_KINDS}
     return [(row.kind.name, row.number) for row in rows.values() if row.addressee == PRESENCE | host.number]
 
@@ -22,7 +22,7 @@ def value(net, slot, host):
     return last.order[1], not last.order[2]
 
 
-def test_presence_is_said_on_attachment_and_after_a_grace(net, crowd):
+def test_presence_is_published_on_attachment_and_after_the_grace_period(net, crowd):
     a, b, _, p = crowd
     configure(net, presence=True)
     subscribe(net, b, "$presence/a")
@@ -39,8 +39,8 @@ def test_presence_is_said_on_attachment_and_after_a_grace(net, crowd):
 
 
 @pytest.mark.rules("no_shown")
-def test_custody_carries_what_was_said(net, crowd):
-    """The station that takes over says away, if the host never comes through."""
+def test_custody_carries_the_published_presence(net, crowd):
+    """The new station publishes the host as offline if the host never confirms its session."""
     a, *_ = crowd
     configure(net, presence=True)
     net.tick(2, lambda core: core.set_uplinks("the disk is full"))
@@ -57,8 +57,8 @@ def test_custody_carries_what_was_said(net, crowd):
 
 
 @pytest.mark.rules("p_sum")
-def test_scenario_16_a_late_word_about_an_old_session(net, crowd):
-    """Away after attempt 1 is said, by a clock ahead, after attached by attempt 3 elsewhere: it changes nothing."""
+def test_a_late_entry_about_an_old_session_changes_nothing(net, crowd):
+    """Offline for attempt 1, with a clock that is ahead, follows online for attempt 3 at another station."""
     a, *_ = crowd
     configure(net, presence=True)
     net.skews[1] = 100 * SECOND
@@ -78,19 +78,19 @@ def test_scenario_16_a_late_word_about_an_old_session(net, crowd):
     net.run(3 * SECOND)
     net.release()
     net.run(10 * SECOND)
-    assert ("OFFLINE", a.epoch - 2) in said(net, a)
+    assert ("OFFLINE", a.epoch - 2) in published(net, a)
     assert value(net, 3, a) == (a.epoch, True)
 
 
-def test_presence_is_off_unless_it_is_wanted(net, crowd):
+def test_presence_is_off_by_default(net, crowd):
     a, b, *_ = crowd
     subscribe(net, b, "$presence/a")
     a.cut()
     net.run(30 * SECOND)
-    assert b.got == [b"!$presence/a"] and not said(net, a)
+    assert b.got == [b"!$presence/a"] and not published(net, a)
 
 
-def test_switched_off_and_on_again_presence_is_said_anew(net, crowd):
+def test_presence_is_published_again_after_being_switched_off_and_on(net, crowd):
     a, b, *_ = crowd
     configure(net, presence=True)
     b.cut()

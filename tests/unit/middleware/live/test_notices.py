@@ -1,4 +1,4 @@
-"""What the sender of a live message is told of its fate at its own station."""
+"""The notices to the sender of a live message that its own station refuses or drops."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ import pytest
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, LiveRefused, Welcome
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import DataBatch
-from tests.unit.middleware.custody.held_back import hold
+from tests.unit.middleware.live.held_back import hold
 
 
-def told(host):
-    """(code, tag) of what it was told of its live messages."""
-    return [(frame.code, frame.tag) for frame in host.words(LiveRefused)]
+def refusals(host):
+    """Return (code, tag) of each LIVE_REFUSED that the host has received."""
+    return [(frame.code, frame.tag) for frame in host.frames(LiveRefused)]
 
 
 @pytest.mark.rules()
-def test_its_host_is_told_why_it_was_not_taken(net, live_trio):
+def test_the_sender_learns_why_a_message_was_refused(net, live_trio):
     a, b, _ = live_trio
     a.live(b"y", "nobody", tag=4)
     a.live(b"y", "nobody")
@@ -24,11 +24,11 @@ def test_its_host_is_told_why_it_was_not_taken(net, live_trio):
     a.live(b"x", tag=5)
     a.live(b"x")
     net.deliver()
-    assert told(a) == [("unknown", 4), ("unknown", 0), ("unfounded", 5)] and not b.got
+    assert refusals(a) == [("unknown", 4), ("unknown", 0), ("unfounded", 5)] and not b.got
 
 
 def waits(net, b):
-    """b brings a row that is not at 1 yet, so that what it sends live waits there."""
+    """Let b arrive at 1 with an entry that 1 lacks, so that its live messages wait there."""
     hold(net, DataBatch, target=1)
     b.send(b"row")
     net.deliver()
@@ -37,8 +37,8 @@ def waits(net, b):
 
 
 @pytest.mark.rules()
-def test_its_host_is_told_that_hosts_here_were_not_given_it(net, live_trio):
-    """Of one with a tag: it was over, by its own deadline or by delta, before what it follows came."""
+def test_the_sender_learns_that_a_message_expired(net, live_trio):
+    """A tagged message passes its deadline, or delta, before its predecessor arrives."""
     a, b, _ = live_trio
     waits(net, b)
     b.live(b"x", tag=1, deadline=100 * MS)
@@ -46,42 +46,42 @@ def test_its_host_is_told_that_hosts_here_were_not_given_it(net, live_trio):
     b.live(b"z")
     net.run(200 * MS)
     net.release()
-    assert a.got == [b"row", b"*y", b"*z"] and told(b) == [("expired", 1)]
+    assert a.got == [b"row", b"*y", b"*z"] and refusals(b) == [("expired", 1)]
 
 
 @pytest.mark.rules()
-def test_its_host_is_told_that_what_it_follows_did_not_come(net, live_trio):
+def test_the_sender_learns_that_a_predecessor_never_arrived(net, live_trio):
     a, b, c = live_trio
     waits(net, b)
     b.live(b"x", tag=1)
     b.live(b"y")
     net.run(SECOND)
     net.release()
-    assert a.got == [b"row"] and c.got == [b"row", b"*x", b"*y"] and told(b) == [("behind", 1)]
+    assert a.got == [b"row"] and c.got == [b"row", b"*x", b"*y"] and refusals(b) == [("behind", 1)]
 
 
 @pytest.mark.rules()
-def test_its_host_is_told_that_it_was_overtaken(net, live_trio):
+def test_the_sender_learns_that_a_message_was_overtaken(net, live_trio):
     a, b, c = live_trio
     waits(net, b)
     b.live(b"x", tag=1)
     net.deliver()
     c.attach(1)
     net.release()
-    assert a.got[:1] == [b"row"] and told(b) == [("overtaken", 1)]
+    assert a.got[:1] == [b"row"] and refusals(b) == [("overtaken", 1)]
 
 
 @pytest.mark.rules("live_told")
-def test_no_other_session_is_told(net, live_trio):
-    """Also where its host has attached again on the same connection."""
+def test_no_other_session_is_notified(net, live_trio):
+    """This also holds if the host has attached again on the same connection."""
     _, b, _ = live_trio
     waits(net, b)
     b.live(b"x", tag=1)
     b.epoch += 1
-    b.say(
+    b.transmit(
         Hello(
             PROTOCOL_VERSION, b.name, b.incarnation, False, b.epoch, b.last, b.last_epoch, b.cursor, b.own + 1, b.ping_s
         )
     )
     net.run(SECOND)
-    assert b.word(Welcome).epoch == b.epoch and told(b) == []
+    assert b.last_frame(Welcome).epoch == b.epoch and refusals(b) == []

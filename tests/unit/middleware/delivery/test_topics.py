@@ -1,4 +1,4 @@
-"""Subscriptions in the order, last values, rights that go (one-order.md section 4; scenarios of section 7)."""
+"""Subscriptions in the causal order, retained messages, and revoked permissions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.unit.middleware.custody.on_topics import RETAINED, SUB, TOPIC, UNSUB,
 
 
 @pytest.mark.rules("no_subs", "sub_local")
-def test_subscribed_from_its_place_in_the_order(net, crowd):
+def test_a_subscription_starts_at_its_position_in_the_order(net, crowd):
     a, b, _, p = crowd
     p.publish(TOPIC, "t", b"before")
     net.deliver()
@@ -35,8 +35,8 @@ def test_subscribed_from_its_place_in_the_order(net, crowd):
     assert b.got == []
 
 
-def test_hosts_that_are_owed_the_same_share_a_frame(net, crowd):
-    """On a topic, with and without a broadcast in the same tick; all are at the front again after the next one."""
+def test_hosts_with_the_same_pending_entries_share_a_frame(net, crowd):
+    """This holds on a topic with and without a broadcast in the tick. The next broadcast returns all to the front."""
     a, b, c, p = crowd
     for host in (a, b):
         subscribe(net, host)
@@ -68,8 +68,8 @@ def test_frames_on_a_topic_are_made_once(net, crowd, monkeypatch):
 
 
 @pytest.mark.rules("subs_now")
-def test_scenario_7_the_move_comes_before_the_sub(net, crowd):
-    """one-order 7: A has passed the SUB in its log, the host has not; B logs it elsewhere in its order."""
+def test_the_host_moves_before_it_receives_its_sub(net, crowd):
+    """A has delivered the SUB, but the host has not received it. B has it at another place in its order."""
     a, _, _, p = crowd
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     net.choke(a)
@@ -81,12 +81,12 @@ def test_scenario_7_the_move_comes_before_the_sub(net, crowd):
     a.attach(3)
     net.release()
     net.run(SECOND)
-    assert a.got == [b"+t"], "m stands before the SUB there"
+    assert a.got == [b"+t"], "m precedes the SUB there"
 
 
 @pytest.mark.rules("ret_pos_only", "sub_at_once")
-def test_scenario_8_before_the_sub_here_and_behind_it_there(net, crowd):
-    """one-order 8: the value was skipped at A, where it stood before the SUB; at B it stands behind it."""
+def test_a_retained_message_before_the_sub_at_one_station_and_after_it_at_the_next(net, crowd):
+    """The message was skipped at A, where it preceded the SUB. At B it follows the SUB."""
     a, _, _, p = crowd
     a.arrive(3)
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (frame.origin, target) in ((2, 3), (3, 1))
@@ -105,7 +105,7 @@ def test_scenario_8_before_the_sub_here_and_behind_it_there(net, crowd):
 
 
 @pytest.mark.rules("ret_always")
-def test_scenario_9_a_sub_that_is_replayed_after_its_value_was_overtaken(net, crowd):
+def test_a_sub_that_is_replayed_after_its_retained_message_was_replaced(net, crowd):
     a, _, _, p = crowd
     p.publish(RETAINED, "t", b"w1")
     net.deliver()
@@ -119,8 +119,8 @@ def test_scenario_9_a_sub_that_is_replayed_after_its_value_was_overtaken(net, cr
 
 
 @pytest.mark.rules("ret_last")
-def test_scenario_10_two_publishers_and_no_common_order(net, crowd):
-    """one-order 10: every station keeps the same one, in whatever order they came there."""
+def test_concurrent_retained_messages_converge(net, crowd):
+    """Every station keeps the same one, whatever the order of arrival."""
     a, _, _, p = crowd
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and {source, target} == {1, 2}
     p.publish(RETAINED, "t", b"of p")
@@ -132,12 +132,12 @@ def test_scenario_10_two_publishers_and_no_common_order(net, crowd):
     assert len(kept) == 3 and len(set(kept.values())) == 1
 
 
-def test_a_value_is_given_with_the_sub_and_can_be_cleared(net, crowd):
+def test_a_retained_message_comes_with_the_sub_and_can_be_cleared(net, crowd):
     a, b, _, p = crowd
     p.publish(RETAINED, "t", b"w")
     net.deliver()
     net.run(20 * SECOND)
-    assert not net.rows, "the row has gone, the item is kept"
+    assert not net.rows, "the entry is dropped, and its item is kept"
     for slot in net.slots:
         net.restart(slot)
     configure(net)
@@ -157,8 +157,8 @@ def test_a_value_is_given_with_the_sub_and_can_be_cleared(net, crowd):
 
 
 @pytest.mark.rules("strip_subs_only")
-def test_scenario_11_what_waits_under_the_old_sub(net, crowd):
-    """one-order 11: an UNSUB waits in the spool when the topic is denied: rows under the old SUB are withheld."""
+def test_a_revocation_withholds_spooled_messages_of_an_earlier_sub(net, crowd):
+    """An UNSUB waits in the spool when the topic is denied. The messages before it are withheld too."""
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
@@ -177,11 +177,11 @@ def test_scenario_11_what_waits_under_the_old_sub(net, crowd):
     assert a.got == [b"+t", b"~t", b"-t"]
 
 
-def test_scenario_11b_a_refused_sub_ends_what_was_in_force(net, crowd):
+def test_a_refused_sub_ends_the_subscription_in_force(net, crowd):
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
-    configure(net, 1, deny=[a])  # its NOTICE is on its way, but the host asks again already
+    configure(net, 1, deny=[a])  # the notice is in transit when the host subscribes again
     a.publish(SUB, "t")
     net.deliver()
     p.publish(TOPIC, "t", b"m")
@@ -189,7 +189,7 @@ def test_scenario_11b_a_refused_sub_ends_what_was_in_force(net, crowd):
     assert a.got == [b"+t", b"~t", b"!t"]
 
 
-def test_scenario_12_no_value_goes_out_with_a_sub_that_is_denied_meanwhile(net, crowd):
+def test_a_sub_that_is_denied_meanwhile_brings_no_retained_message(net, crowd):
     a, _, _, p = crowd
     p.publish(RETAINED, "t", b"w")
     net.deliver()
@@ -205,7 +205,7 @@ def test_scenario_12_no_value_goes_out_with_a_sub_that_is_denied_meanwhile(net, 
 
 
 @pytest.mark.rules("strip_open")
-def test_scenario_13_state_from_a_station_with_the_older_configuration(net, crowd):
+def test_state_from_a_station_with_the_older_configuration(net, crowd):
     a, _, _, p = crowd
     subscribe(net, a)
     a.cut()
@@ -219,7 +219,7 @@ def test_scenario_13_state_from_a_station_with_the_older_configuration(net, crow
 
 @pytest.mark.rules("no_dead")
 def test_a_later_grant_revives_nothing(net, crowd):
-    """The host has to ask again; its old SUB, still in the log, means nothing."""
+    """The host must subscribe again; its old SUB has no effect, although it is still in the log."""
     a, b, _, p = crowd
     b.misses = (Msg,)
     p.send(b"holds the log")
@@ -240,17 +240,17 @@ def test_a_later_grant_revives_nothing(net, crowd):
 
 
 @pytest.mark.rules("no_notice")
-def test_scenario_14_a_live_host_is_told_at_once(net, crowd):
+def test_an_attached_host_is_notified_of_a_revocation_at_once(net, crowd):
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
     configure(net, deny=[a])
     p.publish(TOPIC, "t", b"m")
     net.deliver()
-    assert a.got == [b"+t", b"~t"] and a.words(Unsubscribed)
+    assert a.got == [b"+t", b"~t"] and a.frames(Unsubscribed)
 
 
-def test_scenario_14_a_notice_that_was_lost_is_told_again_until_it_is_known(net, crowd):
+def test_a_lost_notice_is_repeated_until_it_is_confirmed(net, crowd):
     a, *_ = crowd
     subscribe(net, a)
     a.ack()
@@ -265,7 +265,7 @@ def test_scenario_14_a_notice_that_was_lost_is_told_again_until_it_is_known(net,
     assert a.got == [b"+t", b"~t"]
 
 
-def test_an_end_is_not_told_to_a_host_that_has_acknowledged_a_later_subscription(net, crowd):
+def test_an_end_is_not_reported_after_a_later_subscription_was_acknowledged(net, crowd):
     a, *_ = crowd
     subscribe(net, a)
     a.ack()
@@ -278,7 +278,7 @@ def test_an_end_is_not_told_to_a_host_that_has_acknowledged_a_later_subscription
     assert a.attach(2).ended == ()
 
 
-def test_rights_to_send(net, crowd):
+def test_permission_to_send(net, crowd):
     a, b, *_ = crowd
     subscribe(net, b)
     configure(net, mute=[a])
@@ -289,7 +289,7 @@ def test_rights_to_send(net, crowd):
     assert a.got == [b"refused", b"refused", b"!nothing"] and b.got == [b"+t"]
 
 
-def test_a_topic_that_is_no_more_ends_and_leaves_nothing(net, crowd):
+def test_a_removed_topic_ends_its_subscriptions_and_leaves_nothing(net, crowd):
     a, _, _, p = crowd
     subscribe(net, a)
     p.publish(RETAINED, "t", b"w")
@@ -329,7 +329,7 @@ def test_a_new_incarnation_has_no_subscriptions(net, crowd):
     assert a.got == [b"waits too"]
 
 
-def test_an_expired_host_is_told_that_it_has_to_ask_again(make_net):
+def test_an_expired_host_is_notified_that_it_must_subscribe_again(make_net):
     net = make_net(1, 2, away_max=40 * SECOND, clock_settle=0)
     configure(net)
     a = net.enrol("a")
@@ -342,7 +342,7 @@ def test_an_expired_host_is_told_that_it_has_to_ask_again(make_net):
     assert a.got == [b"+t", b"<gap>", b"~"]
 
 
-def test_at_the_limit_asking_again_is_no_new_subscription(make_net):
+def test_subscribing_again_does_not_count_against_the_limit(make_net):
     net = make_net(1, topics_max=1)
     configure(net)
     a = net.enrol("a")
@@ -353,7 +353,7 @@ def test_at_the_limit_asking_again_is_no_new_subscription(make_net):
     assert a.got == [b"+t", b"+t", b"m"]
 
 
-def test_a_value_of_a_topic_that_was_removed_before_this_start_is_not_kept(net, crowd):
+def test_a_retained_message_of_a_topic_removed_before_this_start_is_not_kept(net, crowd):
     _, _, _, p = crowd
     p.publish(RETAINED, "t", b"w")
     net.deliver()
