@@ -20,7 +20,7 @@ def test_closed_uplinks_accept_nothing_and_give_the_reason(duo):
     net, a, w = duo()
     net.tick(1, lambda core: core.set_uplinks("disk full"))
     assert waits(w.send(b"x")) == ["disk full"]
-    assert not w.words(Uack) and a.got == []
+    assert not w.frames(Uack) and a.got == []
     assert net.cores[1].status()["uplinks"] == "disk full"
     net.tick(1, lambda core: core.set_uplinks(None))
     w.resend()
@@ -31,10 +31,10 @@ def test_closed_uplinks_accept_nothing_and_give_the_reason(duo):
 def test_the_reason_is_repeated_but_not_for_every_frame(duo):
     net, _, w = duo()
     net.tick(1, lambda core: core.set_uplinks("disk full"))
-    said = [waits(w.say(Data(w.last_epoch, 1, 0, None, b"x"))) for _ in range(10)]
+    said = [waits(w.transmit(Data(w.last_epoch, 1, 0, None, b"x"))) for _ in range(10)]
     assert said == [["disk full"], *[[]] * 9]
     net.run(net.settings.wait_interval)
-    assert waits(w.say(Data(w.last_epoch, 1, 0, None, b"x"))) == ["disk full"]
+    assert waits(w.transmit(Data(w.last_epoch, 1, 0, None, b"x"))) == ["disk full"]
 
 
 def test_closed_uplinks_close_nothing_else(duo):
@@ -49,7 +49,7 @@ def test_closed_uplinks_close_nothing_else(duo):
     net.run(12 * SECOND)
     assert a.got == [b"m"] and not any(disk.rows for disk in net.disks.values())
     a.hello(1)
-    assert [type(word) for word in a.heard[:2]] == [Welcome, Wait]
+    assert [type(word) for word in a.received[:2]] == [Welcome, Wait]
     a.arrive(2)
     a.send(b"n")
     assert w.got[-1] == b"n"
@@ -68,7 +68,7 @@ def test_no_number_before_a_peer_has_answered(make_net):
     net.crash(1)
     net.start(1, linked=False)
     a.hello(1)
-    assert a.words(Welcome) and len(waits(a.heard)) == 1
+    assert a.frames(Welcome) and len(waits(a.received)) == 1
     a.ack()
     a.send(b"x")
     net.run(2 * SECOND)
@@ -86,11 +86,11 @@ def test_a_first_attach_waits_for_a_number(make_net):
     net.crash(1)
     net.start(1, linked=False)
     a.hello(1)
-    assert not a.words(Welcome) and len(waits(a.heard)) == 1
+    assert not a.frames(Welcome) and len(waits(a.received)) == 1
     net.run(11 * SECOND)
-    assert len(waits(a.heard)) == 3, "WAIT is repeated every five seconds"
+    assert len(waits(a.received)) == 3, "WAIT is repeated every five seconds"
     net.tick(1, lambda core: core.set_linked())
-    assert a.words(Welcome)
+    assert a.frames(Welcome)
     a.ack()
     net.run(2 * SECOND)
     assert net.disks[2].hosts[a.number].incarnation == a.incarnation
@@ -104,7 +104,7 @@ def test_a_held_hello_goes_with_its_channel(make_net):
     a.hello(1)
     a.cut()
     net.tick(1, lambda core: core.set_linked())
-    assert not a.words(Welcome)
+    assert not a.frames(Welcome)
     assert [record.host_id[1] for record in net.records(1, a)] == [0]
 
 
@@ -121,7 +121,7 @@ def test_a_full_log_makes_hosts_wait_for_the_station_that_holds_it(duo):
         a.ack()
     net.run(6 * SECOND)
     w.send(b"last")
-    (wait,) = w.words(Wait)
+    (wait,) = w.frames(Wait)
     assert (wait.reason, wait.station) == ("the log is full; a station holds back its collection", 2)
     stored = len(net.disks[1].rows)
     w.resend()
@@ -145,13 +145,13 @@ def test_waiting_for_the_former_station(duo):
     net.run(20 * SECOND)
     since = net.now
     a.hello(2)
-    first = a.word(Wait)
+    first = a.last_frame(Wait)
     assert (first.reason, first.station) == ("former station", 1) and first.since > since
     net.run(11 * SECOND)
-    assert len(a.words(Wait)) == 3 and not a.words(Welcome)
+    assert len(a.frames(Wait)) == 3 and not a.frames(Welcome)
     net.start(1)
     net.run(SECOND)
-    assert a.words(Welcome)
+    assert a.frames(Welcome)
 
 
 def test_a_slow_former_station_is_asked_again_with_growing_pauses(duo):
@@ -164,7 +164,7 @@ def test_a_slow_former_station_is_asked_again_with_growing_pauses(duo):
     assert 8 <= len(net.frames(HandoffReq)) <= 12
     net.lose = lambda source, target, frame: False
     net.run(6 * SECOND)
-    assert a.words(Welcome)
+    assert a.frames(Welcome)
 
 
 # ---- silence ----
@@ -192,7 +192,7 @@ def test_a_tick_that_could_not_be_stored_is_as_if_it_had_not_been(duo):
     net, a, w = duo()
     core = net.cores[1]
     core.begin(net.now, net.now)
-    core.receive_host(w.channel, w.number, Data(w.last_epoch, 1, w.in_hand, None, b"x"))
+    core.receive_host(w.channel, w.number, Data(w.last_epoch, 1, w.received_to, None, b"x"))
     core.flush()
     net.restart(1)
     assert net.disks[1].streams[1].stored == net.disks[1].streams[1].floor
