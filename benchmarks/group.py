@@ -70,13 +70,13 @@ class StationGroup:
         self._light = light
         self._keys = {name: generate() for name in [*(placement.name for placement in light), *agents]}
         for station in self._cluster.stations:
-            with (station.registry / "station.toml").open("a") as file:
+            with (station.directory / "station.toml").open("a") as file:
                 file.write(f'durability = "{durability}"\n')
         self._enrol(subscribed or {})
         self.credentials = [self._write_credential(name) for name in agents]
         alone = ["--alone"] if stations == 1 else []
         self.stations = [
-            Child(station.id, workdir, "station", station.registry, *alone) for station in self._cluster.stations
+            Child(station.id, workdir, "station", station.directory, *alone) for station in self._cluster.stations
         ]
 
     def _enrol(self, subscribed: Mapping[str, Sequence[str]]) -> None:
@@ -86,10 +86,10 @@ class StationGroup:
             HostRecord(name, first.slot << 32 | i, keys.public, first.slot)
             for i, (name, keys) in enumerate(self._keys.items(), 1)
         ]
-        config = read_station(first.registry)
+        config = read_station(first.directory)
         clock = Clock()
-        signer = Signer(read_signing_key(first.registry), config.info.group)
-        with DirectoryLock(first.registry), open_store(first.registry, config) as opened:
+        signer = Signer(read_signing_key(first.directory), config.info.group)
+        with DirectoryLock(first.directory), open_store(first.directory, config) as opened:
             core = make_core(opened.registry, first.slot, opened.image)
             node = make_node(config.info, opened.image.lan, signer)
             for each in (core, node):
@@ -106,8 +106,8 @@ class StationGroup:
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
             opened.store.commit([*rows, *result])
         for station in others:
-            config = read_station(station.registry)
-            with DirectoryLock(station.registry), open_store(station.registry, config) as opened:
+            config = read_station(station.directory)
+            with DirectoryLock(station.directory), open_store(station.directory, config) as opened:
                 opened.store.commit(result)
 
     @staticmethod
@@ -123,7 +123,7 @@ class StationGroup:
 
     def _write_credential(self, name: str) -> str:
         addresses = tuple(
-            StationAddress(station.id, station.slot, station.hosts, read_station(station.registry).keys.public)
+            StationAddress(station.id, station.slot, station.hosts, read_station(station.directory).keys.public)
             for station in self._cluster.stations
         )
         path = self.workdir / f"{name}.toml"
@@ -136,13 +136,13 @@ class StationGroup:
         return [station.id for station in self._cluster.stations]
 
     @property
-    def registry(self) -> Path:
+    def directory(self) -> Path:
         """The directory of the first station."""
-        return self._cluster.stations[0].registry
+        return self._cluster.stations[0].directory
 
     def fleet(self, module: str = "fleet", only: str = "") -> Child:
         """Start the load generator `module` with the hosts whose names start with `only`. They are not attached yet."""
-        cards = [read_station(station.registry).info for station in self._cluster.stations]
+        cards = [read_station(station.directory).info for station in self._cluster.stations]
         rng = random.Random(self.workdir.name)
         places = [
             {
@@ -163,11 +163,11 @@ class StationGroup:
 
     def config_set(self, key: str, text: str) -> None:
         """Run `config set` through the first station's control socket, which replies once the change is durable."""
-        ask(self._cluster.stations[0].registry, {"command": "config set", "key": key, "text": text})
+        ask(self._cluster.stations[0].directory, {"command": "config set", "key": key, "text": text})
 
     def wait_setting(self, name: str, value: Plain) -> None:
         """Wait until the setting has `value` at every station. Raise CommandFailed on timeout."""
-        self._wait_all(lambda station: read_configuration(station.registry)[2].value(name) == value)
+        self._wait_all(lambda station: read_configuration(station.directory)[2].value(name) == value)
 
     def _wait_all(self, is_done: Callable[[Station], bool]) -> None:
         end = time.monotonic() + READY_S_MAX
