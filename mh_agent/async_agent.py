@@ -43,7 +43,7 @@ class TaskReader(NamedTuple):
     task: asyncio.Task[Any]
 
     def outcome(self) -> Outcome:
-        """See Reader."""
+        """Return whether the task is running, has returned, or has failed or been cancelled."""
         if not self.task.done():
             return Outcome.RUNNING
         # A finished task has a stack only if it raised. `exception()` would silence asyncio's report of the error.
@@ -132,18 +132,18 @@ class AsyncAgent:
 
     @property
     def status(self) -> dict[str, Any]:
-        """The same as `Agent.status`. It reflects every call that has returned."""
+        """A snapshot of the connection and the queues, like `Agent.status`. It reflects every returned call."""
         self.agent._require_open()
         return dict(self._snapshot)
 
     @property
     def ended_well(self) -> bool:
-        """The same as `Agent.ended_well`."""
+        """Whether the stream of events ends normally, like `Agent.ended_well`."""
         return self.agent.ended_well
 
     @property
     def watchers(self) -> list[Callable[[], None]]:
-        """The same as `Agent.watchers`. They are called outside the event loop."""
+        """Functions that are notified of changes, like `Agent.watchers`. They run outside the event loop."""
         return self.agent.watchers
 
     async def broadcast(

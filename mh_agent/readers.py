@@ -43,7 +43,7 @@ class CallReader(NamedTuple):
     entry_point: FrameType
 
     def outcome(self) -> Outcome:
-        """See Reader."""
+        """Return whether the entry point is running, has returned, or has raised."""
         frame = self.entry_point
         try:
             frame.clear()  # refused while the frame is executing

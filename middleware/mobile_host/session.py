@@ -168,7 +168,7 @@ class Session:
             and self.now >= liveness.ping_at
             and not isinstance(frame, Progress | Uack)
         ):
-            self.send_ack()  # the PONG is queued behind a long download, and the station hangs up on silent hosts
+            self.send_ack()  # the PONG is queued behind a long download, and the station disconnects silent hosts
             liveness.schedule_ping(self.now)
         return reason
 

@@ -30,7 +30,7 @@ class AddressCycle:
         self._known: tuple[str, ...] = ()
         self._untried: list[str] = []
         self.error: str | None = None
-        """Why the latest finished lookup failed."""
+        """The reason why the latest finished lookup failed."""
 
     @property
     def is_round_over(self) -> bool:

@@ -24,7 +24,7 @@ class Lookup:
         self.addresses: tuple[str, ...] = ()
         """Numeric endpoints in the order in which to try them; empty if the lookup failed."""
         self.error: str | None = None
-        """Why the lookup failed."""
+        """The reason why the lookup failed."""
         host, _, self._port = endpoint.removeprefix("tcp://").rpartition(":")
         self.host = host.removeprefix("[").removesuffix("]")
         self._on_done = on_done
