@@ -251,7 +251,7 @@ class Retention:
         for (number, incarnation), dropped in numbers.items():
             known = station.hosts.get(number) or HostEntry(number, 0, (0, 0, 0), False)
             if known.incarnation in (0, incarnation):  # 0: its BIND or JOIN entry is still to arrive or to be repeated
-                station.hosts[number] = replace(known, taken=with_numbers(known.taken, dropped))
+                station.hosts[number] = replace(known, collected=with_numbers(known.collected, dropped))
                 writes.append(PutHost(station.hosts[number]))
         return writes
 

@@ -169,7 +169,7 @@ class Sessions:
         station = self.station
         if frame.last not in station.view.final:
             return frame.last
-        successor = station.view.heir_of(frame.last)
+        successor = station.view.successor_of(frame.last)
         if successor == LOST and frame.last_epoch == 0 and station.bound_order((host, frame.incarnation)) is None:
             return min(station.view.living)  # it assigns the join orders in place of a lost enrolling station
         return successor

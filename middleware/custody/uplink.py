@@ -240,7 +240,7 @@ class Uplink:
             *record.host_id,
             PutLastSeq(record.key, record.last_number, record.last_id),
             number=frame.number,
-            taken=(record.session_epoch, frame.cursor),
+            sender_cursor=(record.session_epoch, frame.cursor),
             addressee=addressee,
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",

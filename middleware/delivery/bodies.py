@@ -244,7 +244,7 @@ class Bodies:
             case Keep():
                 self._keep(peer, frame)
             case Kept():
-                if station.view.handing and peer == station.view.retiring:
+                if station.view.handing_over and peer == station.view.retiring:
                     self.kept.update((frame.origin, n) for n in frame.numbers)
                     self.on_kept()
 

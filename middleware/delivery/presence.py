@@ -178,4 +178,6 @@ class Presence:
         kind = Kind.ONLINE if attached else Kind.OFFLINE
         name = f"{PRESENCE_PREFIX}{self.station.names[host]}"
         topic = PRESENCE | host
-        self.station.write_row(kind, host, incarnation, *more, number=epoch, taken=order, addressee=topic, topic=name)
+        self.station.write_row(
+            kind, host, incarnation, *more, number=epoch, sender_cursor=order, addressee=topic, topic=name
+        )

@@ -108,7 +108,7 @@ class PeerState:
     def _retention_holds(self, view: View) -> dict[int, tuple[int, ...]]:
         """Return the retention holds. A far station has no matrix row here, so its hold applies from its closing."""
         unsettled = (slot for slot in view.closed if slot not in view.final and slot not in self.place.rows)
-        return view.guards() | {slot: view.closed[slot][1] for slot in unsettled}
+        return view.retention_holds() | {slot: view.closed[slot][1] for slot in unsettled}
 
     def _report_parted(self) -> None:
         self.notices.append(Notice("alarm", "clusters-parted", {"clusters": len(self.layout.clusters)}))

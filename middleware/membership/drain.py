@@ -115,9 +115,9 @@ class Drain:
         if not station.view.retiring or station.now < self._due:
             return
         self._due = station.now + RETRY
-        if not station.view.handing:
+        if not station.view.handing_over:
             self._drain()
-        if station.view.handing:
+        if station.view.handing_over:
             self._hand_over()
 
     def _drain(self) -> None:
@@ -133,7 +133,7 @@ class Drain:
             if not self._unspooled():
                 self.presence.publish_all_offline()
                 self._checkpoint()
-                station.set_view(replace(station.view, handing=True, serving=False))
+                station.set_view(replace(station.view, handing_over=True, serving=False))
                 station.notice("info", "handing-over", records=len(list(station.all_records())))
         self._stored_before = station.table.vector("stored")
 
@@ -156,7 +156,7 @@ class Drain:
 
     def obstacles(self) -> list[str]:
         """Return descriptions of the known conditions that the retirement still waits for."""
-        if self.station.view.handing:
+        if self.station.view.handing_over:
             missing = len(self._missing())
             bodies = sum(map(len, self._unkept().values()))
             left = [f"hosts not handed over yet: {missing}"] if missing else []
@@ -265,7 +265,7 @@ class Drain:
 
     def adopted(self, peer: int, frame: Adopted) -> None:
         """Handle ADOPTED: the successor has stored a record."""
-        if self.station.view.handing and peer == self.station.view.retiring:
+        if self.station.view.handing_over and peer == self.station.view.retiring:
             self._adopted.add(frame.key)
             self._wake()
 
@@ -378,11 +378,11 @@ class Drain:
             writes += station.spools.add(record, waiting)
             advance(station, record, end)
             record.arrival_vector, record.arrival_position = station.vector(), station.table.last_position
-        heir_of = station.view.heir_of  # a lost station's slot stays, for `Recovery.settle` to handle
+        successor_of = station.view.successor_of  # a lost station's slot stays, for `Recovery.settle` to handle
         if record.moved_to is not None:
-            record.moved_to = (heir_of(record.moved_to[0]) or record.moved_to[0], record.moved_to[1])
+            record.moved_to = (successor_of(record.moved_to[0]) or record.moved_to[0], record.moved_to[1])
         if record.prev is not None:
-            record.prev = heir_of(record.prev) or record.prev
+            record.prev = successor_of(record.prev) or record.prev
         if record.state == "open" and record.prev == EVERYWHERE:
             # Claim again: the retiring station ignored later claims, whose senders may be lost by now.
             record.link = True

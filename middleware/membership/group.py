@@ -70,7 +70,7 @@ class Group:
         view = replace(view, members=tuple(sorted({*view.members, *reported.members})))
         for closing in reported.closings:
             if closing.slot != self.station.own:
-                view = self._closed(view, closing.slot, closing.heir, closing.guard)
+                view = self._closed(view, closing.slot, closing.successor, closing.hold)
         released = view.released | (set(reported.released) & view.closed.keys())
         if released != view.released:
             view = replace(view, released=released)
@@ -137,8 +137,8 @@ class Group:
         floor[station.own] = station.table.origins[station.own].stored
         floor[slot] = cut
         for peer, closing in claims.items():
-            floor[peer] = closing.given
-        successor = max([view.closed[slot][0], *(closing.heir for closing in claims.values())])
+            floor[peer] = closing.highest_own
+        successor = max([view.closed[slot][0], *(closing.successor for closing in claims.values())])
         view = replace(view, final={**view.final, slot: Ending(successor, cut, tuple(floor))})
         if successor:  # no retention hold is needed, since the successor has custody of the hosts
             view = replace(view, dropped=view.dropped | {slot})
@@ -178,7 +178,7 @@ class Group:
         if off != station.fifo.words.off:
             station.fifo.words.off = off
             station.fifo.changed()
-        holds = set(view.guards())
+        holds = set(view.retention_holds())
         waiting = (view.closed.keys() - view.dropped) - set(off)
         views = [station.fifo.words.views.get(peer) for peer in station.fifo.peers]
         if holds and not waiting and all(reported is not None and holds <= set(reported.off) for reported in views):

@@ -137,7 +137,7 @@ class Recovery:
         station = self.station
         floor: Vector = ()
         for ending in station.view.final.values():
-            if not ending.heir:
+            if not ending.successor:
                 floor = merged(floor, ending.floor)
         return station.view.void(floor)
 
@@ -254,7 +254,7 @@ class Recovery:
     def _dropped_numbers(self, host_id: HostId) -> tuple[tuple[int, int], ...]:
         """Return the ranges of the host's sequence numbers whose entries have been garbage-collected here."""
         entry = self.station.hosts.get(host_id[0])
-        return entry.taken if entry is not None and entry.incarnation in (0, host_id[1]) else ()
+        return entry.collected if entry is not None and entry.incarnation in (0, host_id[1]) else ()
 
     def _own_rows(self, host_id: HostId) -> set[int]:
         """Return the host's sequence numbers in the message table, plus some that were dropped after indexing."""
@@ -307,7 +307,7 @@ class Recovery:
         The removed station may also have been the last one from which a claim awaited NOTED.
         """
         station = self.station
-        lost = [slot for slot in station.view.final if not station.view.heir_of(slot)]
+        lost = [slot for slot in station.view.final if not station.view.successor_of(slot)]
         for slot in lost:
             self._lost(slot)
         if lost:

@@ -83,7 +83,7 @@ class Sponsor:
             values.append((value, kept))
             size += kept.size + HOST_BYTES
         counters = [(k, table.origins[k].delivered, table.origins[k].floor) for k in station.fifo.origins]
-        view = replace(station.view, serving=False, retiring=0, handing=False)
+        view = replace(station.view, serving=False, retiring=0, handing_over=False)
         station.out.append(
             SendPeer(
                 sender,

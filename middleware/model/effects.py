@@ -141,7 +141,7 @@ class SlotGiven:
 class HandedOver:
     """Publish this station's retirement in the configuration: it holds nothing that the group still needs."""
 
-    heir: int
+    successor: int
     """The slot of the successor, which has taken over the custody records."""
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(slots=True, frozen=True)
-class Newcomer:
+class JoiningIdentity:
     """The identity of the joining station that has used an invitation."""
 
     generation: int
@@ -25,7 +25,7 @@ class Invitation:
     """The slot that the token proposes. No other open invitation of this sponsor proposes it."""
     expires: int
     """The end of validity, in UTC microseconds."""
-    used_by: Newcomer | None = None
+    used_by: JoiningIdentity | None = None
     """The station that has used the invitation, or None."""
 
 

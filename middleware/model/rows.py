@@ -101,7 +101,7 @@ class Row:
     """That host's incarnation (64 bits)."""
     number: int
     """The sender's sequence number. For JOIN, the incarnation's rank; for presence, the epoch."""
-    taken: tuple[int, int]
+    sender_cursor: tuple[int, int]
     """(epoch, cursor) of the sender's DATA: what it had received before sending. The audit derives causality from it.
     For presence, (rank of the incarnation, 0)."""
     addressee: int

@@ -35,7 +35,7 @@ class LiveClock:
     yours: int | None
     """The receiver's monotonic clock minus the sender's, measured on the fastest of the receiver's recent samples; None
     if none has arrived."""
-    heard: int
+    last_reading: int
     """`now` of the newest sample from the receiver; 0 if none has arrived."""
 
 

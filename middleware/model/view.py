@@ -6,8 +6,6 @@ The view is durable and only grows. A removed station passes through these stage
 - *final*: the remaining stations agree on the *cut*, the last entry of its stream that they keep;
 - *released* (lost stations only): the group stops waiting for its hosts to reattach;
 - *dropped*: its retention hold has ended, so the log can be garbage-collected past it.
-
-In field names, `heir` is the successor and `guard` is the retention hold.
 """
 
 from __future__ import annotations
@@ -24,13 +22,13 @@ class Closing:
 
     slot: int
     """The removed station."""
-    heir: int
+    successor: int
     """The slot of the successor that has taken over its hosts; 0 if the station is lost."""
     stored: int
     """The highest number of its stream that the reporting station has stored."""
-    given: int
+    highest_own: int
     """The highest number of the reporting station's own stream, at or after the closing."""
-    guard: Vector
+    hold: Vector
     """The retention hold: the station's last GC watermark. Entries beyond it stay until its hosts have reattached."""
 
 
@@ -38,7 +36,7 @@ class Closing:
 class Ending:
     """The agreed result of a removal, which is the same at every station."""
 
-    heir: int
+    successor: int
     """The slot of the successor; 0 if the station is lost."""
     cut: int
     """The last entry of the removed stream that the group keeps. No station has a later one."""
@@ -82,7 +80,7 @@ class View:
     """The slot of the station whose snapshot this joining station awaits; 0 once it has the snapshot."""
     retiring: int = 0
     """The slot of the successor while this station retires; otherwise 0."""
-    handing: bool = False
+    handing_over: bool = False
     """True once this retiring station has stopped serving and transfers its custody records to the successor."""
 
     @property
@@ -98,7 +96,7 @@ class View:
     @property
     def lost(self) -> tuple[int, ...]:
         """The stations whose removal is final and that have no successor."""
-        return tuple(slot for slot, ending in self.final.items() if not ending.heir)
+        return tuple(slot for slot, ending in self.final.items() if not ending.successor)
 
     def cut_of(self, slot: int, value: int) -> int:
         """Return `value`, a number in the stream `slot`, limited to that stream's cut if it has one."""
@@ -117,13 +115,13 @@ class View:
         ending = self.final.get(slot)
         return ending is not None and floor >= ending.cut
 
-    def guards(self) -> dict[int, Vector]:
+    def retention_holds(self) -> dict[int, Vector]:
         """Return the retention holds that still limit garbage collection, by slot of the lost station."""
         return {slot: self.closed[slot][1] for slot in self.final if slot not in self.dropped}
 
-    def heir_of(self, slot: int) -> int:
+    def successor_of(self, slot: int) -> int:
         """Follow the successors from `slot` to a station whose removal is not final; return 0 if one is lost."""
         for _ in self.final:
             ending = self.final.get(slot)
-            slot = slot if ending is None else ending.heir
+            slot = slot if ending is None else ending.successor
         return 0 if slot in self.final else slot

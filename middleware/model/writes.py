@@ -182,7 +182,7 @@ class HostEntry:
     """True if the host has left or was revoked."""
     replaced: tuple[int, ...] = ()
     """The last few incarnations that a newer one has replaced."""
-    taken: tuple[tuple[int, int], ...] = ()
+    collected: tuple[tuple[int, int], ...] = ()
     """Disjoint ascending (first, last) ranges of the sequence numbers of `incarnation` whose log entries have been
     garbage-collected here. They identify retransmissions after the host's station is lost."""
 

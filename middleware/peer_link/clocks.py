@@ -70,7 +70,7 @@ class PeerClocks:
         self._note_local_clocks(now, wall)
         peer = self._peers.setdefault(slot, _Peer())
         peer.add(frame, now)
-        if frame.yours is None or frame.heard < self._gained_at:
+        if frame.yours is None or frame.last_reading < self._gained_at:
             return None
         inbound = max(peer.offsets)
         outbound = frame.yours

@@ -81,5 +81,5 @@ class HostLocations:
         if not slots:
             self.scan_log()
             slots = {self._last_seen.get(row.addressee, (0, self._own))[1]}
-        stations = frozenset(view.heir_of(slot) for slot in slots)
+        stations = frozenset(view.successor_of(slot) for slot in slots)
         return None if 0 in stations or self._own in stations else stations

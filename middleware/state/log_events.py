@@ -21,7 +21,7 @@ def log_order(station: StationState, row: Row) -> None:
         row.incarnation,
         row.number,
         row.hlc,
-        *row.taken,
+        *row.sender_cursor,
         row.addressee,
         row.size,
         stamp,

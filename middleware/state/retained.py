@@ -24,7 +24,7 @@ def order_of(row: Row) -> tuple[int, int, int]:
     Presence is compared by (join order, attach epoch, offline), so a late report about an old session loses.
     """
     if row.kind in PRESENCE_KINDS:
-        return (row.taken[0], row.number, int(row.kind is Kind.OFFLINE))
+        return (row.sender_cursor[0], row.number, int(row.kind is Kind.OFFLINE))
     return (row.hlc, row.slot, 0)
 
 

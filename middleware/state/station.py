@@ -329,8 +329,8 @@ class StationState:
         if loser:
             kept = (*(i for i in kept if i != loser), loser)[-REPLACED_KEPT:]
         if newer:
-            taken = old.taken if not old.incarnation else ()
-            return HostEntry(row.host, row.incarnation, stamp, old.gone, kept, taken), loser
+            collected = old.collected if not old.incarnation else ()
+            return HostEntry(row.host, row.incarnation, stamp, old.gone, kept, collected), loser
         return replace(old, replaced=kept), loser
 
     # ---- join orders and this station's stream ----
@@ -374,7 +374,7 @@ class StationState:
         incarnation: int,
         *more: Write,
         number: int = 0,
-        taken: tuple[int, int] = (0, 0),
+        sender_cursor: tuple[int, int] = (0, 0),
         addressee: int = 0,
         body: bytes = b"",
         topic: str = "",
@@ -396,7 +396,19 @@ class StationState:
             on_topic = (topic, self.hlc) if topic else ("", 0)
             item = self.encode_item(Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic))
         row = Row(
-            self.own, n, stamp, self.hlc, kind, host, incarnation, number, taken, addressee, item, len(item), None
+            self.own,
+            n,
+            stamp,
+            self.hlc,
+            kind,
+            host,
+            incarnation,
+            number,
+            sender_cursor,
+            addressee,
+            item,
+            len(item),
+            None,
         )
         self.persist(PutRow(row), *more)
         self.fifo.accept_own(row, self.now)

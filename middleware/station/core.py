@@ -163,7 +163,7 @@ class StationCore:
 
     def receive_host(self, channel: Channel, host: int, frame: UpFrame) -> None:
         """Handle a frame from a host. `host` is the number of the host that the driver has authenticated."""
-        if self.joining_station is not None or self.station.view.handing:
+        if self.joining_station is not None or self.station.view.handing_over:
             self.station.send_to_host(channel, Move(self.station.stations))
             return
         if isinstance(frame, Seen):
@@ -238,7 +238,7 @@ class StationCore:
                 self.sponsor.receive(slot, frame)
             case sf.Snapshot():
                 return  # a late duplicate: the snapshot is complete
-            case _ if self.station.view.handing or self.drain.holds(frame.host_id):
+            case _ if self.station.view.handing_over or self.drain.holds(frame.host_id):
                 return  # the successor answers, once the station that had custody has ended
             case sf.Claimed() | sf.Noted() | sf.GroupQuery():
                 self.recovery.receive(slot, frame)
@@ -283,14 +283,14 @@ class StationCore:
 
     def revoke(self, number: int) -> None:
         """Revoke a host, and end its custody if this station has it."""
-        if self.joining_station is None and not self.station.view.handing:
+        if self.joining_station is None and not self.station.view.handing_over:
             self.expiry.revoke(number)
         self.station.revoked.add(number)  # the successor ends a record that is being handed over
         self._delivery.run(self.station.own)
 
     def set_topics(self, topics: Topics) -> None:
         """Replace the topics and their permissions. Also call this before the first frame from a host."""
-        if self.joining_station is None and not self.station.view.handing:
+        if self.joining_station is None and not self.station.view.handing_over:
             self.subscriptions.configure(topics)
             self.presence.configured()
             self._delivery.run(self.station.own)
@@ -355,7 +355,7 @@ class StationCore:
             for slot in group.advance():
                 ending = station.view.final[slot]
                 self._ended(slot)
-                station.notice("warning", "station-ended", slot=slot, heir=ending.heir, cut=ending.cut)
+                station.notice("warning", "station-ended", slot=slot, heir=ending.successor, cut=ending.cut)
             group.release_holds()
             for origin in group.take_deliverable():
                 self._delivery.run(origin)
@@ -367,7 +367,7 @@ class StationCore:
 
     def _ended(self, slot: int) -> None:
         """Apply the end of a station to the hosts that this station holds or is waiting for."""
-        if heir := self.station.view.heir_of(slot):
+        if heir := self.station.view.successor_of(slot):
             self.drain.apply_succession(slot, heir)
             if heir == self.station.own:
                 self.live.pause()
@@ -422,13 +422,13 @@ class StationCore:
         self.live.expire()
         self.drain.expire()
         self.recovery.expire()
-        if not station.view.handing:
+        if not station.view.handing_over:
             self.retries.expire()
             self.handoff.expire()
             self.presence.expire()
             self.bodies.expire()
         due = self.retention.due()
-        if due is not None and due <= station.now and not station.view.handing:
+        if due is not None and due <= station.now and not station.view.handing_over:
             self.retention.collect()
             self._check_uplinks()
         self.uplink.close_silent()
@@ -445,7 +445,7 @@ class StationCore:
             self.live.next_deadline(),
             self.drain.next_deadline(),
             self.recovery.next_deadline(),
-            *([] if station.view.handing else self._custody_deadlines()),
+            *([] if station.view.handing_over else self._custody_deadlines()),
             station.fifo.next_deadline(station.now),
             self.uplink.silence_at if station.channels else None,
             min((wait_at for _, _, wait_at in self.sessions.held.values()), default=None),

@@ -37,7 +37,7 @@ def check_membership(own: StationInfo, record: StationRecord | None, view: View 
             "stations have joined under one id, and the other station holds it. Join under another id: "
             "mss-station join DIR TOKEN --rejoin"
         )
-    unconfirmed = record.state == schema.RETIRED and view is not None and view.handing
+    unconfirmed = record.state == schema.RETIRED and view is not None and view.handing_over
     if record.state in schema.ENDED and not unconfirmed:
         raise StationRetired(_ended_text(own, record.state))
 

@@ -394,7 +394,7 @@ class MailService:
     def _is_draining(self) -> bool:
         """Return whether this station is retiring and has not begun its handover."""
         view = self._current.core.view
-        return bool(view.retiring) and not view.handing
+        return bool(view.retiring) and not view.handing_over
 
     def _has_no_more_for(self, slot: int) -> bool:
         """Return whether the station in `slot` is retiring or has ended, and has acknowledged all mail from here."""

@@ -21,7 +21,7 @@ from roamcast.middleware.model.invitations import (
     Invitation,
     InvitationImage,
     InvitationWrite,
-    Newcomer,
+    JoiningIdentity,
     PutInvitation,
 )
 from roamcast.middleware.model.join_frames import Join, JoinRefused
@@ -176,8 +176,8 @@ def record_of(join: Join, slot: int) -> StationRecord:
     )
 
 
-def _newcomer(join: Join) -> Newcomer:
-    return Newcomer(join.generation, join.key)
+def _newcomer(join: Join) -> JoiningIdentity:
+    return JoiningIdentity(join.generation, join.key)
 
 
 def _malformed(join: Join) -> JoinRefused | None:

@@ -49,7 +49,7 @@ class MembershipService:
     # ---- the end of this station ----
 
     def _handed_over(self, effect: HandedOver) -> None:
-        self._handed_to = effect.heir
+        self._handed_to = effect.successor
         self._publish_own_state()
 
     def _halt(self, effect: Halt) -> None:
@@ -168,8 +168,8 @@ class MembershipService:
             ending, record = view.final.get(info.slot), self._registry.record(info.id)
             if ending is None or record is None:
                 continue
-            if ending.heir:
-                self._put(replace(record, state=RETIRED, heir=self._name(ending.heir)))
+            if ending.successor:
+                self._put(replace(record, state=RETIRED, heir=self._name(ending.successor)))
             else:
                 self._put(replace(record, state=LOST, heir=None))
 
@@ -195,7 +195,7 @@ class MembershipService:
         retiring = None
         if view.retiring:
             obstacles = _truncated(core.retirement_obstacles())
-            retiring = {"heir": self._name(view.retiring), "handing": view.handing, "obstacles": obstacles}
+            retiring = {"heir": self._name(view.retiring), "handing": view.handing_over, "obstacles": obstacles}
         return {
             "members": list(view.members),
             "serving": view.serving and not view.retiring,
@@ -210,7 +210,7 @@ class MembershipService:
         core = self._engine.core
         view, peer_views = core.view, core.peer_views
         final = view.final.get(slot)
-        successor = view.closed[slot][0] if final is None else final.heir
+        successor = view.closed[slot][0] if final is None else final.successor
         unaware = [
             self._name(peer)
             for peer in core.peer_slots

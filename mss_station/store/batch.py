@@ -242,7 +242,7 @@ class Batch:
             row.host,
             signed(row.incarnation),
             row.number,
-            *row.taken,
+            *row.sender_cursor,
             row.addressee,
             stamp_blob(row.stamp),
             *((-row.size, b"") if item is None else item_columns(item)),

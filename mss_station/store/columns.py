@@ -106,7 +106,7 @@ def row(columns: tuple[Any, ...]) -> Row:
         host=host,
         incarnation=unsigned(incarnation),
         number=number,
-        taken=(taken_e, taken_c),
+        sender_cursor=(taken_e, taken_c),
         addressee=addressee,
         item=None if lean else item_unread(slot, n, size, crc),
         size=-crc if lean else size,
@@ -200,7 +200,7 @@ def record_image(columns: tuple[Any, ...]) -> RecordImage:
 
 def host_columns(entry: HostEntry) -> tuple[Any, ...]:
     """Return HOST_COLUMNS for a host's membership entry."""
-    taken = vector_blob(tuple(chain.from_iterable(entry.taken)))
+    taken = vector_blob(tuple(chain.from_iterable(entry.collected)))
     return entry.number, signed(entry.incarnation), *entry.stamp, entry.gone, vector_blob(entry.replaced), taken
 
 
@@ -214,5 +214,5 @@ def host_entry(columns: tuple[Any, ...]) -> HostEntry:
         stamp=(order, slot, n),
         gone=bool(gone),
         replaced=vector(replaced),
-        taken=tuple(zip(ends[::2], ends[1::2], strict=True)),
+        collected=tuple(zip(ends[::2], ends[1::2], strict=True)),
     )

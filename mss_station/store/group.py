@@ -7,7 +7,7 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Any, Final
 
-from roamcast.middleware.model.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
+from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import DurableState, PutReservation, PutView
 from roamcast.mss_station.store.checksums import select_verified, with_checksum
@@ -49,9 +49,9 @@ def load_group(connection: sqlite3.Connection, state: DurableState) -> None:
 
 def _view_text(view: View) -> str:
     closed = [[slot, *end] for slot, end in sorted(view.closed.items())]
-    final = [[slot, end.heir, end.cut, end.floor] for slot, end in sorted(view.final.items())]
+    final = [[slot, end.successor, end.cut, end.floor] for slot, end in sorted(view.final.items())]
     sets = [view.members, closed, final, sorted(view.released), sorted(view.dropped)]
-    return json.dumps([*sets, view.serving, view.sponsor, view.retiring, view.handing])
+    return json.dumps([*sets, view.serving, view.sponsor, view.retiring, view.handing_over])
 
 
 def _view(text: str) -> View:
@@ -73,5 +73,5 @@ def _invitation_columns(invitation: Invitation) -> tuple[Any, ...]:
 
 
 def _invitation(key: str, slot: int, expires: int, generation: int | None, used_key: str) -> Invitation:
-    used_by = None if generation is None else Newcomer(unsigned(generation), used_key)
+    used_by = None if generation is None else JoiningIdentity(unsigned(generation), used_key)
     return Invitation(key, slot, expires, used_by)

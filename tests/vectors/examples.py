@@ -36,7 +36,7 @@ REFUSED = Item(1023, (1 << 40) - 1, "b", 7, BIG, Kind.REFUSED, b"\x00\xff")
 VALUE = Item(3, 70_002, "anna", 7, 42, Kind.RETAINED, b"21.5", "weather/\u96ea", 1_795_000_000_000_000)
 SUBSCRIBED = Item(5, 9, "zo\u00eb-\u96ea", 7, 3, Kind.SUB, b"", VALUE.topic, 1_795_000_000_000_001)
 ONLINE = Item(1, 2, "anna", 7, 9, Kind.ONLINE, b"", "$presence/anna", BIG)
-HostId = (3 << 32 | 12, 0xFEDC_BA98_7654_3210)
+HOST_ID = (3 << 32 | 12, 0xFEDC_BA98_7654_3210)
 SPOOLED, SPOOLED_VALUE = encode_item(BROADCAST), encode_item(VALUE)
 ON_TOPIC = SpoolItem(3, 70_002, SPOOLED_VALUE, len(SPOOLED_VALUE), 1 << 31, (5, 9))
 
@@ -73,7 +73,7 @@ VIEW = View(
     True,
 )
 IMAGE = RecordImage(
-    HostId,
+    HOST_ID,
     9,
     "moved",
     -1,
@@ -110,10 +110,10 @@ def _row(n: int, kind: Kind, item: bytes, **changed: Any) -> Row:
         "stamp": ((0, 7), (5, 1 << 20)),
         "hlc": 1_795_000_000_000_000,
         "kind": kind,
-        "host": HostId[0],
-        "incarnation": HostId[1],
+        "host": HOST_ID[0],
+        "incarnation": HOST_ID[1],
         "number": 41,
-        "taken": (9, -2),
+        "sender_cursor": (9, -2),
         "addressee": 0,
         "item": item,
         "size": len(item),
@@ -122,7 +122,7 @@ def _row(n: int, kind: Kind, item: bytes, **changed: Any) -> Row:
 
 
 UP_EXAMPLES: dict[str, hf.UpFrame] = {
-    "hello": hf.Hello((1, 0), "anna", HostId[1], False, 9, 3, 8, 4711, 42, 5),
+    "hello": hf.Hello((1, 0), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5),
     "hello-first": hf.Hello((1, 0), "b", 1, True, 1, 0, 0, 0, 1, 240),
     "ack": hf.Ack(9, 123_456),
     "ack-spool": hf.Ack(1 << 32, -17),
@@ -194,7 +194,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         Past(((WALL - 9, 4), (WALL - 8, 3))),
         ((0, 12), (3, 70_000)),
         200_000,
-        HostId[0],
+        HOST_ID[0],
         7,
         Kind.TOPIC,
         9,
@@ -206,7 +206,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         (
             _row(70_000, Kind.BROADCAST, encode_item(BROADCAST)),
             _row(70_001, Kind.MAIL, encode_item(MAIL), stamp=(), addressee=5 << 32 | 1),
-            _row(70_003, Kind.EXPIRE, b"", number=0, taken=(0, 0)),
+            _row(70_003, Kind.EXPIRE, b"", number=0, sender_cursor=(0, 0)),
         ),
     ),
     "rows-steps": sf.DataBatch(
@@ -221,7 +221,14 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         3,
         (
             _row(70_002, Kind.RETAINED, SPOOLED_VALUE, addressee=1 << 31),
-            _row(70_004, Kind.OFFLINE, encode_item(ONLINE), stamp=(), taken=(WALL, 0), addressee=PRESENCE | HostId[0]),
+            _row(
+                70_004,
+                Kind.OFFLINE,
+                encode_item(ONLINE),
+                stamp=(),
+                sender_cursor=(WALL, 0),
+                addressee=PRESENCE | HOST_ID[0],
+            ),
         ),
     ),
     "claims": sf.Claims(
@@ -248,9 +255,9 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "bodies": sf.Body(3, WALL, (SpoolItem(3, 70_005, SPOOLED, len(SPOOLED)),), (69_990,)),
     "keep": sf.Keep(3, (69_990, 70_005)),
     "kept": sf.Kept(3, (70_005,)),
-    "handoff-req": sf.HandoffReq(HostId, 9, 8, -17, 42, (0, 2)),
+    "handoff-req": sf.HandoffReq(HOST_ID, 9, 8, -17, 42, (0, 2)),
     "state": sf.State(
-        HostId,
+        HOST_ID,
         9,
         (4, 0, 70_000),
         (5, 1, 70_001),
@@ -261,20 +268,20 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         2,
         {"b": b"", "aa": b"\1"},
     ),
-    "spool-part": sf.SpoolPart(HostId, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
-    "handoff-nack": sf.HandoffNack(HostId, 9, 1_700_000_000_000_000),
-    "accept": sf.Accept(HostId, 9),
-    "released": sf.Released(HostId, 9),
-    "cancel": sf.Cancel(HostId, 9, 10),
-    "query": sf.Query(HostId, 9),
-    "probe": sf.Probe(HostId, 9),
-    "norec": sf.NoRec(HostId, 9),
-    "expire": sf.Expire(HostId, 9, (4, 0, 70_000)),
-    "xack": sf.XAck(HostId, 9),
+    "spool-part": sf.SpoolPart(HOST_ID, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
+    "handoff-nack": sf.HandoffNack(HOST_ID, 9, 1_700_000_000_000_000),
+    "accept": sf.Accept(HOST_ID, 9),
+    "released": sf.Released(HOST_ID, 9),
+    "cancel": sf.Cancel(HOST_ID, 9, 10),
+    "query": sf.Query(HOST_ID, 9),
+    "probe": sf.Probe(HOST_ID, 9),
+    "norec": sf.NoRec(HOST_ID, 9),
+    "expire": sf.Expire(HOST_ID, 9, (4, 0, 70_000)),
+    "xack": sf.XAck(HOST_ID, 9),
     "spooled": sf.Spooled((5 << 32 | 1, 0), 9),
-    "claimed": sf.Claimed(HostId, 9),
-    "noted": sf.Noted(HostId, 9),
-    "group-query": sf.GroupQuery(HostId, 9),
+    "claimed": sf.Claimed(HOST_ID, 9),
+    "noted": sf.Noted(HOST_ID, 9),
+    "group-query": sf.GroupQuery(HOST_ID, 9),
     "lan-packet": LanPacket(
         70_000,
         False,
@@ -308,14 +315,14 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "adopted": sf.Adopted(IMAGE.key),
     "reserve": sf.Reserve(6, (1 << 64) - 1),
     "reserved": sf.Reserved(6, (1 << 64) - 1, False, 9),
-    "snapshot-req": sf.SnapshotReq(70_000, HostId[0], 1 << 31),
+    "snapshot-req": sf.SnapshotReq(70_000, HOST_ID[0], 1 << 31),
     "snapshot": sf.Snapshot(
         70_000,
-        HostId[0],
+        HOST_ID[0],
         6,
         ((70_001, _row(70_000, Kind.MAIL, encode_item(MAIL))), (70_007, _row(9, Kind.LEAVE, b"", slot=1, stamp=()))),
         (
-            HostEntry(*HostId, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))),
+            HostEntry(*HOST_ID, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))),
             HostEntry(BIG, 0, (0, 0, 0), True),
         ),
         (

@@ -155,7 +155,7 @@ def _read_body(reader: Reader) -> tuple[bytes | None, int]:
 def plain_row(row: Row, before: int = 0) -> list[Any]:
     """Return the plain form of a log entry, without its origin. `before` is as in `read_row`."""
     ensure(row.item is not None or row.lean, f"row {row.id} is sent without its item")
-    epoch, cursor = row.taken
+    epoch, cursor = row.sender_cursor
     header = [row.host, row.incarnation, row.number, epoch, cursor, int(row.kind), row.addressee]
     body = row.size if row.lean else row.item
     if row.steps is not None:
@@ -188,7 +188,7 @@ def _past(*parts: Field) -> Field:
     return Field(lambda reader: Past(*whole.read(reader)), whole.plain)
 
 
-HostId = group(NATURAL, UINT64)
+HOST_ID = group(NATURAL, UINT64)
 """A mobile host: its number and incarnation."""
 MEMBER = integer(1, SLOT_MAX)
 """The slot of a present or former member. Slot 0 is never assigned."""

@@ -17,13 +17,13 @@ from roamcast.transport.limits import PLACE_MAX, SLOT_MAX, STATIONS_MAX
 from roamcast.transport.wire.cbor import BYTES, Reader
 from roamcast.transport.wire.fields import (
     EXT,
+    HOST_ID,
     MEMBER,
     MESSAGE,
     PART,
     SLOTS,
     SPOOL_ITEM,
     VECTOR,
-    HostId,
     ascending,
     plain_row,
     read_row,
@@ -98,7 +98,7 @@ _SHIFT = integer(0, PLACE_MAX)
 _KEY = group(NATURAL, UINT64, NATURAL)
 _IMAGE = record(
     RecordImage,
-    HostId,
+    HOST_ID,
     NATURAL,
     Field(_read_state, RECORD_STATES.index),
     optional(integer(-1, SLOT_MAX)),

@@ -360,7 +360,7 @@ def copy_row(row: Row, load: Callable[[int, int], bytes]) -> Row:
         row.host,
         row.incarnation,
         row.number,
-        row.taken,
+        row.sender_cursor,
         row.addressee,
         item,
         row.size,

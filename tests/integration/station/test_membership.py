@@ -279,7 +279,7 @@ def test_a_station_that_crashed_after_its_handover_announces_it_again(
     for running in group.running.values():
         running.stop()
     entry = own_entry(group, "s2", state="retired", heir="s1")
-    handed = PutView(View((1, 2), serving=False, retiring=1, handing=True))
+    handed = PutView(View((1, 2), serving=False, retiring=1, handing_over=True))
     write(group, "s2", handed, PutEntry(entry), PutHistory(entry, 1))
     second = group.start("s2")
     assert second.status()["group"]["retiring"]["handing"]

@@ -693,7 +693,7 @@ MUTANTS = (
         Edit(
             "middleware/station/core.py",
             "StationCore.expire",
-            "due is not None and due <= station.now and not station.view.handing",
+            "due is not None and due <= station.now and not station.view.handing_over",
             "due is not None and due <= station.now",
         ),
     ),

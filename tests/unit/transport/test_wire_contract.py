@@ -192,7 +192,7 @@ def test_sizes_of_limits_py_are_those_of_the_contract() -> None:
     assert RULES["place"] == f"{-limits.PLACE_MAX - 1}..{limits.PLACE_MAX}"
     assert RULES["shift"] == f"0..{limits.PLACE_MAX}"
     assert f"replaced: [*{limits.REPLACED_MAX} uint64]" in RULES["host-entry"]
-    assert f"taken: [*{limits.TAKEN_MAX} [" in RULES["host-entry"]
+    assert f"collected: [*{limits.TAKEN_MAX} [" in RULES["host-entry"]
     assert f"state: 0..{len(RECORD_STATES) - 1}" in RULES["record-image"]
     assert RULES["holders"] == f"[*{limits.STATIONS_MAX} node]"
     assert RULES["node"] == f'tstr .regexp "{NAME.pattern}"'

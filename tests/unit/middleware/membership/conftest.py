@@ -58,7 +58,7 @@ class Membership:
         """Retire a station and wait until it has handed everything over."""
         self.tick(slot, lambda core: core.retire(successor))
         self.run(10 * SECOND)
-        assert [(other, effect.heir) for other, effect in self.group_effects(fx.HandedOver)] == [(slot, successor)]
+        assert [(other, effect.successor) for other, effect in self.group_effects(fx.HandedOver)] == [(slot, successor)]
 
     def end(self, slot: int, successor: int) -> None:
         """Close the retired station at all other stations."""

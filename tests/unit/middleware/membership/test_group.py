@@ -209,10 +209,10 @@ def test_holds_end_together(make_net):
         net.lose_station(lost)
     net.tick(3, lambda core: core.release_station(1))
     net.run(5 * SECOND)
-    assert net.view(3).guards().keys() == {1, 2}
+    assert net.view(3).retention_holds().keys() == {1, 2}
     net.tick(4, lambda core: core.release_station(2))
     net.run(5 * SECOND)
-    assert net.view(3).guards() == net.view(4).guards() == {}
+    assert net.view(3).retention_holds() == net.view(4).retention_holds() == {}
 
 
 def test_an_ended_hold_does_not_return_with_the_next_loss(make_net):
@@ -223,7 +223,7 @@ def test_an_ended_hold_does_not_return_with_the_next_loss(make_net):
     net.lose_station(2)
     net.restart(3)
     net.run(5 * SECOND)
-    assert net.view(3).guards().keys() == {2}
+    assert net.view(3).retention_holds().keys() == {2}
 
 
 def test_a_hold_does_not_end_in_the_tick_in_which_the_loss_becomes_final(make_net):

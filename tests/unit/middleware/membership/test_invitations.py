@@ -4,10 +4,16 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from roamcast.middleware.model.invitations import DropInvitation, Invitation, InvitationImage, Newcomer, PutInvitation
+from roamcast.middleware.model.invitations import (
+    DropInvitation,
+    Invitation,
+    InvitationImage,
+    JoiningIdentity,
+    PutInvitation,
+)
 
 OPEN = Invitation("key", 4, 1_000)
-USED = replace(OPEN, used_by=Newcomer(77, "other key"))
+USED = replace(OPEN, used_by=JoiningIdentity(77, "other key"))
 
 
 def test_the_last_write_of_a_key_wins() -> None:

@@ -264,7 +264,7 @@ def test_outstanding_bodies_are_reported_and_offered_again_to_another_successor(
     net.tick(1, lambda core: core.retire(4))
     net.run(30 * SECOND)
     assert {target for _, target, frame in net.sent if isinstance(frame, Keep)} == {4}
-    assert [effect.heir for _, effect in net.group_effects(HandedOver)] == [4]
+    assert [effect.successor for _, effect in net.group_effects(HandedOver)] == [4]
     assert lean(net, 4) == []
 
 

@@ -194,4 +194,4 @@ def test_dropped_sequence_numbers_count_before_the_host_is_bound_again(make_net)
     a.ack()
     net.run(5 * SECOND)
     entries = [net.disks[slot].hosts[a.number] for slot in (2, 3)]
-    assert [(entry.incarnation, entry.taken) for entry in entries] == [(a.incarnation, ((1, 1),))] * 2
+    assert [(entry.incarnation, entry.collected) for entry in entries] == [(a.incarnation, ((1, 1),))] * 2

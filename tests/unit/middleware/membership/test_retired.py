@@ -43,12 +43,12 @@ def test_the_handover_waits_for_the_obstacles_of_the_driver(absent_host):
     net, _, _ = absent_host
     net.tick(1, lambda core: core.drain.set_driver_obstacles(("a mail waits",)), lambda core: core.retire(2))
     net.run(30 * SECOND)
-    assert net.group_effects(fx.HandedOver) == [] and not net.cores[1].station.view.handing
+    assert net.group_effects(fx.HandedOver) == [] and not net.cores[1].station.view.handing_over
     assert net.cores[1].drain.obstacles() == ["a mail waits"]
     net.tick(1, lambda core: core.drain.set_driver_obstacles(()))
-    assert net.cores[1].station.view.handing
+    assert net.cores[1].station.view.handing_over
     net.run(10 * SECOND)
-    assert [(slot, effect.heir) for slot, effect in net.group_effects(fx.HandedOver)] == [(1, 2)]
+    assert [(slot, effect.successor) for slot, effect in net.group_effects(fx.HandedOver)] == [(1, 2)]
 
 
 def test_an_absent_host_finds_its_backlog_at_the_successor(absent_host):
@@ -138,7 +138,7 @@ def test_nothing_that_the_successor_lacks_is_dropped_during_the_handover(absent_
     net.lose = lambda source, target, frame: isinstance(frame, Adopted)
     net.tick(1, lambda core: core.retire(2))
     net.run(10 * SECOND)
-    assert net.view(1).handing
+    assert net.view(1).handing_over
     w.write(b"meanwhile")
     net.run(60 * SECOND)
     assert net.disks[2].rows

@@ -250,7 +250,7 @@ def test_a_station_hands_nothing_over_while_a_host_is_on_its_way_to_one_that_is_
     net.deliver()
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
-    assert not net.view(1).handing
+    assert not net.view(1).handing_over
     assert "a is on its way to station 2" in net.cores[1].drain.obstacles()
 
 

@@ -16,24 +16,24 @@ def test_a_number_beyond_the_cut_means_the_cut():
 def test_a_successor_answers_until_it_is_removed_too():
     heirs = {2: Ending(3, 1, ()), 3: Ending(1, 1, ())}
     view = View((1, 2, 3), closed={2: (3, ()), 3: (1, ())}, final=heirs)
-    assert (view.heir_of(2), view.heir_of(3), view.heir_of(1)) == (1, 1, 1)
+    assert (view.successor_of(2), view.successor_of(3), view.successor_of(1)) == (1, 1, 1)
     lost = View((1, 2, 3), closed={2: (3, ()), 3: (0, ())}, final={2: Ending(3, 1, ()), 3: LOST})
-    assert lost.heir_of(2) == 0
+    assert lost.successor_of(2) == 0
 
 
 def test_a_ring_of_successors_counts_as_lost():
     ring = {1: Ending(2, 0, ()), 2: Ending(1, 0, ())}
     view = View((1, 2, 3), closed={1: (2, ()), 2: (1, ())}, final=ring)
-    assert view.heir_of(1) == 0
+    assert view.successor_of(1) == 0
 
 
 def test_a_closed_station_counts_until_it_is_final_and_then_its_hold_does():
     view = View((1, 2, 3), closed={2: (0, (0, 4, 4))})
-    assert (view.living, view.counted, view.guards()) == ((1, 3), (1, 2, 3), {})
+    assert (view.living, view.counted, view.retention_holds()) == ((1, 3), (1, 2, 3), {})
     final = View((1, 2, 3), closed={2: (0, (0, 4, 4))}, final={2: LOST})
-    assert (final.counted, final.guards(), final.lost) == ((1, 3), {2: (0, 4, 4)}, (2,))
+    assert (final.counted, final.retention_holds(), final.lost) == ((1, 3), {2: (0, 4, 4)}, (2,))
     dropped = View((1, 2, 3), closed={2: (0, (0, 4, 4))}, final={2: LOST}, dropped=frozenset({2}))
-    assert dropped.guards() == {}
+    assert dropped.retention_holds() == {}
 
 
 def test_a_stream_is_past_when_it_has_ended_and_all_of_it_was_dropped():
@@ -43,4 +43,4 @@ def test_a_stream_is_past_when_it_has_ended_and_all_of_it_was_dropped():
 
 def test_a_closed_successor_answers_until_its_removal_is_final():
     view = View((1, 2, 3), closed={2: (3, ()), 3: (0, ())}, final={2: Ending(3, 1, ())})
-    assert view.heir_of(2) == 3
+    assert view.successor_of(2) == 3

@@ -123,7 +123,7 @@ def test_a_station_whose_membership_is_over_must_not_run(home: Home, changed: di
 def test_a_station_that_has_handed_over_runs_until_a_peer_confirms(home: Home) -> None:
     home.own.publish()
     card, record = home.config.info, replace(home.record(), state="retired", heir="dale")
-    handed = View((3, 4), retiring=4, handing=True)
+    handed = View((3, 4), retiring=4, handing_over=True)
     check_membership(card, record, handed)
     with pytest.raises(StationRetired, match="it is retired"):
         check_membership(card, record, View((3, 4)))
@@ -134,6 +134,6 @@ def test_a_station_that_has_handed_over_runs_until_a_peer_confirms(home: Home) -
 @pytest.mark.parametrize(("state", "said"), [("retired", "it is retired"), ("active", "it is no longer a member")])
 def test_a_station_that_has_stored_its_end_must_not_run(home: Home, state: str, said: str) -> None:
     home.own.publish()
-    told = View((3, 4), {3: (4, ())}, retiring=4, handing=True)
+    told = View((3, 4), {3: (4, ())}, retiring=4, handing_over=True)
     with pytest.raises(StationRetired, match=said):
         check_membership(home.config.info, replace(home.record(), state=state), told)

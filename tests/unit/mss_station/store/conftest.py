@@ -36,7 +36,7 @@ def make_row() -> Callable[..., Row]:
             host=slot << 32 | 7,
             incarnation=(1 << 64) - n,
             number=n,
-            taken=(3, -2),
+            sender_cursor=(3, -2),
             addressee=0,
             item=item,
             size=len(item),

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.middleware.model.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
+from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.rows import SpoolItem
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.view import Ending, View
@@ -30,7 +30,7 @@ from tests.unit.mss_station.store import ticks
 
 RECORD: RecordImage = replace(ticks.RECORD, state="open", arrival_epoch=7, last_number=40, shift=12)
 VIEW = View((1, 2, 3), {2: (3, (0, 9)), 3: (0, ())}, {2: Ending(3, 9, (4, 0))}, frozenset([3]), frozenset([2]))
-INVITATION = Invitation("k" * 40, 4, 1_000_000, Newcomer((1 << 64) - 1, "s" * 40))
+INVITATION = Invitation("k" * 40, 4, 1_000_000, JoiningIdentity((1 << 64) - 1, "s" * 40))
 
 
 def edit(directory: Path, statement: str) -> int:

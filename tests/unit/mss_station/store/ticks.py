@@ -18,7 +18,7 @@ from roamcast.middleware.model.config_records import (
     PutHistory,
     Version,
 )
-from roamcast.middleware.model.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
+from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.mail_records import (
     DropHeldMail,
     DropInbox,
@@ -134,7 +134,7 @@ def make_group(n: int) -> list[Write]:
     return [
         PutView(View((1, 2), {2: (1, (0, n))}, {2: Ending(1, n, (n, 0))}, frozenset([2]))),
         PutReservation(n % 2 + 3, n),
-        PutInvitation(Invitation(f"key {n}", 3, n, Newcomer(n, "its key"))),
+        PutInvitation(Invitation(f"key {n}", 3, n, JoiningIdentity(n, "its key"))),
         DropInvitation(f"key {n - 3}"),
         DropHeld(before, False),
         PutHeld(2, held),

@@ -9,7 +9,7 @@ import typing
 from typing import Any
 
 from roamcast.middleware.model.config_records import DropEntry, Entry, PutAlive, PutEntry, PutFound, PutHistory, Version
-from roamcast.middleware.model.invitations import DropInvitation, Invitation, Newcomer, PutInvitation
+from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import (
@@ -148,7 +148,7 @@ class Workload:
             stamp=tuple((k, rng.randrange(1 << 50)) for k in range(SLOTS) if rng.random() < 0.5),
             kind=rng.choice(list(Kind)),
             incarnation=rng.getrandbits(64),
-            taken=(rng.randrange(100), rng.randrange(-100, 100)),
+            sender_cursor=(rng.randrange(100), rng.randrange(-100, 100)),
             item=item,
             size=len(item),
             position=None,
@@ -293,7 +293,7 @@ class Workload:
 
     def put_invitation(self) -> Write:
         rng = self.rng
-        used_by = rng.choice((None, Newcomer(rng.getrandbits(64), "s" * 40)))
+        used_by = rng.choice((None, JoiningIdentity(rng.getrandbits(64), "s" * 40)))
         return PutInvitation(any_instance(rng, Invitation, key=rng.choice(INVITATION_KEYS), used_by=used_by))
 
     def drop_invitation(self) -> Write:
