@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import io
 import re
+import signal
 import sys
-import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,23 +16,12 @@ from roamcast.middleware.simulator.cli import STUDIES, main
 from roamcast.middleware.simulator.studies import base
 
 
-class WatchedStream(io.StringIO):
-    """A stream on which a test can wait for flushed lines."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.lines: list[str] = []
-        self._flushed = threading.Condition()
-
-    def flush(self) -> None:
-        with self._flushed:
-            self.lines = self.getvalue().splitlines()
-            self._flushed.notify_all()
-
-    def wait_for_more(self, count: int) -> None:
-        with self._flushed:
-            target = len(self.lines) + count
-            assert self._flushed.wait_for(lambda: len(self.lines) >= target, timeout=30), self.lines
+def compute_until_more_lines(stream: io.StringIO, count: int) -> None:
+    """Keep the interpreter busy, as a long run does, until `count` more lines have been written."""
+    target = stream.getvalue().count("\n") + count
+    deadline = time.monotonic() + 30
+    while stream.getvalue().count("\n") < target:
+        assert time.monotonic() < deadline, stream.getvalue()
 
 
 class Interrupted(BaseException):
@@ -43,14 +33,15 @@ def test_progress_starts_at_once_and_continues_during_a_long_run(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert base.PROGRESS_INTERVAL_S <= 3
-    stderr = WatchedStream()
+    stderr = io.StringIO()
+    handler = signal.getsignal(signal.SIGALRM)
     real_track = base.Progress.track
 
     def track_with_long_second_run(progress: base.Progress, seeds: range, activity: str) -> Iterator[int]:
-        assert stderr.lines[0] == f"{name}: started"
+        assert stderr.getvalue().startswith(f"{name}: started\n")
         for seed in real_track(progress, seeds, activity):
             if progress.done == 1:
-                stderr.wait_for_more(3)
+                compute_until_more_lines(stderr, 3)
                 raise Interrupted
             yield seed
 
@@ -60,5 +51,6 @@ def test_progress_starts_at_once_and_continues_during_a_long_run(
     with pytest.raises(Interrupted):
         main(["study", name, "--out", str(tmp_path)])
 
-    assert re.fullmatch(rf"{name}: \[1/[1-9]\d+\] \d+ s, \w.+", stderr.lines[-1])
-    assert not [thread for thread in threading.enumerate() if thread.name == "study progress"]
+    assert re.fullmatch(rf"{name}: \[1/[1-9]\d+\] \d+ s, \w.+", stderr.getvalue().splitlines()[-1])
+    assert signal.getitimer(signal.ITIMER_REAL) == (0, 0)
+    assert signal.getsignal(signal.SIGALRM) == handler

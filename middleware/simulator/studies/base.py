@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import threading
+import signal
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from types import FrameType
 from typing import TextIO
 
 PROGRESS_INTERVAL_S = 2.0
@@ -43,28 +44,28 @@ class Progress:
 def show_progress(name: str, out: TextIO) -> Iterator[Progress]:
     """Print a line to `out` at the start, every `PROGRESS_INTERVAL_S` seconds, and at the successful end.
 
-    A thread prints the periodic lines, because a single run can take longer than the interval.
+    A single run can take longer than the interval, so a SIGALRM handler prints the periodic lines. Call this from the
+    main thread.
     """
     progress = Progress()
     started = time.monotonic()
-    finished = threading.Event()
 
     def show(activity: str) -> None:
         elapsed = time.monotonic() - started
         print(f"{name}: [{progress.done}/{progress.total}] {elapsed:.0f} s, {activity}", file=out, flush=True)
 
-    def show_periodically() -> None:
-        while not finished.wait(PROGRESS_INTERVAL_S):
+    def on_alarm(number: int, frame: FrameType | None) -> None:
+        with suppress(OSError):  # the interrupted run would report the error as a violation
             show(progress.activity)
 
     print(f"{name}: started", file=out, flush=True)
-    thread = threading.Thread(target=show_periodically, name="study progress", daemon=True)
-    thread.start()
+    previous = signal.signal(signal.SIGALRM, on_alarm)
+    signal.setitimer(signal.ITIMER_REAL, PROGRESS_INTERVAL_S, PROGRESS_INTERVAL_S)
     try:
         yield progress
     finally:
-        finished.set()
-        thread.join()
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, previous)
     show("done")
 
 
