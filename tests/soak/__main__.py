@@ -16,7 +16,20 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-BATCHES = {"mixed": 100, "few": 100, "long": 10, "networks": 15}
+BATCHES = {
+    "mixed": 100,
+    "few": 100,
+    "long": 10,
+    "group": 60,
+    "topics": 40,
+    "mixed-live": 40,
+    "composite": 15,
+    "networks": 15,
+    "lan": 200,
+    "cmd": 1000,
+    "live": 1000,
+    "clusters": 15,
+}
 """The number of seeds in a batch of each scenario, chosen so that all batches take about equally long."""
 SIMULATE = Path(sys.executable).with_name("roamcast-simulate")
 
