@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from roamcast.middleware.model.settings import SECOND; from tests.support.harness import Bench, until
+from roamcast.middleware.model.settings import SECOND
+from tests.support.harness import Bench, until
 
 DELAY_S = 0.1
 """The one-way delay between stations in the tests that move within a round trip."""
