@@ -31,14 +31,14 @@ def invite(group: Any, at: str = "s1", valid_us: int = 60 * MINUTE_US) -> str:
 
 
 class JoiningStation:
-    """A station `name` that joins an in-process group. `told` collects the progress messages."""
+    """A station `name` that joins an in-process group. `progress` collects the progress messages."""
 
     def __init__(self, group: Any, name: str, folder: str = "") -> None:
         self.name = name
         self.path: Path = group.path(folder or name)
         self.hosts = f"tcp://127.0.0.1:{free_port()}"
         self.stations = f"tcp://127.0.0.1:{free_port()}"
-        self.told: list[str] = []
+        self.progress: list[str] = []
         self.error: Error | None = None
         self.config: StationConfig | None = None
         self._thread: threading.Thread | None = None
@@ -58,7 +58,7 @@ class JoiningStation:
                 who,
                 fill=partial(fill, self.path, wall=wall),
                 wall=wall,
-                progress=self.told.append,
+                progress=self.progress.append,
                 timeout_s=TIMEOUT_S,
             )
         except Error as error:
@@ -75,7 +75,7 @@ class JoiningStation:
         """Wait until the join has succeeded, and return the station's configuration."""
         if self._thread is not None:
             self._thread.join(TIMEOUT_S)
-            assert not self._thread.is_alive(), self.told
+            assert not self._thread.is_alive(), self.progress
         assert self.error is None and self.config is not None, self.error
         return self.config
 

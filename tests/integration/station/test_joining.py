@@ -54,7 +54,7 @@ def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: Make
     assert host.receive(Uack).last_number == 1
     newcomer = JoiningStation(group, "s2").join(invite(group))
     assert newcomer.done().info.slot == 2
-    assert newcomer.told == ["connected to s1, asking to join"]
+    assert newcomer.progress == ["connected to s1, asking to join"]
     second = group.start("s2")
     until(lambda: serving(second))
     assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
@@ -99,8 +99,8 @@ def test_a_join_waits_for_a_member_that_is_down_names_it_and_ends_when_it_is_bac
     group.start("s1")
     group.start("s2")
     newcomer = JoiningStation(group, "s4").begin(invite(group))
-    until(lambda: any("s3 (not linked)" in text for text in newcomer.told))
-    assert "stations retire DIR ID --lost" in newcomer.told[-1]
+    until(lambda: any("s3 (not linked)" in text for text in newcomer.progress))
+    assert "stations retire DIR ID --lost" in newcomer.progress[-1]
     until(lambda: group.running["s1"].status()["newcomers"] == [{"id": "s4", "waits_for": ["s3"]}])
     assert members(group, "s1").keys() == {"s1", "s2", "s3"}
     group.start("s3")
@@ -134,7 +134,7 @@ def test_a_station_that_never_starts_is_named_and_can_be_declared_lost(make_grou
     gone.done()
     shutil.rmtree(gone.path)
     newcomer = JoiningStation(group, "s4").begin(invite(group))
-    until(lambda: any("s3 (not linked)" in text for text in newcomer.told))
+    until(lambda: any("s3 (not linked)" in text for text in newcomer.progress))
     assert main(["stations", "retire", str(group.path("s1")), "s3", "--lost"]) == 0
     assert newcomer.done().info.slot == 4
     third = group.start("s4")
@@ -166,9 +166,9 @@ def test_the_sponsor_may_be_down_in_between(make_group: MakeGroup, until: Until)
     group.start("s1")
     group.start("s2")
     newcomer = JoiningStation(group, "s4").begin(invite(group))
-    until(lambda: any("s3" in text for text in newcomer.told))
+    until(lambda: any("s3" in text for text in newcomer.progress))
     group.running["s1"].stop()
-    until(lambda: "s1 at" in newcomer.told[-1])
+    until(lambda: "s1 at" in newcomer.progress[-1])
     group.start("s3")
     group.start("s1")
     assert newcomer.done().info.slot == 4
@@ -182,7 +182,7 @@ def test_a_sponsor_with_a_failing_store_admits_once_it_recovers(make_group: Make
     other = sqlite3.connect(group.path("s1") / STORE_NAME, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     newcomer = JoiningStation(group, "s2").begin(token)
-    until(lambda: any("s1 cannot write its store" in text for text in newcomer.told))
+    until(lambda: any("s1 cannot write its store" in text for text in newcomer.progress))
     assert [one["used"] for one in running.status()["invitations"]] == [False]
     other.execute("ROLLBACK")
     assert newcomer.done().info.slot == 2
