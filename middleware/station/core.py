@@ -184,7 +184,7 @@ class StationCore:
         if slot not in station.fifo.peers:
             self.group.answer_non_member(slot)
             return
-        self._hear(slot)
+        self._note_alive(slot)
         if isinstance(frame, LiveCast):
             self.live.receive(slot, frame)
         elif isinstance(frame, sf.DataBatch):
@@ -210,13 +210,13 @@ class StationCore:
         fifo = self.station.fifo
         if self.joining_station is None and slot in fifo.peers:
             fifo.timing.transfer_at[slot] = self.station.now
-            self._hear(slot)
+            self._note_alive(slot)
 
     def set_round_trips(self, round_trips: Mapping[int, int]) -> None:
         """Set the measured round trips to linked peers, by slot, in microseconds."""
         self.station.fifo.timing.round_trips = round_trips
 
-    def _hear(self, slot: int) -> None:
+    def _note_alive(self, slot: int) -> None:
         if self.station.fifo.hear(slot, self.station.now):
             self.retries.peer_is_back(slot)
             self.handoff.peer_is_back(slot)

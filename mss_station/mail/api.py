@@ -208,14 +208,15 @@ class Mailbox:
         request.result.add_done_callback(self._settled)
         self._wake()
 
-    def become_reader(self, key: object, who: str) -> None:
-        """Make `key` the reader, described as `who`. Raise MailReaderBusy if there is another reader."""
+    def become_reader(self, key: object, description: str) -> None:
+        """Make `key` the reader, named `description`. Raise MailReaderBusy if there is another reader."""
         with self._changed:
             if self._reader not in (None, key):
                 raise MailReaderBusy(
                     f"the mail of this station is read by {self.reader}; there is one reader at a time"
                 )
-            self._reader, self.reader = key, who
+            self._reader = key
+            self.reader = description
 
     # ---- called by the station ----
 

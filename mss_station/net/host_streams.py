@@ -1,7 +1,7 @@
 """Per-connection state of host link 1.2: the partly received frame, and frames that wait for room in the socket.
 
-A fragmented frame cannot be withdrawn once it is begun, and its fragments may outnumber the socket's queue. What the
-socket does not accept waits here, in order. The delivery window bounds the messages among it.
+A fragmented frame cannot be withdrawn once it is begun, and its fragments may outnumber the socket's queue. Frames
+that the socket does not accept wait here, in order. The delivery window bounds the messages among them.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class HostStreams:
         self.live_paused.discard(channel)
         if channel in self.channels:
             return
-        recent = self._by_host[host] = [one for one in self._by_host.get(host, ()) if one in self.channels]
+        recent = self._by_host[host] = [each for each in self._by_host.get(host, ()) if each in self.channels]
         recent.append(channel)
         self.channels[channel] = Reassembly()
         if len(recent) > CHANNELS_PER_HOST:

@@ -118,25 +118,29 @@ class Invitations:
     def arrived(self, generations: Container[int]) -> tuple[InvitationWrite, ...]:
         """Drop the invitations of the stations with these generations, which have linked with their own keys."""
         return self._drop(
-            [one for one in self._image.invitations.values() if one.used_by and one.used_by.generation in generations]
+            [
+                each
+                for each in self._image.invitations.values()
+                if each.used_by and each.used_by.generation in generations
+            ]
         )
 
     def expire(self, wall: int) -> tuple[InvitationWrite, ...]:
         """Drop the expired invitations."""
-        return self._drop([one for one in self._image.invitations.values() if self._end(one) <= wall])
+        return self._drop([each for each in self._image.invitations.values() if self._end(each) <= wall])
 
     def status(self) -> list[dict[str, object]]:
         """Return the proposed slot, the expiry time and the use of each open invitation."""
         return [
-            {"slot": one.slot, "until": utc(one.expires // SECOND), "used": one.used_by is not None}
-            for one in sorted(self._image.invitations.values(), key=lambda one: one.slot)
+            {"slot": each.slot, "until": utc(each.expires // SECOND), "used": each.used_by is not None}
+            for each in sorted(self._image.invitations.values(), key=lambda each: each.slot)
         ]
 
     def _end(self, invitation: Invitation) -> int:
         return invitation.expires + (USED_GRACE if invitation.used_by else 0)
 
     def _drop(self, over: list[Invitation]) -> tuple[InvitationWrite, ...]:
-        return tuple([self._apply(DropInvitation(one.key)) for one in over])
+        return tuple([self._apply(DropInvitation(each.key)) for each in over])
 
     def _apply(self, write: InvitationWrite) -> InvitationWrite:
         self._image.apply(write)

@@ -20,7 +20,7 @@ class Peers:
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]]) -> None:
         self.new = curve.generate()
-        self.rig: str | None = None
+        self.zap_answer: str | None = None
         """The ZAP answer to the new key."""
         self.asked = 0
         self._zap = ZapResponder(context, self._allow, lambda *report: None)
@@ -36,7 +36,7 @@ class Peers:
     def _allow(self, domain: str, key: str, address: str) -> str | None:
         assert (domain, key) == ("stations", self.new.public)
         self.asked += 1
-        return self.rig
+        return self.zap_answer
 
     def poll(self) -> list[str]:
         return self.probes.poll(self.addresses, self.now)
@@ -64,16 +64,16 @@ def peers() -> Iterator[Peers]:
 
 def test_all_peers_are_waited_for_until_they_accept_the_key(peers: Peers) -> None:
     peers.turn(lambda: peers.asked == 2, ["dale", "glen"])
-    peers.rig = "station:hill"
+    peers.zap_answer = "station:hill"
     peers.turn(lambda: True, [], PAUSE)
     asked = peers.asked
     peers.now += 10 * PAUSE
     assert peers.poll() == [] and peers.asked == asked, "a peer that has accepted is not probed again"
 
 
-@pytest.mark.parametrize("door", [None, TRY_LATER])
-def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, rig: str | None) -> None:
-    peers.rig = rig
+@pytest.mark.parametrize("zap_answer", [None, TRY_LATER])
+def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, zap_answer: str | None) -> None:
+    peers.zap_answer = zap_answer
     del peers.addresses["glen"]
     for times in range(1, 4):
         before = peers.now
@@ -82,7 +82,7 @@ def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, rig: str
 
 
 def test_a_peer_that_is_not_there_is_waited_for(peers: Peers) -> None:
-    peers.rig = "station:hill"
+    peers.zap_answer = "station:hill"
     there, peers.addresses["dale"] = peers.addresses["dale"], ("tcp://127.0.0.1:1", curve.generate().public)
     peers.turn(lambda: True, ["dale"])
     peers.addresses["dale"] = there
@@ -93,7 +93,7 @@ def test_members_come_and_go_while_it_waits(peers: Peers) -> None:
     glen = peers.addresses.pop("glen")
     peers.poll()
     peers.addresses = {"glen": glen}
-    peers.rig = "station:hill"
+    peers.zap_answer = "station:hill"
     peers.turn(lambda: True, [])
     peers.addresses["dale"] = peers.address(0)
     assert peers.poll() == ["dale"]

@@ -86,7 +86,7 @@ def test_a_host_learns_of_all_serving_stations(make_group: MakeGroup, until: Unt
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "text"),
     [
         (["s9"], "there is no station 's9'"),
         (["s2", "--heir", "s2"], "cannot be the successor of s2; choose one of: s1"),

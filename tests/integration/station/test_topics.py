@@ -138,8 +138,8 @@ def test_all_requests_of_topics_are_answered_by_a_running_station(
     group.start("s1", alone=True)
     for line, text in (
         ("topics add news --send x", "topic news is created"),
-        ("topics grant news send y", "who may send on news: x, y"),
-        ("topics revoke news send x", "who may send on news: y"),
+        ("topics grant news send y", "may send on news: x, y"),
+        ("topics revoke news send x", "may send on news: y"),
         ("groups set crew x", "hosts of group crew: x"),
         ("groups add crew y", "hosts of group crew: x, y"),
         ("groups drop crew x", "hosts of group crew: y"),

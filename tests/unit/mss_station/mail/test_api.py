@@ -95,7 +95,7 @@ def test_send_returns_the_number_or_raises_the_stations_error(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize(
-    ("station", "body", "timeout", "error", "told"),
+    ("station", "body", "timeout", "error", "reported"),
     [
         (["s2"], b"x", None, TypeError, "the id of one station, a str, not list"),
         (None, b"x", None, TypeError, "not NoneType"),
