@@ -57,7 +57,7 @@ def group(make_group: Callable[[int], Any], until: Callable[..., Any]) -> Any:
 
 def compared(running: Any) -> int:
     """Return the number of peers whose clock the station has compared with its own."""
-    return len(running.station._engine.core.live.gate._found)
+    return len(running.station._engine.core.live.skew._samples)
 
 
 def received(sender: Talker, hearer: Talker, body: bytes) -> LiveMsg:
@@ -125,8 +125,8 @@ def test_clocks_that_differ_little_do_no_harm(group: Any, until: Callable[..., A
     clock = group.running["s1"].station._engine.clock
     right = clock.wall
     clock.wall = lambda: right() + 20 * MS
-    gate = group.running["s2"].station._engine.core.live.gate
-    until(lambda: len(gate._found) == 2 and 15 * MS < gate._found[1].ahead - gate._found[3].ahead < 25 * MS)
+    skew = group.running["s2"].station._engine.core.live.skew
+    until(lambda: len(skew._samples) == 2 and 15 * MS < skew._samples[1].ahead - skew._samples[3].ahead < 25 * MS)
     received(group.ann, group.bob, b"a")
     received(group.bob, group.ann, b"b")
 
