@@ -10,7 +10,7 @@ import pytest
 from tests.docs.pages import Terminal, steps
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [page for page in sorted((ROOT / "docs").rglob("*.md")) if steps(page.read_text())]
+PAGES = [page for page in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))) if steps(page.read_text())]
 
 
 def run(markdown: str, home: Path) -> None:

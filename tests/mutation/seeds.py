@@ -354,9 +354,9 @@ With the current simulator these seeds do not reach their bugs, so directed test
 
 # ---- faults that the simulator does not detect ----
 
-FEW_SEEDS = range(1, 7)
-GROUP_SEEDS = range(1, 5)
-TOPIC_SEEDS = range(1, 7)
+FEW_SEEDS = range(1, 13)
+GROUP_SEEDS = range(1, 9)
+TOPIC_SEEDS = range(1, 13)
 LAN_SEEDS = range(1, 13)
 SMALL_SEEDS = range(1, 41)
 PURGES = {"purges": True, "deletes": 0.5}
