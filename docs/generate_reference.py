@@ -1,7 +1,7 @@
 """Generate the reference pages for commands, settings and station.toml from the source.
 
-`python3 dev.py docs` runs this module. The pages are committed so that they can be read without a build; a test fails when
-they are out of date.
+`python3 dev.py docs` runs this module. The pages are committed so that they can be read without a build; a test fails
+when they are out of date.
 """
 
 from __future__ import annotations
@@ -91,9 +91,9 @@ def settings_page() -> Iterator[str]:
     """Yield the blocks of the settings reference."""
     yield "# Settings"
     yield (
-        "These settings apply to the whole group. Change one with `mss-station config set DIR settings/NAME VALUE`; see\n"
-        "[configuration](../operations/configuration.md). Unless noted, a change takes effect at each station when it\n"
-        "arrives there. The agent's own timers and limits are `AgentSettings` in the [Python API](api.md)."
+        "These settings apply to the whole group. Change one with `mss-station config set DIR settings/NAME VALUE`;\n"
+        "see [configuration](../operations/configuration.md). Unless noted, a change takes effect at each station\n"
+        "when it arrives there. The agent's own timers and limits are `AgentSettings` in the [Python API](api.md)."
     )
     rows = []
     for name, setting in sorted(SETTINGS.items()):
@@ -107,9 +107,9 @@ def station_toml_page() -> Iterator[str]:
     """Yield the blocks of the station.toml reference."""
     yield "# station.toml"
     yield (
-        "`mss-station init` and `join` write this file into the station's directory. It holds the options of one station,\n"
-        "and is read when the station starts. A key such as `log.upload` is `upload` in the table `[log]`. Options for\n"
-        "the whole group are [settings](settings.md)."
+        "`mss-station init` and `join` write this file into the station's directory. It holds the options of one\n"
+        "station, and is read when the station starts. A key such as `log.upload` is `upload` in the table `[log]`.\n"
+        "Options for the whole group are [settings](settings.md)."
     )
     rows = [(f"`{key.name}`", key.type, key.default, key.description) for key in STATION_TOML_KEYS]
     yield table(["Key", "Type", "Default", "Meaning"], rows)

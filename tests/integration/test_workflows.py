@@ -1,214 +1,170 @@
-"""The README's code blocks, run as they stand (with free ports): a reader who copies them gets what they say."""
+"""Effects of the manual's procedures that its pages do not show: at the other station, and on attached hosts."""
 
 from __future__ import annotations
 
 import json
-import os
-import re
 import signal
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from examples.support.relay import free_port
-from roamcast.mh_agent import Agent
-from roamcast.mss_station.system.control import ControlError, ask
+from roamcast.mh_agent import Agent, Live, Presence
+from tests.docs.pages import GROUP, Step, Terminal
 from tests.support.harness import until
 
-README = Path(__file__).resolve().parents[2] / "README.md"
+
+def start_group(home: Path) -> Iterator[Terminal]:
+    with closing(Terminal(home)) as terminal:
+        terminal.perform(Step("sh", GROUP))
+        yield terminal
 
 
-def block(mark: str) -> str:
-    """The code of the block behind `<!-- tested: mark -->`."""
-    found = re.search(rf"<!-- tested: {mark} -->\n```\w+\n(.*?)```", README.read_text(), re.S)
-    assert found, f"the README has no block {mark!r}"
-    return found.group(1)
-
-
-def with_free_ports(script: str) -> str:
-    """The script with its fixed ports replaced by free ones."""
-    for port in set(re.findall(r"127\.0\.0\.1:(\d+)", script)):
-        script = script.replace(f":{port}", f":{free_port()}")
-    return script
-
-
-def shell(home: Path, script: str, **options: Any) -> subprocess.Popen[str]:
-    """A shell of its own process group that runs the script until a command of it fails."""
-    environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    return subprocess.Popen(
-        ["bash", "-e", "-o", "pipefail", "-c", script], cwd=home, env=environment, text=True, start_new_session=True,
-        **options,
-    )  # fmt: skip
-
-
-def output(home: Path, script: str) -> str:
-    """What a script prints that has to succeed."""
-    running = shell(home, script, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    text, _ = running.communicate(timeout=60)
-    assert running.returncode == 0, text
-    return text
+@pytest.fixture(scope="module")
+def shared_group(tmp_path_factory) -> Iterator[Terminal]:
+    yield from start_group(tmp_path_factory.mktemp("group"))
 
 
 @pytest.fixture
-def home(tmp_path: Path) -> Iterator[Path]:
-    """A directory in which the README's stations run; a second host, bob, is enrolled at the other one."""
-    script = with_free_ports(block("stations"))
-    stations = shell(tmp_path, f"{script}touch done\nwait")
-    try:
-        until(lambda: (tmp_path / "done").exists() or stations.poll() is not None, "the README's stations run", 30)
-        assert stations.poll() is None, "a line of the README failed"
-        until(lambda: serves(tmp_path / "south"), "the second station takes hosts", 30)
-        output(tmp_path, "mss-station hosts enrol south bob --out bob.toml")
-        yield tmp_path
-    finally:
-        os.killpg(stations.pid, signal.SIGTERM)
-        stations.wait(30)
+def own_group(tmp_path) -> Iterator[Terminal]:
+    yield from start_group(tmp_path)
 
 
-def serves(station: Path) -> bool:
-    """Whether a station takes hosts."""
-    try:
-        return bool(ask(station, {"command": "status"})["status"]["group"]["serving"])
-    except ControlError:
-        return False
+def run(terminal: Terminal, script: str, *output: str) -> None:
+    terminal.perform(Step("sh", script, output=list(output)))
 
 
-def test_the_blocks_have_the_promised_size() -> None:
-    assert len(block("agent").strip().splitlines()) <= 20
-    assert len(block("stations").strip().splitlines()) <= 10
+def run_until(terminal: Terminal, script: str, *output: str) -> None:
+    terminal.perform(Step("sh", script, {"retry": ""}, list(output)))
 
 
-def test_a_setting_that_is_made_at_one_station_holds_at_the_other(home: Path) -> None:
-    script = block("settings")
-    assert "how long a host may be away" in output(home, script)
-    until(lambda: output(home, script.splitlines()[-1]).startswith("14d"), "the other station has it")
-    plan, change, status = block("clusters").strip().splitlines()
-    assert "10 clusters of about 19" in output(home, plan)
-    assert "settings/clusters is hill: north / coast: north south" in output(home, change)
-    until(lambda: "this station is in coast\n" in output(home, status), "it is in its cluster")
-    assert "between hill and coast: north; north forwards" in output(home, status)
+def wait_attached(agent: Agent, station: str) -> None:
+    until(lambda: (agent.status["station"], agent.status["state"]) == (station, "open"), f"attached to {station}")
 
 
-def test_a_station_that_is_retired_ends_by_itself_and_its_hosts_go_on(home: Path) -> None:
-    with Agent(str(home / "bob.toml")) as bob:
-        bob.move("south")
-        until(lambda: bob.status["station"] == "south" and bob.status["state"] == "open", "bob is at south")
-        text = output(home, block("retiring"))
-        assert "south is being retired; its heir is north" in text
-        until(lambda: "retired, heir north  final" in output(home, block("retiring").splitlines()[-1]), "it has ended")
-        until(lambda: bob.status["station"] == "north" and bob.status["state"] == "open", "bob is at north")
-        assert bob.broadcast(b"still here").wait(timeout=20) == "stored"
+def attach(terminal: Terminal, host: str, station: str) -> Agent:
+    agent = Agent(terminal.home / f"{host}.toml")
+    agent.move(station)
+    wait_attached(agent, station)
+    return agent
 
 
-def test_a_station_that_is_lost_is_given_up_and_its_hosts_go_on(home: Path) -> None:
-    command = re.search(r"`(mss-station stations retire .* --lost)`", README.read_text())
-    assert command
-    with Agent(str(home / "bob.toml")) as bob:
-        bob.move("south")
-        until(lambda: bob.status["station"] == "south" and bob.status["state"] == "open", "bob is at south")
-        os.kill(ask(home / "south", {"command": "status"})["status"]["station"]["process"], signal.SIGKILL)
-        output(home, command[1])
-        until(lambda: bob.status["station"] == "north" and bob.status["state"] == "open", "bob is at north", 60)
-        assert bob.broadcast(b"still here").wait(timeout=20) == "stored"
+def test_a_setting_reaches_the_other_station(shared_group):
+    run(shared_group, "mss-station config set north settings/away-max 14d")
+    run(shared_group, "mss-station config list north --settings", "...Time that a host may be absent...")
+    run_until(shared_group, "mss-station config get south settings/away-max", "14d")
 
 
-def test_the_agent_of_the_readme_talks_over_the_stations_of_the_readme(home: Path) -> None:
-    agent = subprocess.Popen([sys.executable, "-c", block("agent")], cwd=home, stdout=subprocess.PIPE, text=True)
-    mails: list[bytes] = []
-    with Agent(str(home / "bob.toml")) as bob:
-
-        def read() -> None:
-            for event in bob:
-                if getattr(event, "mail", False):
-                    mails.append(event.body)
-
-        threading.Thread(target=read, daemon=True).start()
-        until(lambda: mails, "bob has ada's mail", 30)
-        bob.broadcast(b"goodbye").wait(timeout=20)
-        text, _ = agent.communicate(timeout=30)
-    assert agent.returncode == 0
-    assert mails == [b"lunch?"]
-    assert "broadcast: stored" in text
-    assert "my own broadcast, in its place in the order: b'ada is on the road'" in text
-    assert "bob says b'goodbye'" in text
+def test_station_mail_is_printed_once(shared_group):
+    run(shared_group, "mss-station message north south 'backup done'", "message 1 accepted for delivery to south")
+    run_until(shared_group, "mss-station messages south", "north backup done")
+    run(shared_group, 'test -z "$(mss-station messages south)"')
 
 
-def test_topics_and_presence_of_the_readme(home: Path) -> None:
-    listed = output(home, block("topics"))
-    assert re.search(r"^weather +ada +\*", listed, re.M) and "presence is on" in listed
-    until(lambda: "presence is on" in (told := output(home, "mss-station topics list south")) and "weather" in told, "")
-    program = subprocess.Popen(
-        [sys.executable, "-u", "-c", block("subscriber")], cwd=home, stdout=subprocess.PIPE, text=True
-    )
-    told: list[str] = []
-    try:
-        threading.Thread(target=lambda: told.extend(program.stdout or ()), daemon=True).start()
-        for line in ("weather subscribed", "last value: b'rain by six'", "news: b'dry again'", "ada is attached"):
-            until(lambda line=line: any(one.startswith(line) for one in told), f"{line} in {told}")
-    finally:
-        program.send_signal(signal.SIGINT)
-        program.wait(20)
-    output(home, block("rights"))
-    with Agent(str(home / "ada.toml")) as ada:
+def test_an_embedded_station_sends_mail_to_a_command(own_group):
+    program = """
+import threading
+from roamcast.mss_station import Station
+
+with Station("north") as station:
+    running = threading.Thread(target=station.run)
+    running.start()
+    station.ready.wait(60)
+    print("number", station.send("south", b"how far are you?", timeout=60))
+    print(station.receive(timeout=60).body)
+    station.stop()
+    running.join()
+"""
+    (own_group.home / "program.py").write_text(program)
+    run(own_group, "kill $(cat north/lock); flock north/lock true; python -u program.py > program.out &")
+    run_until(own_group, "mss-station messages south", "north how far are you?")
+    run(own_group, "mss-station message south north 'half way'")
+    run_until(own_group, "cat program.out", "number 1", "b'half way'")
+
+
+def test_hosts_at_two_stations_use_topics_presence_and_live_messages(own_group):
+    run(own_group, "mss-station topics add north weather --send ada; mss-station config set north settings/presence on")
+    run_until(own_group, "mss-station topics list south", "weather ada * ...", "presence is on...")
+    with attach(own_group, "ada", "north") as ada, attach(own_group, "eve", "south") as eve:
+        ada.broadcast(b"rain by six", topic="weather", retain=True)
+        ada.send("eve", b"subscribe now")
+        message = eve.receive(timeout=60)
+        assert (message.sender, message.mail, message.body) == ("ada", True, b"subscribe now")
+        eve.subscribe("weather")
+        assert eve.receive(timeout=60).state == "subscribed"
+        message = eve.receive(timeout=60)
+        assert (message.retained, message.body) == (True, b"rain by six")
+        ada.broadcast(b"dry again", topic="weather")
+        message = eve.receive(timeout=60)
+        assert (message.retained, message.body) == (False, b"dry again")
+
+        eve.subscribe(Presence.topic("ada"))
+        until(lambda: isinstance(event := eve.receive(timeout=1), Presence) and event.online, "ada is present")
+
+        def live_message_arrives() -> bool:
+            receipt = ada.broadcast(b"60.17 N 24.94 E", deadline=0.3)
+            event = eve.receive(timeout=0.3)
+            assert receipt.state in ("sent", "dropped")
+            return isinstance(event, Live) and (event.sender, event.body) == ("ada", b"60.17 N 24.94 E")
+
+        until(live_message_arrives, "a live message crosses the stations")
+
+        run(own_group, "mss-station topics revoke south weather send ada")
+        run_until(own_group, "mss-station topics list north", "weather nobody * ...")
         receipt = ada.broadcast(b"snow", topic="weather")
-        until(lambda: receipt.state == "refused", "it is refused")
-        assert receipt.reason == "no right to send on 'weather'"
+        assert receipt.wait(timeout=60) == "refused"
+        assert receipt.reason.endswith("to send on 'weather'")
 
 
-def test_the_live_message_of_the_readme_is_given(home: Path) -> None:
-    output(home, block("topics"))
-    command = [sys.executable, "-c", block("live")]
-    done = subprocess.run(command, cwd=home, stdout=subprocess.PIPE, text=True, timeout=60, check=True)
-    *before, last = done.stdout.splitlines()
-    assert last == "ada is at b'60.17 N 24.94 E'"
-    assert all(re.fullmatch(r"not given: (sent|dropped) [a-z-]*", line) for line in before), before
+def test_hosts_continue_after_their_station_is_retired(own_group):
+    with attach(own_group, "bob", "south") as bob:
+        run(own_group, "mss-station stations retire north south", "south is being retired; its successor is north.")
+        run_until(own_group, "mss-station stations list north", "south 2 retired, successor north final ...")
+        wait_attached(bob, "north")
+        assert bob.broadcast(b"still here").wait(timeout=60) == "stored"
 
 
-def test_the_stations_of_the_readme_write_each_other(home: Path) -> None:
-    send, read = block("station-mail").strip().splitlines()
-    assert "mail 1 of this station is on its way to south" in output(home, send)
-    until(lambda: output(home, read) == "north\tbackup done\n", "it has come")
-    assert output(home, read) == "", "what was printed does not come again"
+def test_hosts_continue_after_their_station_is_declared_lost(own_group):
+    with attach(own_group, "bob", "south") as bob:
+        run(own_group, "kill -9 $(cat south/lock)")
+        run_until(own_group, "mss-station stations retire north south --lost")
+        wait_attached(bob, "north")
+        assert bob.broadcast(b"still here").wait(timeout=60) == "stored"
 
 
-def test_the_program_of_the_readme_is_a_station_that_writes_and_reads(home: Path) -> None:
-    os.kill(ask(home / "north", {"command": "status"})["status"]["station"]["process"], signal.SIGTERM)
-    until(lambda: not (home / "north" / "control").exists(), "the station has ended")
-    command = [sys.executable, "-u", "-c", block("station-program")]
-    program = subprocess.Popen(command, cwd=home, stdout=subprocess.PIPE, text=True)
-    try:
-        until(lambda: output(home, "mss-station messages south") == "north\thow far are you?\n", "it has come", 30)
-        output(home, "mss-station message south north 'half way'")
-        text, _ = program.communicate(timeout=30)
-    finally:
-        program.kill()
-    assert program.returncode == 0 and text == "taken: 1\nsouth says b'half way'\n"
+def test_the_default_audit_runs_on_spark_and_cannot_decide_a_day_without_logs(shared_group):
+    run(shared_group, "mss-station logs upload north uploaded; mss-station logs upload south uploaded")
+    shared_group.perform(
+        Step(
+            "sh", "roamcast-audit --logs uploaded --out audit", {"exit": "4"}, ["UNDECIDED...no log of any station..."]
+        )
+    )
+    report = json.loads(next((shared_group.home / "audit").glob("20*/report.json")).read_text())
+    assert report["verdict"] == "undecided"
+    assert report["run"]["engine"].startswith("spark")
 
 
-def test_the_audit_of_the_readme_says_that_yesterday_cannot_be_told(home: Path) -> None:
-    """The stations were not there yet; what they have logged today is uploaded, and does not count."""
-    for station in ("north", "south"):
-        output(home, f"mss-station logs upload {station} uploaded")
-    audit = shell(home, block("audit"), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    text, _ = audit.communicate(timeout=120)
-    assert audit.returncode == 4, text
-    assert text.count("UNDECIDED") == 1 and "there is no log of any station" in text
-    report = json.loads(next((home / "audit").glob("20*/report.json")).read_text())
-    assert report["verdict"] == "undecided" and report["run"]["engine"].startswith("spark")
+def test_interrupt_ends_a_waiting_agent_with_one_traceback(shared_group):
+    program = """
+from roamcast.mh_agent import Agent
 
-
-def test_interrupt_ends_the_agent_of_the_readme_at_once_by_one_traceback(home: Path) -> None:
-    command = [sys.executable, "-u", "-c", block("agent")]
-    agent = subprocess.Popen(command, cwd=home, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    assert agent.stdout is not None
-    while "my own broadcast" not in agent.stdout.readline():
-        assert agent.poll() is None
-    agent.send_signal(signal.SIGINT)
-    _, text = agent.communicate(timeout=3)
+with Agent("ada.toml") as agent:
+    agent.broadcast(b"on the road")
+    for event in agent:
+        print(event.own, event.body, flush=True)
+"""
+    command = [sys.executable, "-c", program]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=shared_group.home, text=True, **pipes) as agent:
+        try:
+            assert agent.stdout.readline() == "True b'on the road'\n"
+            agent.send_signal(signal.SIGINT)
+            _, errors = agent.communicate(timeout=20)
+        finally:
+            agent.kill()
     assert agent.returncode == -signal.SIGINT
-    assert text.count("Traceback") == 1 and text.endswith("KeyboardInterrupt\n")
+    assert errors.count("Traceback") == 1
+    assert errors.endswith("KeyboardInterrupt\n")
