@@ -1,6 +1,6 @@
 """ZeroMQ sockets with CURVE encryption.
 
-- `common`: the context and the options that all sockets share.
+- `context`: the context and the options that all sockets share.
 - `agent`, `station`, `pubsub`: the sockets of each role.
 - `monitor`: connection events, and readable reasons for failures.
 - `zap`: authentication of incoming connections.
