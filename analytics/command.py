@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from importlib.metadata import version
 from pathlib import Path
 
-from roamcast.analytics.engines.base import Engine, EngineError
+from roamcast.analytics.engines.interface import Engine, EngineError
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.model.days import WHOLE

@@ -22,7 +22,7 @@ from benchmarks.child import Json
 from benchmarks.cpu import Cost, measured, peak_mib
 from benchmarks.plan import Plan
 from roamcast.analytics.checks.case import Case, Options
-from roamcast.analytics.engines.base import Engine, Report, silent
+from roamcast.analytics.engines.interface import Engine, Report, silent
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.ingest.merge import ingest

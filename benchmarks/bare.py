@@ -14,7 +14,7 @@ import zmq
 
 from benchmarks.child import Json, serve_in_background, usage
 from roamcast.transport.identity.curve import CurveKeys, generate
-from roamcast.transport.sockets.common import new_context, set_client
+from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.sockets.station import BACKLOG, raise_limits
 
 HELLO = b"\x00"

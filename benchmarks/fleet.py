@@ -17,7 +17,7 @@ import zmq
 
 from benchmarks.child import Json, serve
 from benchmarks.light_host import HEAD_BYTES, PING_S, STAMP, BareHost, Counts, LightHost, Parsed, StationHost
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.station import raise_limits
 
 CONNECT_AT_ONCE = 64

@@ -33,7 +33,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.codec import decode_down, encode_up
 from roamcast.transport.identity.curve import CurveKeys
-from roamcast.transport.sockets.common import set_client
+from roamcast.transport.sockets.context import set_client
 
 PING_S = 5.0
 ACK_S = 1.0

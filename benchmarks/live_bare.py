@@ -15,7 +15,7 @@ import zmq
 from benchmarks.bare import DRAIN_MAX, HELLO, SNDMORE_NOBLOCK
 from benchmarks.child import Json, serve_in_background, usage
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.sockets.common import new_context, set_client
+from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.sockets.station import (
     BACKLOG,
     HOST_QUEUE_FRAMES,

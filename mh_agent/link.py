@@ -27,7 +27,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.transport.errors import DecodeError, UnknownKind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.wire.host import decode_down, encode_up
 

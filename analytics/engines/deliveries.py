@@ -19,7 +19,7 @@ import pyarrow.parquet as pq  # type: ignore[import-untyped]
 
 from roamcast.analytics.checks.case import Case
 from roamcast.analytics.checks.derived.streams import Deliveries
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.staging import Folder, Staging
 from roamcast.analytics.model.days import WHOLE
 

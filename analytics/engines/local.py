@@ -16,7 +16,8 @@ import pyarrow as pa  # type: ignore[import-untyped]
 from roamcast.analytics.checks.case import Case, Options, Outcome
 from roamcast.analytics.checks.clock import NOT_EXTENDED
 from roamcast.analytics.engines import memory
-from roamcast.analytics.engines.base import (
+from roamcast.analytics.engines.deliveries import DeliveryFolder, published
+from roamcast.analytics.engines.interface import (
     EVENTS,
     HEADER,
     REPAIRING,
@@ -28,7 +29,6 @@ from roamcast.analytics.engines.base import (
     assembled,
     silent,
 )
-from roamcast.analytics.engines.deliveries import DeliveryFolder, published
 from roamcast.analytics.ingest.merge import ingest
 from roamcast.analytics.ingest.reading import Keys, files, header_of, read
 from roamcast.analytics.model.evidence import Segment

@@ -21,7 +21,7 @@ from urllib.parse import unquote, urlsplit
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.fs as pafs  # type: ignore[import-untyped]
 
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 
 PREFIX, LOCK = ".audit-", ".lock"
 """Hidden: who reads what else is in the place does not see it."""

@@ -22,7 +22,7 @@ import pyarrow.compute as pc  # type: ignore[import-untyped]
 
 from roamcast.analytics.checks.case import GRACE, Options
 from roamcast.analytics.checks.completeness import Followed
-from roamcast.analytics.engines.base import (
+from roamcast.analytics.engines.interface import (
     EVENTS,
     HEADER,
     NOTHING,

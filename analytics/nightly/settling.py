@@ -11,7 +11,7 @@ import numpy as np
 
 from roamcast.analytics.checks.case import Case
 from roamcast.analytics.checks.stamps import UNKNOWN
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import Segment

@@ -18,7 +18,7 @@ import pyarrow.compute as pc  # type: ignore[import-untyped]
 
 from roamcast.analytics.checks.derived.streams import Sessions
 from roamcast.analytics.checks.latency import HOUR, NEGATIVE, PER_DECADE
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.history import NEVER
 from roamcast.analytics.model.tables import Ints, is_given

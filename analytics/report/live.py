@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.tables import Ints
 from roamcast.analytics.report.figures import names_of_stations

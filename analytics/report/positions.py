@@ -13,7 +13,7 @@ import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.compute as pc  # type: ignore[import-untyped]
 
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.model.columns import place_text
 from roamcast.analytics.model.history import NEVER
 from roamcast.analytics.model.tables import NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, Ints

@@ -23,7 +23,7 @@ UNKNOWN_BASE = "the base of a timestamp delta is unknown"
 BEYOND = "a timestamp delta exceeds the range of its counter"
 
 
-class DeltaBase:
+class DeltaReference:
     """The last known value of each timestamp component, and of the hybrid clock, in one stream."""
 
     __slots__ = ("_clock", "_n", "_values")
@@ -84,15 +84,15 @@ class Stamps:
 
     def __init__(self, own: int, table: MessageTable) -> None:
         """Rebuild the bases of the received streams from the entries that are still in `table`."""
-        self._stored: defaultdict[int, DeltaBase] = defaultdict(DeltaBase)
-        self._sent: defaultdict[tuple[int, tuple[int, ...]], DeltaBase] = defaultdict(DeltaBase)
+        self._stored: defaultdict[int, DeltaReference] = defaultdict(DeltaReference)
+        self._sent: defaultdict[tuple[int, tuple[int, ...]], DeltaReference] = defaultdict(DeltaReference)
         """The bases by (origin, receivers), because a gateway's progress differs between its clusters."""
         for slot, origin in enumerate(table.origins):
             if slot != own:
-                self._stored[slot] = DeltaBase(origin.rows)
+                self._stored[slot] = DeltaReference(origin.rows)
 
     def resolve(self, row: Row) -> str | None:
-        """Convert the deltas of the next entry of a stream; see `DeltaBase.resolve`."""
+        """Convert the deltas of the next entry of a stream; see `DeltaReference.resolve`."""
         return self._stored[row.slot].resolve(row)
 
     def stored(self, row: Row) -> None:

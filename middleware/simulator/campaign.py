@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any
 
 from roamcast.middleware.simulator.engine.result import Result, RunOptions
-from roamcast.middleware.simulator.scenarios.base import require_one_of
 from roamcast.middleware.simulator.scenarios.clusters.options import draw_clusters
 from roamcast.middleware.simulator.scenarios.clusters.run import run_clusters
 from roamcast.middleware.simulator.scenarios.lan.options import draw_keys
@@ -19,6 +18,7 @@ from roamcast.middleware.simulator.scenarios.live.options import draw_live
 from roamcast.middleware.simulator.scenarios.live.run import run_live
 from roamcast.middleware.simulator.scenarios.networks.options import draw_networks
 from roamcast.middleware.simulator.scenarios.networks.run import run_networks
+from roamcast.middleware.simulator.scenarios.runner import require_one_of
 from roamcast.middleware.simulator.scenarios.stations import options as stations
 from roamcast.middleware.simulator.scenarios.stations.run import run
 from roamcast.middleware.simulator.scenarios.unicast.options import draw_unicast

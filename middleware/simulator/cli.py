@@ -17,10 +17,10 @@ from typing import Any
 
 from roamcast.middleware.simulator.campaign import SCENARIOS, TABLE, campaign, draw
 from roamcast.middleware.simulator.engine.result import Result
-from roamcast.middleware.simulator.studies.base import Finding, Progress, show_progress
 from roamcast.middleware.simulator.studies.clusters import study_clusters
 from roamcast.middleware.simulator.studies.lan import study_theorems, study_windows
 from roamcast.middleware.simulator.studies.max_cb import study_max_cb
+from roamcast.middleware.simulator.studies.reporting import Finding, Progress, show_progress
 from roamcast.middleware.simulator.studies.s_records import study_records
 
 EXIT_CODES = "Exit codes: 0 no violation, 1 violation found, 2 usage error, 3 interrupted or I/O error."

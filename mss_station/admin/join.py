@@ -34,7 +34,7 @@ from roamcast.transport.errors import DecodeError, KeyFileError
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.plain_text import printable
 from roamcast.transport.sockets.address_cycle import AddressCycle
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP, WRONG_KEY, LinkMonitor
 from roamcast.transport.sockets.station import connect_peer
 from roamcast.transport.wire.invitation import Token, parse, utc

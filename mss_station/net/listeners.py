@@ -14,7 +14,7 @@ from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import CurveKeys
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import (
     HOSTS,

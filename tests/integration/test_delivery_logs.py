@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from examples.support.cluster import station_command
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.model.verdict import CLEAN

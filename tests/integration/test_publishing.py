@@ -13,7 +13,7 @@ from roamcast.middleware.peer_link.publication import EVERYBODY
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.identity.curve import CurveKeys, generate
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.pubsub import connect_subscriber
 from tests.support.harness import Bench, until
 

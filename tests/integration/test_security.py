@@ -24,7 +24,7 @@ from roamcast.transport.identity.credential import Credential, read_credential, 
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.common import new_context, set_client
+from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.wire.host import decode_down, encode_up
 from tests.support.harness import TIMEOUT_S, Bench, until
 

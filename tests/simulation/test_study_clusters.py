@@ -12,9 +12,9 @@ from roamcast.middleware.fifo_broadcast.cluster_costs import gain
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.scenarios.clusters.layouts import Lines, layout, near_pencil, one_line, pairs
 from roamcast.middleware.simulator.studies import clusters as study
-from roamcast.middleware.simulator.studies.base import Progress
 from roamcast.middleware.simulator.studies.cluster_costs import TABLE_1, shares
 from roamcast.middleware.simulator.studies.cluster_load import LoadModel, Measured
+from roamcast.middleware.simulator.studies.reporting import Progress
 
 SVG = "{http://www.w3.org/2000/svg}"
 

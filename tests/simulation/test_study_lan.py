@@ -9,8 +9,8 @@ import pytest
 
 from roamcast.middleware.simulator.cli import STUDIES, main
 from roamcast.middleware.simulator.studies import lan
-from roamcast.middleware.simulator.studies.base import Progress
 from roamcast.middleware.simulator.studies.lan import Curve, study_theorems, study_windows
+from roamcast.middleware.simulator.studies.reporting import Progress
 from roamcast.middleware.simulator.studies.svg import line_chart
 
 SVG = "{http://www.w3.org/2000/svg}"

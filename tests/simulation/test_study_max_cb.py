@@ -11,8 +11,8 @@ import pytest
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.studies import max_cb
-from roamcast.middleware.simulator.studies.base import Progress
 from roamcast.middleware.simulator.studies.max_cb_load import DELTA, Load, LoadModel, Measured
+from roamcast.middleware.simulator.studies.reporting import Progress
 
 SVG = "{http://www.w3.org/2000/svg}"
 PAPER, HORIZON = Rule.PAPER, Rule.HORIZON

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.simulator.cli import STUDIES, main
-from roamcast.middleware.simulator.studies import base
+from roamcast.middleware.simulator.studies import reporting
 
 
 def compute_until_more_lines(stream: io.StringIO, count: int) -> None:
@@ -32,12 +32,12 @@ class Interrupted(BaseException):
 def test_progress_starts_at_once_and_continues_during_a_long_run(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert base.PROGRESS_INTERVAL_S <= 3
+    assert reporting.PROGRESS_INTERVAL_S <= 3
     stderr = io.StringIO()
     handler = signal.getsignal(signal.SIGALRM)
-    real_track = base.Progress.track
+    real_track = reporting.Progress.track
 
-    def track_with_long_second_run(progress: base.Progress, seeds: range, activity: str) -> Iterator[int]:
+    def track_with_long_second_run(progress: reporting.Progress, seeds: range, activity: str) -> Iterator[int]:
         assert stderr.getvalue().startswith(f"{name}: started\n")
         for seed in real_track(progress, seeds, activity):
             if progress.done == 1:
@@ -45,8 +45,8 @@ def test_progress_starts_at_once_and_continues_during_a_long_run(
                 raise Interrupted
             yield seed
 
-    monkeypatch.setattr(base, "PROGRESS_INTERVAL_S", 0.01)
-    monkeypatch.setattr(base.Progress, "track", track_with_long_second_run)
+    monkeypatch.setattr(reporting, "PROGRESS_INTERVAL_S", 0.01)
+    monkeypatch.setattr(reporting.Progress, "track", track_with_long_second_run)
     monkeypatch.setattr(sys, "stderr", stderr)
     with pytest.raises(Interrupted):
         main(["study", name, "--out", str(tmp_path)])

@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.studies import s_records
-from roamcast.middleware.simulator.studies.base import Progress
+from roamcast.middleware.simulator.studies.reporting import Progress
 from roamcast.middleware.simulator.studies.s_record_headers import (
     AT_ACK,
     AT_SEND,

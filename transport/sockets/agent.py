@@ -8,10 +8,7 @@ import zmq
 
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, DOWN_FRAME_BYTES_MAX
-from roamcast.transport.sockets.common import (
-    HANDSHAKE_MS,
-    set_client,
-)
+from roamcast.transport.sockets.context import HANDSHAKE_MS, set_client
 from roamcast.transport.sockets.monitor import (
     LinkMonitor,
 )

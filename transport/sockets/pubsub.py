@@ -16,7 +16,7 @@ import zmq
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import PEER_FRAME_BYTES_MAX
-from roamcast.transport.sockets.common import HANDSHAKE_MS, KEEPALIVE
+from roamcast.transport.sockets.context import HANDSHAKE_MS, KEEPALIVE
 from roamcast.transport.sockets.listener import new_listener
 from roamcast.transport.sockets.station import BACKLOG, PEER_QUEUE_FRAMES, connect_socket
 

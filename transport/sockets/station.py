@@ -21,7 +21,7 @@ from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, PEER_FRAME_BYTES_MAX, UP_FRAME_BYTES_MAX
 from roamcast.transport.plain_text import printable
-from roamcast.transport.sockets.common import HANDSHAKE_MS, KEEPALIVE, set_client
+from roamcast.transport.sockets.context import HANDSHAKE_MS, KEEPALIVE, set_client
 from roamcast.transport.sockets.listener import NOT_LOCAL, Listener, bind_candidates, new_listener
 from roamcast.transport.sockets.monitor import LinkMonitor, Monitor
 from roamcast.transport.sockets.resolver import is_ipv6

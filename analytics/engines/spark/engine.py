@@ -20,8 +20,17 @@ import pyarrow as pa  # type: ignore[import-untyped]
 from roamcast.analytics.checks.case import Case, Options, Outcome
 from roamcast.analytics.checks.clock import NOT_EXTENDED
 from roamcast.analytics.engines import memory
-from roamcast.analytics.engines.base import REPAIRING, ROWS_MAX, EngineError, Report, Say, Wanted, assembled, silent
 from roamcast.analytics.engines.deliveries import DeliveryFolder, published
+from roamcast.analytics.engines.interface import (
+    REPAIRING,
+    ROWS_MAX,
+    EngineError,
+    Report,
+    Say,
+    Wanted,
+    assembled,
+    silent,
+)
 from roamcast.analytics.engines.spark.events import read_parts
 from roamcast.analytics.engines.spark.files import LogFiles, key_files, log_files
 from roamcast.analytics.engines.spark.session import failing, start

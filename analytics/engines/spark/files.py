@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from roamcast.analytics.engines.base import EngineError, Wanted
+from roamcast.analytics.engines.interface import EngineError, Wanted
 from roamcast.analytics.engines.spark.tasks import Shown
 from roamcast.analytics.engines.staging import local_path
 from roamcast.analytics.ingest import reading

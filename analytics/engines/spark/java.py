@@ -13,7 +13,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 
 VERSION_MIN = 17
 

@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.java import java_home
 
 if TYPE_CHECKING:

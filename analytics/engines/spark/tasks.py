@@ -15,8 +15,8 @@ import pyarrow as pa  # type: ignore[import-untyped]
 
 from roamcast.analytics.checks.case import Case, Outcome
 from roamcast.analytics.engines import memory
-from roamcast.analytics.engines.base import EVENTS, NOTHING, Wanted
 from roamcast.analytics.engines.deliveries import DeliveryFolder
+from roamcast.analytics.engines.interface import EVENTS, NOTHING, Wanted
 from roamcast.analytics.engines.spark.events import PartWriter
 from roamcast.analytics.engines.staging import Folder
 from roamcast.analytics.ingest.reading import Keys, decode, header_in, header_of, read

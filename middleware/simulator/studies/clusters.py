@@ -7,9 +7,9 @@ from math import isqrt
 from roamcast.middleware.fifo_broadcast.cluster_costs import gain
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.scenarios.clusters.layouts import Lines, layout, near_pencil, one_line, pairs, plane
-from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.cluster_costs import TABLE_1, Shares, shares
 from roamcast.middleware.simulator.studies.cluster_load import LoadModel, Measured
+from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
 STATIONS = 100

@@ -9,7 +9,7 @@ from functools import partial
 from roamcast.middleware.simulator.scenarios.lan.run import run_keys
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions
 from roamcast.middleware.simulator.scenarios.lan.single_item_run import run_single_item
-from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.svg import line_chart
 
 SHARES = (1.0, 0.7, 0.5, 0.4, 0.34, 0.3, 0.2, 0.1)

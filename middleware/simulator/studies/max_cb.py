@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.simulator.engine.randomness import stream
-from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.max_cb_load import DELTA, Load, LoadModel, Measured
+from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
 NUMBERS = (8, 16)

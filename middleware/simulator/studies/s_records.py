@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from roamcast.middleware.simulator.engine.randomness import stream
-from roamcast.middleware.simulator.studies.base import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
 from roamcast.middleware.simulator.studies.s_record_headers import AT_ACK, AT_SEND, PLAIN, HeaderModel, Sizes, Traffic
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.java import java_home
 from roamcast.analytics.engines.spark.session import is_told, reason
 

@@ -17,7 +17,7 @@ import pytest
 
 from roamcast.analytics.checks.case import Options
 from roamcast.analytics.checks.derived import lives
-from roamcast.analytics.engines.base import EngineError, Report
+from roamcast.analytics.engines.interface import EngineError, Report
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.ingest.merge import ingest

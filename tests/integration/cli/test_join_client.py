@@ -19,7 +19,7 @@ from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.files import StationConfig, StationInfo, create_station, read_station
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.wire.invitation import Token, TokenError
 from roamcast.transport.wire.join import decode_join_answer
 from tests.integration.cli.sponsor import NOW, Sponsor

@@ -26,7 +26,7 @@ from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.wire.host import decode_down, encode_up
 
 F = TypeVar("F")

@@ -10,7 +10,7 @@ import zmq
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.services.key_rotation import PAUSE, KeyProbes
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.station import bind_stations
 from roamcast.transport.sockets.zap import TRY_LATER, ZapResponder
 

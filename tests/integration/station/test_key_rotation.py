@@ -15,7 +15,7 @@ from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.files import StationConfig, read_station
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP, WRONG_KEY
 
 pytestmark = pytest.mark.usefixtures("short_timers")

@@ -15,7 +15,7 @@ from roamcast.middleware.peer_link.publication import EVERYBODY, Publication
 from roamcast.mss_station.net import pubsub
 from roamcast.mss_station.net.pubsub import ManySockets
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.pubsub import bind_publisher, connect_subscriber, prefix
 from roamcast.transport.wire.peer import encode_peer
 from tests.unit.mss_station.peer_rig import Rig, introduce

@@ -25,7 +25,7 @@ from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.datadir import PeersSeen
 from roamcast.mss_station.system.files import read_station
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.station import connect_peer
 from roamcast.transport.wire.peer import decode_peer, encode_peer
 

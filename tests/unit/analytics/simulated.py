@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.simulator.scenarios.base import play
+from roamcast.middleware.simulator.scenarios.runner import play
 from roamcast.middleware.simulator.scenarios.stations.options import draw
 from roamcast.middleware.simulator.scenarios.stations.run import Simulation
 from tests.unit.analytics import audit_events

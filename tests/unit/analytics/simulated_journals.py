@@ -14,7 +14,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.mh_agent import journal
 from roamcast.middleware.simulator.nodes import host as host_node
 from roamcast.middleware.simulator.nodes.station import WALL_ZERO
-from roamcast.middleware.simulator.scenarios.base import play
+from roamcast.middleware.simulator.scenarios.runner import play
 from roamcast.middleware.simulator.scenarios.stations.options import draw
 from roamcast.middleware.simulator.scenarios.stations.run import Simulation
 from tests.mutation.harness import mutated

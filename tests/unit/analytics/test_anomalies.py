@@ -9,7 +9,7 @@ import pytest
 
 from roamcast.analytics.checks.case import Options
 from roamcast.analytics.checks.derived import membership
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model import history, tables
 from roamcast.analytics.model.evidence import Segment

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from roamcast.analytics.checks.derived.lives import LiveTables
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.engines.local import LocalEngine, audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED

@@ -14,7 +14,7 @@ import pytest
 
 from roamcast.analytics.checks import causal
 from roamcast.analytics.engines import local
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.rows import Kind

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.history import TO_SUBSCRIBERS

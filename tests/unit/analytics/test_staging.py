@@ -10,7 +10,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from roamcast.analytics.checks.case import Case, Options
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark.events import DAYS_MAX, UNKNOWN_DAY, PartWriter, read_parts
 from roamcast.analytics.engines.staging import Folder, Staging, local_path

@@ -11,7 +11,7 @@ import pytest
 
 from roamcast.analytics.checks import exactly_once
 from roamcast.analytics.checks.derived import subscriptions
-from roamcast.analytics.engines.base import Report
+from roamcast.analytics.engines.interface import Report
 from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED

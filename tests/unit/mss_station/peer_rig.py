@@ -18,7 +18,7 @@ from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationConfig, StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import CurveKeys, generate
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.pubsub import PUBLISH
 from roamcast.transport.sockets.station import STATIONS, bind_stations, connect_live, connect_peer
 from roamcast.transport.sockets.zap import ZapResponder

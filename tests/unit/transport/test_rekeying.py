@@ -9,7 +9,7 @@ import zmq
 
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity import curve
-from roamcast.transport.sockets.common import new_context
+from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.monitor import UP, WRONG_KEY
 from roamcast.transport.sockets.station import bind_stations, connect_peer, rekey_router
 from roamcast.transport.sockets.zap import ZapResponder

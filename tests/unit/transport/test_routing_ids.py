@@ -11,7 +11,7 @@ import pytest
 import zmq
 
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.sockets.common import new_context, set_client
+from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.sockets.station import bind_hosts
 from roamcast.transport.sockets.zap import ZapResponder
 

@@ -16,7 +16,7 @@ from roamcast.transport.sockets import monitor as link_state
 from roamcast.transport.sockets import station as station_sockets
 from roamcast.transport.sockets import zap
 from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.common import new_context, set_client
+from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.sockets.monitor import LinkMonitor, Monitor
 from roamcast.transport.sockets.station import HandshakeMonitor, bind_hosts, bind_stations, connect_peer, raise_limits
 from roamcast.transport.sockets.zap import ZapResponder

@@ -10,8 +10,8 @@ from roamcast.middleware.model.settings import MS
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.reference.lop.settings import ClusterSettings
-from roamcast.middleware.simulator.scenarios.base import Draw
 from roamcast.middleware.simulator.scenarios.clusters.layouts import SHAPES, Layout, layout
+from roamcast.middleware.simulator.scenarios.runner import Draw
 
 STORIES = ("plain", "loss", "overrun", "restarts", "removal", "takeover", "addition", "stopped", "mixed")
 """The kinds of fault on which a run can concentrate. "mixed" can include all of them."""

@@ -16,8 +16,8 @@ from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.cluster_element import GatewayNode, Node, StationNode
 from roamcast.middleware.simulator.reference.lop.frames import Claims, Frame, Nack
 from roamcast.middleware.simulator.reference.lop.table import Roster, StreamTable
-from roamcast.middleware.simulator.scenarios.base import Run, play
 from roamcast.middleware.simulator.scenarios.clusters.options import ClusterOptions, draw_clusters
+from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 STABLE_WITHIN = 300 * SECOND
 """Time limit for all entries to become known stable after the fault phase."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.simulator.engine.result import RunOptions
-from roamcast.middleware.simulator.scenarios.base import Draw
+from roamcast.middleware.simulator.scenarios.runner import Draw
 
 STORIES = ("plain", "clocks", "many", "partition", "backup", "night", "join", "mixed")
 """The kinds of fault on which a run can concentrate. "mixed" can include all of them."""

@@ -28,9 +28,9 @@ from roamcast.middleware.simulator.nodes.lan import (
     membership_key,
     sign_as,
 )
-from roamcast.middleware.simulator.scenarios.base import Run, play
 from roamcast.middleware.simulator.scenarios.lan.faults import Adversary, with_night
 from roamcast.middleware.simulator.scenarios.lan.options import KeysOptions, draw_keys
+from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 ROUNDS_MAX = 60
 """Number of exchange intervals within which all stores must become equal."""

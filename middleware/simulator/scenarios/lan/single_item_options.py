@@ -8,7 +8,7 @@ from math import floor
 from typing import Any
 
 from roamcast.middleware.simulator.engine.result import RunOptions
-from roamcast.middleware.simulator.scenarios.base import Draw
+from roamcast.middleware.simulator.scenarios.runner import Draw
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -24,8 +24,8 @@ from roamcast.middleware.simulator.reference.single_item import (
     Step,
     Store,
 )
-from roamcast.middleware.simulator.scenarios.base import Run
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions, draw_single_item
+from roamcast.middleware.simulator.scenarios.runner import Run
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ from typing import Any
 
 from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.simulator.engine.result import RunOptions
-from roamcast.middleware.simulator.scenarios.base import Draw
+from roamcast.middleware.simulator.scenarios.runner import Draw
 
 STORIES = ("plain", "loss", "skew", "leaps", "restarts", "timers", "delta", "mixed")
 """The kinds of fault on which a run can concentrate. "mixed" can include all of them."""

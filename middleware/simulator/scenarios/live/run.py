@@ -14,8 +14,8 @@ from roamcast.middleware.simulator.checkers.live import LiveChecker
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.live import LiveNode
-from roamcast.middleware.simulator.scenarios.base import Run, play
 from roamcast.middleware.simulator.scenarios.live.options import DAY, UNBOUNDED, LiveOptions, draw_live
+from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 REPLIES_MAX = 3
 """Maximum number of replies, as a multiple of the option `messages`."""

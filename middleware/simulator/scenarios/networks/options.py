@@ -8,7 +8,7 @@ from typing import Any
 
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.simulator.engine.radio import LinkShape
-from roamcast.middleware.simulator.scenarios.base import Draw
+from roamcast.middleware.simulator.scenarios.runner import Draw
 
 
 @dataclass(frozen=True, slots=True)

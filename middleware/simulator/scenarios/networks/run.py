@@ -24,8 +24,8 @@ from roamcast.middleware.simulator.nodes.application import Behaviour, apply_fac
 from roamcast.middleware.simulator.nodes.slow_link_host import RacingHost
 from roamcast.middleware.simulator.nodes.station import StationNode
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
-from roamcast.middleware.simulator.scenarios.base import Run, play
 from roamcast.middleware.simulator.scenarios.networks.options import NetworkOptions, draw_networks
+from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 SLOTS = (1, 2, 3)
 STEP = 50 * MS

@@ -13,7 +13,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import DAY, MS, SECOND, Settings
 from roamcast.middleware.simulator.engine.links import LinkModel
 from roamcast.middleware.simulator.engine.result import RunOptions
-from roamcast.middleware.simulator.scenarios.base import Draw, require_one_of
+from roamcast.middleware.simulator.scenarios.runner import Draw, require_one_of
 
 SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite")
 FLAVOURS = ("mixed", "mixed", "mixed", "few", "few", "group")

@@ -27,7 +27,7 @@ from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.application import Behaviour
 from roamcast.middleware.simulator.nodes.group import Group
 from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
-from roamcast.middleware.simulator.scenarios.base import Run, play
+from roamcast.middleware.simulator.scenarios.runner import Run, play
 from roamcast.middleware.simulator.scenarios.stations.deployment import Deployment
 from roamcast.middleware.simulator.scenarios.stations.faults import Adversary
 from roamcast.middleware.simulator.scenarios.stations.operators import Operators

@@ -9,7 +9,7 @@ from typing import Any
 from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.simulator.engine.result import RunOptions
-from roamcast.middleware.simulator.scenarios.base import Draw
+from roamcast.middleware.simulator.scenarios.runner import Draw
 from roamcast.middleware.simulator.scenarios.unicast.patterns import PATTERNS
 
 STORIES = ("plain", "crashes", "down", "limits", "join", "lost", "backup", "mixed")

@@ -19,7 +19,7 @@ from roamcast.middleware.simulator.engine.disk import parse_disk_faults
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.unicast import DEPTH_MAX, LAZY, READ, MailNode, disk_of
-from roamcast.middleware.simulator.scenarios.base import Run, play
+from roamcast.middleware.simulator.scenarios.runner import Run, play
 from roamcast.middleware.simulator.scenarios.unicast.faults import Adversary
 from roamcast.middleware.simulator.scenarios.unicast.options import UnicastOptions, draw_unicast
 from roamcast.middleware.simulator.scenarios.unicast.patterns import targets

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.fifo_broadcast.timestamps import BEYOND, UNKNOWN_BASE, DeltaBase
+from roamcast.middleware.fifo_broadcast.timestamps import BEYOND, UNKNOWN_BASE, DeltaReference
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import CLOCK_MAX, COUNTER_MAX, Kind, Row, Steps
 from roamcast.middleware.model.settings import MS, SECOND
@@ -58,36 +58,36 @@ def forget_rows(group: Any, slot: int) -> None:
 
 
 def test_known_components_are_sent_as_deltas_and_others_as_values() -> None:
-    base = DeltaBase()
+    base = DeltaReference()
     first, second = make(1, (2, 9)), make(2, (2, 11), (3, 7))
     assert base.shorten(first) is first, "nothing is known"
     short = base.shorten(second)
     assert (short.stamp, short.steps) == (((3, 7),), Steps(1, ((2, 2),)))
     assert (second.stamp, second.steps) == (((2, 11), (3, 7)), None), "the row itself stays as it is"
-    assert DeltaBase([first]).resolve(short) is None and short == second
+    assert DeltaReference([first]).resolve(short) is None and short == second
 
 
 def test_a_component_that_decreases_is_sent_as_a_value() -> None:
     """The cut of a removed station can be below an earlier value."""
-    base = DeltaBase([make(1, (2, 9))])
+    base = DeltaReference([make(1, (2, 9))])
     short = base.shorten(make(2, (2, 8)))
     assert (short.stamp, short.steps) == (((2, 8),), Steps(1, ()))
 
 
 def test_a_clock_that_does_not_rise_is_sent_as_a_value() -> None:
-    base = DeltaBase([make(1)])
+    base = DeltaReference([make(1)])
     row = make(2, hlc=WALL - 5)
     assert base.shorten(row) is row
 
 
 def test_a_gap_in_the_stream_discards_the_base() -> None:
-    base = DeltaBase([make(1, (2, 9))])
+    base = DeltaReference([make(1, (2, 9))])
     row = make(3, (2, 11))
     assert base.shorten(row) is row
 
 
 def test_after_a_reset_values_are_sent_and_decoded() -> None:
-    here, there = DeltaBase(), DeltaBase()
+    here, there = DeltaReference(), DeltaReference()
     for n, forgets in enumerate((False, False, True, False), 1):
         if forgets:
             here.forget()
@@ -111,7 +111,7 @@ def test_after_a_reset_values_are_sent_and_decoded() -> None:
     ],
 )
 def test_deltas_without_a_base_or_out_of_range_are_refused(steps: Steps, why: str | None) -> None:
-    base = DeltaBase([make(1, (2, 9))])
+    base = DeltaReference([make(1, (2, 9))])
     row = make(2, steps=steps)
     before = replace(row)
     assert base.resolve(row) == why
@@ -119,7 +119,7 @@ def test_deltas_without_a_base_or_out_of_range_are_refused(steps: Steps, why: st
 
 
 def test_a_clock_delta_needs_a_base() -> None:
-    assert DeltaBase().resolve(make(1, steps=Steps(1, ()))) == UNKNOWN_BASE
+    assert DeltaReference().resolve(make(1, steps=Steps(1, ()))) == UNKNOWN_BASE
 
 
 # ---- between stations ----
