@@ -1,4 +1,4 @@
-"""Fetching the bodies of header-only log entries (docs/internals/causal-broadcast.md).
+"""Fetching the bodies of header-only log entries (docs/internals/causal-broadcast.md, "Header-only entries").
 
 The body of a large direct message goes only to some stations; the others store a header-only entry (`Row.lean`). A
 station that needs the body for a host pulls it. That host's stream waits meanwhile, but the log does not.

@@ -204,13 +204,13 @@ class Net:
         end = self.now + duration
         self.deliver()
         while True:
-            due = [core.next_deadline() for core in self.cores.values()]
-            known = [time for time in due if time is not None]
+            due = {slot: core.next_deadline() for slot, core in self.cores.items()}
+            known = [time for time in due.values() if time is not None]
             if not known or max(min(known), self.now + 1) > end:
                 break
             self.now = max(min(known), self.now + 1)
-            for slot in [slot for slot in self.slots if slot in self.cores]:
-                deadline = self.cores[slot].next_deadline()
+            for slot in self.slots:
+                deadline = due.get(slot)
                 if deadline is not None and deadline <= self.now:
                     self.tick(slot)
             self.deliver()
