@@ -68,13 +68,13 @@ nav:
   - Operations:
       - operations/deployment.md
       - operations/addresses.md
+      - operations/configuration.md
       - operations/stations.md
-      - operations/recovery.md
       - operations/keys.md
       - operations/topics.md
-      - operations/configuration.md
       - operations/clusters.md
       - operations/monitoring.md
+      - operations/recovery.md
       - operations/upgrades.md
       - operations/audit.md
       - operations/troubleshooting.md

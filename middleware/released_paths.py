@@ -53,6 +53,10 @@ class _MovedModules:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
+        from roamcast.middleware import released_fields  # not at the top, to keep the agent's import cheap
+
+        released_fields.restore_attributes()
+        released_fields.restore_keywords()
         # `import` returns whatever sys.modules holds after this call.
         sys.modules[module.__name__] = import_module(_PREFIX + MOVED[module.__name__.removeprefix(_PREFIX)])
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from roamcast.middleware import released_fields
 from roamcast.transport.wire.host import DOWN, UP, decode_down, encode_down, encode_up
 from roamcast.transport.wire.host_fast import decode_item, decode_up, encode_item, encode_msg
 from roamcast.transport.wire.join import (
@@ -34,3 +35,5 @@ __all__ = [
     "encode_peer",
     "encode_up",
 ]
+
+released_fields.restore_attributes()

@@ -73,7 +73,7 @@ class Connection:
             writer.transport.abort()
 
     def expire_if_idle(self) -> None:
-        """Forget the connection for good if it has been idle for longer than the proxy allows."""
+        """Forget the connection permanently if it has been idle for longer than the proxy allows."""
         limit = self.conditions.idle_limit_s
         if limit is not None and time.monotonic() - self._last_traffic > limit:
             self._forgotten = True

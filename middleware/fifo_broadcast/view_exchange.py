@@ -39,9 +39,9 @@ class ViewExchange:
             tuple(self._closing(slot, *end) for slot, end in view.closed.items() if not self._final_everywhere(slot)),
         )
 
-    def _closing(self, ended: int, heir: int, hold: Vector) -> Closing:
+    def _closing(self, ended: int, successor: int, hold: Vector) -> Closing:
         origins = self._table.origins
-        return Closing(ended, heir, origins[ended].stored, origins[self._own].stored, hold)
+        return Closing(ended, successor, origins[ended].stored, origins[self._own].stored, hold)
 
     def _final_everywhere(self, ended: int) -> bool:
         reported = (self.views.get(peer) for peer in self.view.living if peer != self._own)

@@ -152,7 +152,7 @@ class LanNode:
             raise LanRefused(
                 "this station was away for so long that deletions may have been forgotten meanwhile; it takes no "
                 "updates until it has compared its configuration with an up-to-date station. If all other stations "
-                "are gone for good, run `mss-station config declare-fresh DIR`"
+                "are permanently lost, run `mss-station config declare-fresh DIR`"
             )
         if self._clock.is_off():
             skew = self._clock.skew() or 0

@@ -114,7 +114,7 @@ class Detach:
 
 @dataclass(slots=True, frozen=True)
 class Leave:
-    """The agent ends the host's membership for good. The station answers LEFT once that is durable."""
+    """The agent ends the host's membership permanently. The station answers LEFT once that is durable."""
 
     epoch: int
 
@@ -306,7 +306,7 @@ class Replaced:
     """The station's notice that a newer attachment has ended this session or attempt."""
 
     epoch: int
-    """The session or attempt that has ended; 0 if a newer incarnation has replaced this one for good."""
+    """The session or attempt that has ended; 0 if a newer incarnation has replaced this one permanently."""
 
 
 @dataclass(slots=True, frozen=True)

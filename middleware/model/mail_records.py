@@ -152,7 +152,7 @@ class DropInbox:
 
 @dataclass(slots=True, frozen=True)
 class PutRetired:
-    """Mark the station `slot` as removed for good, and delete its s-records and the mail addressed to it."""
+    """Mark the station `slot` as removed permanently, and delete its s-records and the mail addressed to it."""
 
     slot: int
 

@@ -42,7 +42,7 @@ class Kind(IntEnum):
     ENROL = 3  # to nobody: `host` becomes a member
     BIND = 4  # to nobody: the record created by enrolment is bound to `incarnation`
     JOIN = 5  # to nobody: a new `incarnation` of `host` has joined
-    LEAVE = 6  # to nobody: `host` has left for good
+    LEAVE = 6  # to nobody: `host` has left permanently
     EXPIRE = 7  # to nobody: custody of (`host`, `incarnation`) has expired
     TOPIC = 8  # to the hosts that are subscribed to topic `addressee` at this point of the order
     RETAINED = 9  # like TOPIC, and becomes the topic's retained message

@@ -80,7 +80,7 @@ class StationNode:
         self.boot = 0
         self.up = False
         self.ended = False
-        """Whether the station has stopped for good."""
+        """Whether the station has stopped permanently."""
         self.on_group_effect: Callable[[StationNode, GroupEffect | Notice], None] = _ignore
         """Receiver of the effects that concern the operator or the configuration."""
         self.check_delivery: Callable[[StationCore, list[HostSide], Msg], None] | None = None

@@ -10,7 +10,7 @@ class Crash(Exception):
 
 
 class Halted(Exception):
-    """The process stops for good."""
+    """The process stops permanently."""
 
 
 class DiskFull(Exception):

@@ -73,7 +73,7 @@ class MailNode:
         self.disk = disk
         self.core: MailStation | None = None
         self.gone = False
-        """Whether the station has stopped for good."""
+        """Whether the station has stopped permanently."""
         self.peers: set[int] = set()
         self.ended: list[int] = []
         """Retired stations. Like `peers`, this belongs to the group's configuration and survives restarts."""
