@@ -5,8 +5,8 @@
 effect leaves the process.
 
 A core is in one of three phases. A joining station only fetches its sponsor's snapshot, and is then rebuilt from its
-store. A member runs every part. A retiring station that is handing over (`view.handing`) redirects hosts and freezes
-its custody records until its successor has adopted them.
+store. A member runs every part. A retiring station that is handing over (`view.handing_over`) redirects hosts and
+freezes its custody records until its successor has adopted them.
 """
 
 from __future__ import annotations

@@ -145,8 +145,8 @@ def test_all_requests_of_topics_are_answered_by_a_running_station(
         ("groups drop crew x", "hosts of group crew: y"),
         ("config set topics/news/receive @crew", "topics/news/receive is @crew"),
         ("groups delete crew", "is deleted"),
-        ("topics list", "news   y         @crew"),
+        ("topics list", "news y @crew"),
         ("topics remove news", "topic news is deleted"),
     ):
-        assert text in command(path, line)
+        assert text in " ".join(command(path, line).split())
     assert main(["topics", "remove", str(path), "news"]) == 2
