@@ -318,13 +318,27 @@ counters = st.integers(1, limits.COUNTER_MAX)
 positions = st.integers(limits.INT64_MIN, limits.INT64_MAX)
 slots = st.integers(0, limits.SLOT_MAX)
 plain_items = st.builds(
-    Item, slots, counters, names, st.integers(0, limits.UINT32_MAX), naturals,
-    st.sampled_from([Kind.BROADCAST, Kind.MAIL, Kind.REFUSED]), st.binary(max_size=80),
-)  # fmt: skip
+    Item,
+    slots,
+    counters,
+    names,
+    st.integers(0, limits.UINT32_MAX),
+    naturals,
+    st.sampled_from([Kind.BROADCAST, Kind.MAIL, Kind.REFUSED]),
+    st.binary(max_size=80),
+)
 topic_items = st.builds(
-    Item, slots, counters, names, st.integers(0, limits.UINT32_MAX), naturals,
-    st.sampled_from(list(Kind)[Kind.TOPIC :]), st.binary(max_size=80), names, naturals,
-)  # fmt: skip
+    Item,
+    slots,
+    counters,
+    names,
+    st.integers(0, limits.UINT32_MAX),
+    naturals,
+    st.sampled_from(list(Kind)[Kind.TOPIC :]),
+    st.binary(max_size=80),
+    names,
+    naturals,
+)
 items = plain_items | topic_items
 stamps = st.dictionaries(slots, counters, max_size=6).map(lambda entries: tuple(sorted(entries.items())))
 

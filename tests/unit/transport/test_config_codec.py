@@ -75,10 +75,25 @@ SIGNATURE = bytes(64)
 ENTRY = ["k", VERSION, b"", None, SIGNATURE, []]
 TOMB = ["k", VERSION, None, VERSION, SIGNATURE, ["a", "b"]]
 BAD_VERSIONS = [
-    None, [], VERSION[:3], [*VERSION, 1], [-1, 0, "hill", 7], [1 << 63, 0, "hill", 7], [5, -1, "hill", 7],
-    [5, 1 << 63, "hill", 7], [5, 0, "", 7], [5, 0, "h/l", 7], [5, 0, ".l", 7], [5, 0, "h\u00e4", 7], [5, 0, "h\n", 7],
-    [5, 0, "h" * 65, 7], [5, 0, b"hill", 7], [5, 0, "hill", -1], [5.0, 0, "hill", 7], {5: 0},
-]  # fmt: skip
+    None,
+    [],
+    VERSION[:3],
+    [*VERSION, 1],
+    [-1, 0, "hill", 7],
+    [1 << 63, 0, "hill", 7],
+    [5, -1, "hill", 7],
+    [5, 1 << 63, "hill", 7],
+    [5, 0, "", 7],
+    [5, 0, "h/l", 7],
+    [5, 0, ".l", 7],
+    [5, 0, "h\u00e4", 7],
+    [5, 0, "h\n", 7],
+    [5, 0, "h" * 65, 7],
+    [5, 0, b"hill", 7],
+    [5, 0, "hill", -1],
+    [5.0, 0, "hill", 7],
+    {5: 0},
+]
 BAD_KEYS = ["", "k" * 201, b"k", 1, None]
 BAD_HOLDERS = [["b", "a"], ["a", "a"], [""], ["a/b"], [1], None, "a", [f"{i:04}" for i in range(1025)]]
 
@@ -115,9 +130,12 @@ def test_buckets_must_ascend_and_be_in_range(buckets: list[Any]) -> None:
         *([key, VERSION, []] for key in BAD_KEYS),
         *(["k", version, []] for version in BAD_VERSIONS),
         *(["k", VERSION, holders] for holders in BAD_HOLDERS),
-        ["k", VERSION], ["k", VERSION, [], 1], [], None,
+        ["k", VERSION],
+        ["k", VERSION, [], 1],
+        [],
+        None,
     ],
-)  # fmt: skip
+)
 def test_a_bad_line_of_versions_is_refused(line: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(packet_with(6, [line]))
@@ -138,10 +156,13 @@ def test_a_bad_requested_key_is_refused(key: Any) -> None:
         *(["k", VERSION, b"", version, SIGNATURE, []] for version in BAD_VERSIONS[1:]),
         *(["k", VERSION, b"", None, signature, []] for signature in (b"", bytes(63), bytes(65), None, "x" * 64)),
         *([*TOMB[:5], holders] for holders in BAD_HOLDERS),
-        [*ENTRY[:5], ["a"]],  # not deleted, so nobody holds its deletion
-        ENTRY[:5], [*ENTRY, 1], [], None,
+        [*ENTRY[:5], ["a"]],  # not deleted, so no node holds its deletion
+        ENTRY[:5],
+        [*ENTRY, 1],
+        [],
+        None,
     ],
-)  # fmt: skip
+)
 def test_a_bad_entry_is_refused(entry: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(packet_with(8, [entry]))
@@ -209,9 +230,13 @@ def test_the_signature_covers_everything_but_signature_and_holders() -> None:
         [b"roamcast-lan-1", "fleet", "topics/\u96ea", list(DELETED.version), None, list(DELETED.after or ())]
     )
     others: dict[str, Any] = {
-        "key": "other", "version": golden.OLD, "value": b"", "after": None,
-        "signature": b"", "holders": frozenset(),
-    }  # fmt: skip
+        "key": "other",
+        "version": golden.OLD,
+        "value": b"",
+        "after": None,
+        "signature": b"",
+        "holders": frozenset(),
+    }
     assert others.keys() == {field.name for field in fields(Entry)}
     for name, value in others.items():
         same = signed_bytes("fleet", replace(DELETED, **{name: value})) == signed_bytes("fleet", DELETED)

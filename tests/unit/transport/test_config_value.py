@@ -13,9 +13,16 @@ from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
 from roamcast.transport.wire.config_value import decode_map, encode_map
 
 VALUE: dict[str, Any] = {
-    "slot": 1, "name": "ä", "bytes": b"\0", "yes": True, "no": False, "none": None, "negative": -(1 << 63),
-    "list": [1, "x", {"k": [2]}], "": 0,
-}  # fmt: skip
+    "slot": 1,
+    "name": "ä",
+    "bytes": b"\0",
+    "yes": True,
+    "no": False,
+    "none": None,
+    "negative": -(1 << 63),
+    "list": [1, "x", {"k": [2]}],
+    "": 0,
+}
 
 
 def test_a_value_round_trips_in_one_encoding() -> None:
@@ -29,13 +36,28 @@ def test_a_value_round_trips_in_one_encoding() -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        b"", b"\x80", b"\x01", b"\xf6", b"\xa1", b"\xa1\x61a", b"\xa2\x61a\x01\x61a\x02", b"\xa2\x61b\x01\x61a\x02",
-        b"\xa1\x61a\xfb" + bytes(8), b"\xa1\x61a\xc1\x01", b"\xa1\x61a\x18\x01", b"\xbf\xff", b"\xa1\x01\x01",
-        b"\xa1\x61a\x5f\xff", b"\xa1\x61a\x1b" + b"\xff" * 8, b"\xa1\x61\xff\x01", b"\xbb" + b"\xff" * 8,
-        b"\xa0\x00", b"\xa1\x61a" + b"\x81" * 9 + b"\x01",
+        b"",
+        b"\x80",
+        b"\x01",
+        b"\xf6",
+        b"\xa1",
+        b"\xa1\x61a",
+        b"\xa2\x61a\x01\x61a\x02",
+        b"\xa2\x61b\x01\x61a\x02",
+        b"\xa1\x61a\xfb" + bytes(8),
+        b"\xa1\x61a\xc1\x01",
+        b"\xa1\x61a\x18\x01",
+        b"\xbf\xff",
+        b"\xa1\x01\x01",
+        b"\xa1\x61a\x5f\xff",
+        b"\xa1\x61a\x1b" + b"\xff" * 8,
+        b"\xa1\x61\xff\x01",
+        b"\xbb" + b"\xff" * 8,
+        b"\xa0\x00",
+        b"\xa1\x61a" + b"\x81" * 9 + b"\x01",
     ],
     ids=bytes.hex,
-)  # fmt: skip
+)
 def test_an_invalid_map_is_refused(data: bytes) -> None:
     with pytest.raises(DecodeError):
         decode_map(data)

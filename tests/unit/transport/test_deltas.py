@@ -33,9 +33,9 @@ def steps_of(*rows: Row) -> list[bytes]:
 @st.composite
 def short_rows(draw: Any) -> Row:
     entries = draw(st.dictionaries(st.integers(0, limits.SLOT_MAX), st.tuples(COUNTERS, st.booleans()), max_size=12))
-    told = sorted(entries.items())
-    values = tuple((slot, n) for slot, (n, is_step) in told if not is_step)
-    steps = tuple((slot, n) for slot, (n, is_step) in told if is_step)
+    ordered = sorted(entries.items())
+    values = tuple((slot, n) for slot, (n, is_step) in ordered if not is_step)
+    steps = tuple((slot, n) for slot, (n, is_step) in ordered if is_step)
     clock = draw(st.integers(0, CLOCK_MAX))
     hlc = 0 if clock else draw(st.integers(0, CLOCK_MAX))
     return row(draw(COUNTERS), Steps(clock, steps), values, hlc)

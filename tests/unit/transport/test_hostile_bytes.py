@@ -94,9 +94,16 @@ def test_a_huge_length_costs_nothing(major: int, length: int) -> None:
 
 
 DEEP = {
-    "arrays": b"\x81", "maps": b"\xa1\x00", "map keys": b"\xa1", "tags": b"\xc1", "open arrays": b"\x9f",
-    "open maps": b"\xbf", "open bytes": b"\x5f", "open text": b"\x7f", "long arrays": b"\x9b" + b"\x00" * 7 + b"\x01",
-}  # fmt: skip
+    "arrays": b"\x81",
+    "maps": b"\xa1\x00",
+    "map keys": b"\xa1",
+    "tags": b"\xc1",
+    "open arrays": b"\x9f",
+    "open maps": b"\xbf",
+    "open bytes": b"\x5f",
+    "open text": b"\x7f",
+    "long arrays": b"\x9b" + b"\x00" * 7 + b"\x01",
+}
 
 
 @pytest.mark.parametrize("unit", DEEP.values(), ids=DEEP.keys())

@@ -44,11 +44,23 @@ def test_any_answer_round_trips(slot: int, text: str, wait: bool) -> None:
 @pytest.mark.parametrize(
     "change",
     [
-        {"id": ""}, {"id": "x" * 65}, {"id": b"x"}, {"hosts": ""}, {"stations": "x" * 257}, {"key": "k" * 39},
-        {"key": "k" * 41}, {"key": b"k" * 40}, {"host_key": ""}, {"signing_key": "0" * 63}, {"signing_key": "0" * 65},
-        {"generation": 1 << 64}, {"generation": -1}, {"version": (1,)}, {"version": None},
+        {"id": ""},
+        {"id": "x" * 65},
+        {"id": b"x"},
+        {"hosts": ""},
+        {"stations": "x" * 257},
+        {"key": "k" * 39},
+        {"key": "k" * 41},
+        {"key": b"k" * 40},
+        {"host_key": ""},
+        {"signing_key": "0" * 63},
+        {"signing_key": "0" * 65},
+        {"generation": 1 << 64},
+        {"generation": -1},
+        {"version": (1,)},
+        {"version": None},
     ],
-)  # fmt: skip
+)
 def test_a_bad_join_is_refused(change: dict[str, Any]) -> None:
     changed = replace(JOIN, **change)
     with pytest.raises(DecodeError):
@@ -58,10 +70,16 @@ def test_a_bad_join_is_refused(change: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     "plain",
     [
-        [81, 0, "fleet", []], [81, 1024, "fleet", []], [81, 1, "", []], [81, 1, "fleet", [[]]], [81, 1, "fleet", None],
-        [82, "x", "x", 0], [82, "x" * 65, "x", True], [82, "x", "x" * 513, True],
+        [81, 0, "fleet", []],
+        [81, 1024, "fleet", []],
+        [81, 1, "", []],
+        [81, 1, "fleet", [[]]],
+        [81, 1, "fleet", None],
+        [82, "x", "x", 0],
+        [82, "x" * 65, "x", True],
+        [82, "x", "x" * 513, True],
     ],
-)  # fmt: skip
+)
 def test_a_bad_answer_is_refused(plain: list[Any]) -> None:
     with pytest.raises(DecodeError):
         decode_join_answer(dumps(plain))

@@ -55,11 +55,34 @@ exts = st.dictionaries(ext_keys, st.binary(max_size=9), max_size=4).map(
     lambda extensions: tuple((key, extensions[key]) for key in sorted(extensions, key=key_order))
 )
 images = st.builds(
-    RecordImage, mhs, naturals, st.sampled_from(RECORD_STATES), st.none() | st.integers(EVERYWHERE, limits.SLOT_MAX),
-    flags, vectors, places, flags, naturals, naturals, naturals, vectors, places, flags, naturals,
-    st.tuples(slots, counters), vectors, st.none() | st.tuples(slots, naturals), flags, shifts, flags, flags, flags,
-    naturals, exts, shifts,
-)  # fmt: skip
+    RecordImage,
+    mhs,
+    naturals,
+    st.sampled_from(RECORD_STATES),
+    st.none() | st.integers(EVERYWHERE, limits.SLOT_MAX),
+    flags,
+    vectors,
+    places,
+    flags,
+    naturals,
+    naturals,
+    naturals,
+    vectors,
+    places,
+    flags,
+    naturals,
+    st.tuples(slots, counters),
+    vectors,
+    st.none() | st.tuples(slots, naturals),
+    flags,
+    shifts,
+    flags,
+    flags,
+    flags,
+    naturals,
+    exts,
+    shifts,
+)
 
 
 def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
@@ -128,11 +151,18 @@ def test_a_gateway_summary_round_trips_and_costs_other_stations_one_byte() -> No
 @pytest.mark.parametrize(
     "beyond",
     [
-        [0, *BEYOND[1:]], [1 << 48, *BEYOND[1:]], ["9", *BEYOND[1:]], BEYOND[:-1], [*BEYOND, 1], 9, [], {},
+        [0, *BEYOND[1:]],
+        [1 << 48, *BEYOND[1:]],
+        ["9", *BEYOND[1:]],
+        BEYOND[:-1],
+        [*BEYOND, 1],
+        9,
+        [],
+        {},
         *([*BEYOND[:at], wrong, *BEYOND[at + 1 :]] for at in (1, 2, 3) for wrong in ([3], [3, 7, 0, 9], [1024, 1], 5)),
         *([*BEYOND[:4], wrong] for wrong in (b"\x00", [5], "x", None)),
     ],
-)  # fmt: skip
+)
 def test_a_malformed_gateway_summary_is_refused(beyond: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(gateway_claims(beyond))
@@ -179,10 +209,13 @@ def test_the_base_view_of_the_following_tests_is_valid() -> None:
         *BAD_SLOTS,
         *([*VIEW[:at], wrong, *VIEW[at + 1 :]] for at in range(5) for wrong in [*BAD_SLOTS, [1, 2, 3]]),
         *([*VIEW[:5], wrong, []] for wrong in (0, 1, None, b"")),
-        VIEW[:-1], [*VIEW, 1], [], {},
+        VIEW[:-1],
+        [*VIEW, 1],
+        [],
+        {},
         [b"\x0e", b"", b"", b"", b"", True, []],  # the short form is required here
     ],
-)  # fmt: skip
+)
 def test_a_view_in_another_form_is_refused(view: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(claims_with(view))
@@ -209,14 +242,21 @@ CLOSING = [2, 0, 5, 6, []]
 @pytest.mark.parametrize(
     "closings",
     [
-        [[3, *CLOSING[1:]], CLOSING], [CLOSING, CLOSING], [CLOSING[:-1]], [[*CLOSING, 1]], [[]], [2], None, 0,
+        [[3, *CLOSING[1:]], CLOSING],
+        [CLOSING, CLOSING],
+        [CLOSING[:-1]],
+        [[*CLOSING, 1]],
+        [[]],
+        [2],
+        None,
+        0,
         *([[slot, 0, 5, 6, []]] for slot in (0, 1024, -1, b"\x04", None)),
-        *([[2, heir, 5, 6, []]] for heir in (1024, -1, None)),
+        *([[2, successor, 5, 6, []]] for successor in (1024, -1, None)),
         *([[2, 0, stored, 6, []]] for stored in (-1, 1 << 40)),
         *([[2, 0, 5, given, []]] for given in (-1, 1 << 40)),
         *([[2, 0, 5, 6, guard]] for guard in BAD_VECTORS),
     ],
-)  # fmt: skip
+)
 def test_a_bad_closing_is_refused(closings: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(claims_with([*VIEW[:-1], closings]))
@@ -262,14 +302,19 @@ def test_a_record_of_another_length_is_refused() -> None:
 @pytest.mark.parametrize(
     "entries",
     [
-        [ENTRY, ENTRY], [[0, ENTRY[1]], ENTRY],
+        [ENTRY, ENTRY],
+        [[0, ENTRY[1]], ENTRY],
         *([[position, ENTRY[1]]] for position in (1 << 62, -(1 << 62) - 1, None)),
         *([[0, item]] for item in ([1024, 5, b""], [3, 1 << 40, b""], [3, 5, ""], [3, 5], [3, 5, b"", 1], b"", None)),
         *([[0, [3, 5, b"", *more]]] for more in ([1, 3], [1, 3, 4, 5], [0, 3, 4], [-1, 3, 4], [1 << 63, 3, 4])),
         *([[0, [3, 5, b"", 1, *sub]]] for sub in ([1024, 4], [-1, 4], [3, 1 << 40], [3, -1], [3, None])),
-        [ENTRY[:1]], [[*ENTRY, 1]], [[0, 3, 5, b""]], [None], None,
+        [ENTRY[:1]],
+        [[*ENTRY, 1]],
+        [[0, 3, 5, b""]],
+        [None],
+        None,
     ],
-)  # fmt: skip
+)
 def test_a_bad_entry_of_a_spool_is_refused(entries: Any) -> None:
     decode_peer(dumps([73, [1, 1, 1], 0, 1, [ENTRY]]))
     with pytest.raises(DecodeError):

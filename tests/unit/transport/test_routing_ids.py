@@ -52,7 +52,7 @@ class HostSocket:
         self._turn(lambda: bool(link.poll(0, zmq.POLLOUT)))
         return link
 
-    def hear(self) -> tuple[bytes, zmq.Frame]:
+    def receive(self) -> tuple[bytes, zmq.Frame]:
         """Return the channel and frame of the next message."""
         self._turn(lambda: bool(self.router.poll(0)))
         channel, part = self.router.recv_multipart(copy=False)
@@ -80,7 +80,7 @@ def test_the_station_chooses_the_id(host_socket: HostSocket, brought: bytes) -> 
     for _ in range(CLIENTS):
         client = host_socket.client(brought)
         client.send(b"x")
-        channel, part = host_socket.hear()
+        channel, part = host_socket.receive()
         client.close()
         if channel == str(part.get("Identity")).encode():
             channels.add(channel)

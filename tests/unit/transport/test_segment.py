@@ -35,10 +35,19 @@ from roamcast.transport.segment.writer import SegmentEncoder
 
 KEY, OTHER_KEY = b"the key of station north", b"the key of somebody else"
 HEADER = SegmentHeader(
-    writer="station", group="demo", id="north", seq=3, prev=bytes(range(32)), opened=1_790_000_000_000_000, slot=1,
-    generation=(1 << 64) - 1, key=key_id(KEY), software="roamcast 0.1.0", note="a torn tail",
+    writer="station",
+    group="demo",
+    id="north",
+    seq=3,
+    prev=bytes(range(32)),
+    opened=1_790_000_000_000_000,
+    slot=1,
+    generation=(1 << 64) - 1,
+    key=key_id(KEY),
+    software="roamcast 0.1.0",
+    note="a torn tail",
     peers={2: (7, b"\x02" * 32), 3: (1, b"\x03" * 32)},
-)  # fmt: skip
+)
 JOURNAL = SegmentHeader(writer="journal", group="demo", id="ada", seq=1, prev=b"", opened=1, incarnation=5)
 
 

@@ -42,10 +42,20 @@ from tests.unit.transport.cddl import read_rules
 
 HEAD = encode_header(
     SegmentHeader(
-        writer="station", group="demo", id="north", seq=1, prev=b"", opened=1, slot=1, generation=2, key=b"12345678",
-        peers={2: (7, bytes(32))}, software="roamcast", note="note",
+        writer="station",
+        group="demo",
+        id="north",
+        seq=1,
+        prev=b"",
+        opened=1,
+        slot=1,
+        generation=2,
+        key=b"12345678",
+        peers={2: (7, bytes(32))},
+        software="roamcast",
+        note="note",
     )
-)  # fmt: skip
+)
 
 
 # ---- other versions ----
@@ -66,25 +76,57 @@ def numbers(*values: int) -> bytes:
 
 def test_unknown_columns_and_events_are_skipped() -> None:
     plain = {
-        "ack": {"c": numbers(5), "e": numbers(4), "seq": numbers(1), "host": numbers(1), "wall": numbers(9),
-                "later": [1, "x", {"y": None}], "newest": b"123", "incarnation": numbers(7)},
+        "ack": {
+            "c": numbers(5),
+            "e": numbers(4),
+            "seq": numbers(1),
+            "host": numbers(1),
+            "wall": numbers(9),
+            "later": [1, "x", {"y": None}],
+            "newest": b"123",
+            "incarnation": numbers(7),
+        },
         "later": {"seq": numbers(0, 2), "wall": numbers(1, 3), "other": numbers(1, 2)},
-    }  # fmt: skip
+    }
     segment = read_segment(HEAD + data_block(plain))
     assert (segment.status, segment.events, segment.names) == ("open", 3, {"ack", "later"})
     assert {name: list(column) for name, column in segment.columns(ACK).items()} == {
-        "seq": [1], "wall": [9], "host": [1], "incarnation": [7], "e": [4], "c": [5],
-    }  # fmt: skip
+        "seq": [1],
+        "wall": [9],
+        "host": [1],
+        "incarnation": [7],
+        "e": [4],
+        "c": [5],
+    }
     assert segment.columns("later") == {}
 
 
 def test_missing_columns_are_none() -> None:
-    old = {"session": {"c": numbers(5), "seq": numbers(0), "base": numbers(1, 2), "wall": numbers(9),
-                       "base_len": struct.pack("<I", 2)}}  # fmt: skip
+    old = {
+        "session": {
+            "c": numbers(5),
+            "seq": numbers(0),
+            "base": numbers(1, 2),
+            "wall": numbers(9),
+            "base_len": struct.pack("<I", 2),
+        }
+    }
     columns = read_segment(HEAD + data_block(old)).columns(SESSION)
     assert list(columns) == [
-        "seq", "wall", "host", "incarnation", "e", "at", "le", "c", "gap", "base", "base_len", "spool", "spool_len",
-    ]  # fmt: skip
+        "seq",
+        "wall",
+        "host",
+        "incarnation",
+        "e",
+        "at",
+        "le",
+        "c",
+        "gap",
+        "base",
+        "base_len",
+        "spool",
+        "spool_len",
+    ]
     there = {name: list(column) for name, column in columns.items() if column is not None}
     assert there == {"seq": [0], "wall": [9], "c": [5], "base_len": [2], "base": [1, 2]}
     full = {"session": {**old["session"], "seq": numbers(1), "spool": b"", "spool_len": bytes(4)}}
@@ -150,11 +192,24 @@ def test_bounds_of_the_contract_are_those_of_the_code() -> None:
 
 
 BAD_FIELDS: list[tuple[str, Any]] = [
-    ("group", ""), ("group", "x" * 65), ("id", b"x"), ("seq", -1), ("seq", 1 << 63), ("prev", b"x" * 31),
-    ("slot", 1024), ("key", b"x" * 7), ("opened", None), ("generation", 1 << 64), ("note", "x" * 513),
-    ("writer", "nobody"), ("peers", {}),
-    ("peers", {1: [1, b"x"]}), ("peers", {1024: [1, bytes(32)]}), ("peers", {1: [1, bytes(32), 0]}), ("schema", 0),
-]  # fmt: skip
+    ("group", ""),
+    ("group", "x" * 65),
+    ("id", b"x"),
+    ("seq", -1),
+    ("seq", 1 << 63),
+    ("prev", b"x" * 31),
+    ("slot", 1024),
+    ("key", b"x" * 7),
+    ("opened", None),
+    ("generation", 1 << 64),
+    ("note", "x" * 513),
+    ("writer", "nobody"),
+    ("peers", {}),
+    ("peers", {1: [1, b"x"]}),
+    ("peers", {1024: [1, bytes(32)]}),
+    ("peers", {1: [1, bytes(32), 0]}),
+    ("schema", 0),
+]
 
 
 @pytest.mark.parametrize(("name", "value"), BAD_FIELDS, ids=str)
@@ -179,20 +234,32 @@ def test_a_header_without_a_required_field_is_refused(name: str) -> None:
 
 
 GOOD_ACK = {
-    "seq": numbers(0, 1), "wall": numbers(1, 1), "host": numbers(1, 1), "incarnation": numbers(1, 1),
-    "e": numbers(1, 1), "c": numbers(1, 2),
-}  # fmt: skip
+    "seq": numbers(0, 1),
+    "wall": numbers(1, 1),
+    "host": numbers(1, 1),
+    "incarnation": numbers(1, 1),
+    "e": numbers(1, 1),
+    "c": numbers(1, 2),
+}
 GOOD_HOST = {"seq": numbers(0, 1), "wall": numbers(1, 1), "host": numbers(1, 2), "name": ["ada", "bob"]}
 BAD_COLUMNS: list[tuple[str, dict[str, Any]]] = [
-    (ACK, GOOD_ACK | {"c": numbers(1)}), (ACK, GOOD_ACK | {"c": numbers(1, 2)[:-1]}), (ACK, GOOD_ACK | {"c": [1, 2]}),
-    (ACK, GOOD_ACK | {"seq": numbers(0, 0)}), (ACK, GOOD_ACK | {"seq": numbers(1, 2)}),
-    (ACK, GOOD_ACK | {"seq": numbers(0, 2)}), (ACK, GOOD_ACK | {"seq": b""}), (ACK, {"c": numbers(1)}), (ACK, {}),
-    (HOST, GOOD_HOST | {"name": ["ada"]}), (HOST, GOOD_HOST | {"name": ["ada", "bob", "eve"]}),
-    (HOST, GOOD_HOST | {"name": ["ada", 1]}), (HOST, GOOD_HOST | {"name": ["ada", "x" * 257]}),
+    (ACK, GOOD_ACK | {"c": numbers(1)}),
+    (ACK, GOOD_ACK | {"c": numbers(1, 2)[:-1]}),
+    (ACK, GOOD_ACK | {"c": [1, 2]}),
+    (ACK, GOOD_ACK | {"seq": numbers(0, 0)}),
+    (ACK, GOOD_ACK | {"seq": numbers(1, 2)}),
+    (ACK, GOOD_ACK | {"seq": numbers(0, 2)}),
+    (ACK, GOOD_ACK | {"seq": b""}),
+    (ACK, {"c": numbers(1)}),
+    (ACK, {}),
+    (HOST, GOOD_HOST | {"name": ["ada"]}),
+    (HOST, GOOD_HOST | {"name": ["ada", "bob", "eve"]}),
+    (HOST, GOOD_HOST | {"name": ["ada", 1]}),
+    (HOST, GOOD_HOST | {"name": ["ada", "x" * 257]}),
     (SESSION, GOOD_ACK | {"base": numbers(1), "base_len": struct.pack("<2I", 1, 1)}),
     (SESSION, GOOD_ACK | {"base": numbers(1), "base_len": struct.pack("<I", 1)}),
     (SESSION, GOOD_ACK | {"base": numbers(1), "base_len": struct.pack("<2I", 0xFFFFFFFF, 2)}),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("event", "columns"), BAD_COLUMNS)

@@ -30,7 +30,7 @@ def make(tmp_path: Path) -> Callable[[], SegmentFolder]:
     return lambda: SegmentFolder(tmp_path / "journal", header)
 
 
-def given(*numbers: int) -> list[Event]:
+def deliveries(*numbers: int) -> list[Event]:
     return [(GIVEN, NOW, (1, n, 2, n, 7, n)) for n in numbers]
 
 
@@ -57,8 +57,8 @@ def crash(folder: SegmentFolder) -> None:
 def test_blocks_go_into_one_file_until_it_is_closed(make, tmp_path):
     folder = make()
     assert list((tmp_path / "journal").glob("*.rclog")) == [], "a folder without events has no segment"
-    folder.write([*given(1), (SENT, NOW, (4, 1, 1, "bob")), *given(2)], NOW)
-    folder.write([(GAP, NOW, (2, 0)), *given(3)], NOW)
+    folder.write([*deliveries(1), (SENT, NOW, (4, 1, 1, "bob")), *deliveries(2)], NOW)
+    folder.write([(GAP, NOW, (2, 0)), *deliveries(3)], NOW)
     folder.close(NOW)
     (segment,) = segments(tmp_path)
     assert (segment.status, segment.blocks, segment.events, numbers(segment)) == ("unsigned", 2, 5, [1, 2, 3])
@@ -69,12 +69,12 @@ def test_blocks_go_into_one_file_until_it_is_closed(make, tmp_path):
 
 def test_a_restart_a_new_day_and_a_new_owner_begin_a_segment(make, tmp_path):
     folder = make()
-    folder.write(given(1), NOW, "a")
-    folder.write(given(2), NOW + DAY_US, "a")
-    folder.write(given(3), NOW + DAY_US, "b")
+    folder.write(deliveries(1), NOW, "a")
+    folder.write(deliveries(2), NOW + DAY_US, "a")
+    folder.write(deliveries(3), NOW + DAY_US, "b")
     folder.close(NOW + DAY_US)
     folder = make()
-    folder.write(given(4), NOW + DAY_US)
+    folder.write(deliveries(4), NOW + DAY_US)
     folder.close(NOW + DAY_US)
     found = segments(tmp_path)
     assert [numbers(segment) for segment in found] == [[1], [2], [3], [4]]
@@ -85,7 +85,7 @@ def test_a_full_segment_is_followed_by_the_next(make, tmp_path, monkeypatch):
     monkeypatch.setattr(segment_folder, "FOLDER_SEGMENT_BYTES", 1_000)
     folder = make()
     for n in range(1, 30):
-        folder.write(given(n), NOW)
+        folder.write(deliveries(n), NOW)
     folder.close(NOW)
     found = segments(tmp_path)
     assert len(found) >= 3 and all(segment.whole_bytes < 1_600 for segment in found)
@@ -94,10 +94,10 @@ def test_a_full_segment_is_followed_by_the_next(make, tmp_path, monkeypatch):
 
 def test_a_crash_leaves_whole_blocks_and_is_noted_in_the_next_header(make, tmp_path):
     folder = make()
-    folder.write(given(1), NOW)
+    folder.write(deliveries(1), NOW)
     crash(folder)
     folder = make()
-    folder.write(given(2), NOW)
+    folder.write(deliveries(2), NOW)
     folder.close(NOW)
     first, second = segments(tmp_path)
     assert (first.status, numbers(first), second.status) == ("open", [1], "unsigned")
@@ -106,15 +106,15 @@ def test_a_crash_leaves_whole_blocks_and_is_noted_in_the_next_header(make, tmp_p
 
 def test_a_torn_block_is_cut_off_wherever_it_ends(make, tmp_path):
     folder = make()
-    folder.write(given(1), NOW)
-    folder.write(given(2), NOW)
+    folder.write(deliveries(1), NOW)
+    folder.write(deliveries(2), NOW)
     crash(folder)
     file = tmp_path / "journal" / "000001.rclog"
     whole = file.read_bytes()
     for cut in range(1, 40):
         file.write_bytes(whole[:-cut])
         folder = make()
-        folder.write(given(3), NOW)
+        folder.write(deliveries(3), NOW)
         folder.close(NOW)
         first, second = segments(tmp_path)
         assert (first.status, numbers(first)) == ("open", [1])
@@ -126,7 +126,7 @@ def test_a_file_without_a_header_is_left_alone(make, tmp_path):
     (tmp_path / "journal").mkdir()
     (tmp_path / "journal" / "000001.rclog").write_bytes(b"RCLOG1\nxyz")
     folder = make()
-    folder.write(given(1), NOW)
+    folder.write(deliveries(1), NOW)
     folder.close(NOW)
     segment = read_segment((tmp_path / "journal" / "000002.rclog").read_bytes())
     assert (numbers(segment), segment.header.prev, segment.header.note) == ([1], b"", "segment 1 has no header")
@@ -135,19 +135,19 @@ def test_a_file_without_a_header_is_left_alone(make, tmp_path):
 
 def test_an_empty_file_is_replaced(make, tmp_path):
     folder = make()
-    folder.write(given(1), NOW)
+    folder.write(deliveries(1), NOW)
     folder.close(NOW)
     for name in ("000002.rclog", "000003.rclog"):
         (tmp_path / "journal" / name).touch()
     folder = make()
-    folder.write(given(2), NOW)
+    folder.write(deliveries(2), NOW)
     folder.close(NOW)
     assert [(numbers(segment), segment.header.note) for segment in segments(tmp_path)] == [([1], ""), ([2], "")]
 
 
 def test_a_segment_with_missing_final_events_gets_no_trailer(make, tmp_path):
     folder = make()
-    folder.write(given(1), NOW)
+    folder.write(deliveries(1), NOW)
     folder.close(NOW, whole=False)
     make().close(NOW)
     (segment,) = segments(tmp_path)
@@ -176,19 +176,19 @@ def room_for(size: int) -> Iterator[None]:
 @pytest.mark.parametrize("more", [0, 1, 20, 100])
 def test_events_lost_to_a_full_disk_are_counted_and_noted(make, tmp_path, more):
     folder = make()
-    folder.write(given(1, 2), NOW)
+    folder.write(deliveries(1, 2), NOW)
     size = (tmp_path / "journal" / "000001.rclog").stat().st_size
     with room_for(size + more):
-        folder.write(given(3, 4, 5), NOW)
+        folder.write(deliveries(3, 4, 5), NOW)
         assert folder.problem == os.strerror(errno.ENOSPC if more else errno.EFBIG)
         assert folder.unwritten == 3
     with room_for(0):
-        folder.write(given(6), NOW)
+        folder.write(deliveries(6), NOW)
     assert (folder.unwritten, folder.problem) == (4, os.strerror(errno.EFBIG))
-    folder.write(given(7), NOW)
+    folder.write(deliveries(7), NOW)
     assert (folder.unwritten, folder.problem) == (4, None)
-    folder.write(given(8), NOW)
-    folder.write(given(9), NOW + DAY_US)
+    folder.write(deliveries(8), NOW)
+    folder.write(deliveries(9), NOW + DAY_US)
     folder.close(NOW)
     first, second, third = segments(tmp_path)
     assert (first.status, numbers(first)) == ("open", [1, 2]), "the torn block was removed"
@@ -198,12 +198,12 @@ def test_events_lost_to_a_full_disk_are_counted_and_noted(make, tmp_path, more):
 
 def test_a_disk_that_is_full_at_the_end_stops_nothing(make, tmp_path):
     folder = make()
-    folder.write(given(1), NOW)
+    folder.write(deliveries(1), NOW)
     with room_for(0):
         folder.close(NOW)
     assert folder.problem
     folder = make()
-    folder.write(given(2), NOW)
+    folder.write(deliveries(2), NOW)
     folder.close(NOW)
     assert [numbers(segment) for segment in segments(tmp_path)] == [[1], [2]]
 
@@ -212,6 +212,6 @@ def test_a_removed_folder_is_reported_without_raising(make, tmp_path):
     folder = make()
     (tmp_path / "journal" / ".lock").unlink()
     (tmp_path / "journal").rmdir()
-    folder.write(given(1), NOW)
+    folder.write(deliveries(1), NOW)
     assert (folder.problem, folder.unwritten) == ("No such file or directory", 1)
     folder.close(NOW)

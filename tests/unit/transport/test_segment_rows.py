@@ -51,12 +51,12 @@ def as_columns(events: list[Event], data: bytes) -> None:
         assert list(columns.get("seq", ())) == [number for number, _, _ in mine]
         assert list(columns.get("wall", ())) == [wall for _, wall, _ in mine]
         for i, (name, kind) in enumerate(kinds.items()):
-            told = [values[i] for _, _, values in mine]
+            expected = [values[i] for _, _, values in mine]
             if kind == INTS:
-                assert list(columns.get(name, ())) == [number for each in told for number in each]
-                assert list(columns.get(name + "_len", ())) == list(map(len, told))
+                assert list(columns.get(name, ())) == [number for each in expected for number in each]
+                assert list(columns.get(name + "_len", ())) == list(map(len, expected))
             else:
-                assert list(columns.get(name, ())) == told
+                assert list(columns.get(name, ())) == expected
 
 
 def test_events_round_trip(seed: int) -> None:

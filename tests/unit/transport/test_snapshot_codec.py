@@ -39,15 +39,23 @@ rows = st.builds(
     lambda slot, n, stamp, kind, item: Row(
         slot, n, tuple(sorted(stamp.items())), 5, kind, 7, 1 << 63, 9, (3, -1), 1, item, len(item)
     ),
-    slots, st.integers(1, limits.COUNTER_MAX), st.dictionaries(slots, counters, max_size=4), st.sampled_from(Kind),
+    slots,
+    st.integers(1, limits.COUNTER_MAX),
+    st.dictionaries(slots, counters, max_size=4),
+    st.sampled_from(Kind),
     st.binary(max_size=40),
-)  # fmt: skip
+)
 logs = st.dictionaries(naturals, rows, max_size=4).map(lambda log: tuple(sorted(log.items())))
 ranges = st.lists(st.integers(1, 1 << 40), max_size=3 * RANGES_MAX).map(lambda numbers: with_numbers((), numbers))
 entries = st.builds(
-    HostEntry, naturals, uint64s, st.tuples(naturals, slots, counters), flags,
-    st.lists(uint64s, max_size=REPLACED_KEPT).map(tuple), ranges,
-)  # fmt: skip
+    HostEntry,
+    naturals,
+    uint64s,
+    st.tuples(naturals, slots, counters),
+    flags,
+    st.lists(uint64s, max_size=REPLACED_KEPT).map(tuple),
+    ranges,
+)
 hosts = st.dictionaries(naturals, entries, max_size=4).map(
     lambda known: tuple(replace(known[number], number=number) for number in sorted(known))
 )
@@ -121,12 +129,17 @@ def test_the_base_part_of_the_following_tests_is_valid() -> None:
 @pytest.mark.parametrize(
     "log",
     [
-        [PLACED, PLACED], [[8, *PLACED[1:]], PLACED], [PLACED[:2]], [[*PLACED, 1]], [[]], None,
+        [PLACED, PLACED],
+        [[8, *PLACED[1:]], PLACED],
+        [PLACED[:2]],
+        [[*PLACED, 1]],
+        [[]],
+        None,
         *([[position, *PLACED[1:]]] for position in (-1, 1 << 63, None)),
         *([[7, slot, PLACED[2]]] for slot in (-1, 1024, None)),
         *([[7, 3, row]] for row in (PLACED[2][:-1], [*PLACED[2], 1], [0, *PLACED[2][1:]], [], b"", None)),
     ],
-)  # fmt: skip
+)
 def test_a_bad_row_is_refused(log: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(snapshot_with(4, log))
@@ -135,7 +148,12 @@ def test_a_bad_row_is_refused(log: Any) -> None:
 @pytest.mark.parametrize(
     "known",
     [
-        [HOST, HOST], [[2, *HOST[1:]], HOST], [HOST[:-1]], [[*HOST, 1]], [[]], None,
+        [HOST, HOST],
+        [[2, *HOST[1:]], HOST],
+        [HOST[:-1]],
+        [[*HOST, 1]],
+        [[]],
+        None,
         *([[number, *HOST[1:]]] for number in (-1, 1 << 63)),
         *([[1, incarnation, *HOST[2:]]] for incarnation in (-1, 1 << 64)),
         *([[1, 2, stamp, *HOST[3:]]] for stamp in ([3, 4], [3, 4, 5, 6], [-1, 4, 5], [3, 1024, 5], [3, 4, 1 << 40])),
@@ -145,7 +163,7 @@ def test_a_bad_row_is_refused(log: Any) -> None:
         *([[*HOST[:-1], [[1, 5], after]]] for after in ([1, 5], [5, 7], [6, 7], [3, 2])),
         *([[*HOST[:-1], taken]] for taken in ([[1]], [[1, 2, 3]], [1], [[2 * i, 2 * i] for i in range(1, 18)], None)),
     ],
-)  # fmt: skip
+)
 def test_a_bad_host_is_refused(known: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(snapshot_with(5, known))
@@ -154,14 +172,20 @@ def test_a_bad_host_is_refused(known: Any) -> None:
 @pytest.mark.parametrize(
     "last",
     [
-        [VALUE, VALUE], [[[8, *VALUE[0][1:]], VALUE[1]], VALUE], [VALUE[:1]], [[*VALUE, 1]], [[]], [VALUE[0]], None,
+        [VALUE, VALUE],
+        [[[8, *VALUE[0][1:]], VALUE[1]], VALUE],
+        [VALUE[:1]],
+        [[*VALUE, 1]],
+        [[]],
+        [VALUE[0]],
+        None,
         *([[[topic, *VALUE[0][1:]], VALUE[1]]] for topic in (-1, 1 << 63, "t")),
         *([[[7, order, *VALUE[0][2:]], VALUE[1]]] for order in ([9, 3], [9, 3, 0, 0], [-1, 3, 0], [9, 3, None], 9)),
         *([[[7, [9, 3, 0], *place, False], VALUE[1]]] for place in ((1024, 5, 7), (3, 1 << 40, 7), (3, 5, -1))),
         *([[[*VALUE[0][:5], cleared], VALUE[1]]] for cleared in (0, None)),
         *([[VALUE[0], kept]] for kept in ([3, 5], [3, 5, ""], [1024, 5, b""], [3, 5, b"", 1], b"item", None)),
     ],
-)  # fmt: skip
+)
 def test_a_bad_retained_message_is_refused(last: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(snapshot_with(6, last))
@@ -170,10 +194,17 @@ def test_a_bad_retained_message_is_refused(last: Any) -> None:
 @pytest.mark.parametrize(
     "counts",
     [
-        [[1, 5]], [[1, 5, 3, 3]], [[1, 5, 3], [1, 5, 3]], [[2, 5, 3], [1, 5, 3]], [[1024, 5, 3]], [[1, -1, 0]],
-        [[1, 5, 1 << 40]], [1], None,
+        [[1, 5]],
+        [[1, 5, 3, 3]],
+        [[1, 5, 3], [1, 5, 3]],
+        [[2, 5, 3], [1, 5, 3]],
+        [[1024, 5, 3]],
+        [[1, -1, 0]],
+        [[1, 5, 1 << 40]],
+        [1],
+        None,
     ],
-)  # fmt: skip
+)
 def test_bad_counters_are_refused(counts: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(snapshot_with(8, counts))
@@ -189,12 +220,25 @@ BAD_VECTORS = [[-1], [1 << 40], [None], [0] * 1025, b"", None, 0]
         *((at, wrong) for at in (0, 3, 4) for wrong in BAD_SLOTS),
         *((1, [[2, [0, vector]]]) for vector in BAD_VECTORS),
         *((2, [[2, [0, 5, vector]]]) for vector in BAD_VECTORS),
-        (1, [VIEW[1][1], VIEW[1][0]]), (1, [VIEW[1][0], VIEW[1][0]]), (1, [[0, [0, [1]]]]), (1, [[2, [0]]]),
-        (1, [[2, 0, [1]]]), (1, [[2, [1024, [1]]]]), (1, None), (1, {}),
-        (2, [VIEW[2][0], VIEW[2][0]]), (2, [[2, [0, 5]]]), (2, [[2, [0, 1 << 40, [1]]]]), (2, [[2, [-1, 5, [1]]]]),
-        (5, 0), (6, 1024), (6, -1), (7, 1024), (8, 1),
+        (1, [VIEW[1][1], VIEW[1][0]]),
+        (1, [VIEW[1][0], VIEW[1][0]]),
+        (1, [[0, [0, [1]]]]),
+        (1, [[2, [0]]]),
+        (1, [[2, 0, [1]]]),
+        (1, [[2, [1024, [1]]]]),
+        (1, None),
+        (1, {}),
+        (2, [VIEW[2][0], VIEW[2][0]]),
+        (2, [[2, [0, 5]]]),
+        (2, [[2, [0, 1 << 40, [1]]]]),
+        (2, [[2, [-1, 5, [1]]]]),
+        (5, 0),
+        (6, 1024),
+        (6, -1),
+        (7, 1024),
+        (8, 1),
     ],
-)  # fmt: skip
+)
 def test_a_bad_view_is_refused(at: int, wrong: Any) -> None:
     with pytest.raises(DecodeError):
         decode_peer(snapshot_with(11, [*VIEW[:at], wrong, *VIEW[at + 1 :]]))

@@ -210,8 +210,11 @@ def test_sizes_of_limits_py_are_those_of_the_contract() -> None:
     )
     assert sizes is not None
     assert [int(size) for size in sizes.groups()] == [
-        limits.UP_FRAME_BYTES_MAX, limits.DOWN_FRAME_BYTES_MAX, limits.PEER_FRAME_BYTES_MAX, JOIN_BYTES_MAX,
-    ]  # fmt: skip
+        limits.UP_FRAME_BYTES_MAX,
+        limits.DOWN_FRAME_BYTES_MAX,
+        limits.PEER_FRAME_BYTES_MAX,
+        JOIN_BYTES_MAX,
+    ]
 
 
 def test_kinds_of_rows_are_those_of_the_contract() -> None:

@@ -194,12 +194,18 @@ def test_a_changed_number_is_refused(directory: Path, identity: StationIdentity,
     with Store.open(directory, identity) as store:
         store.commit(
             [
-                PutCount(2, 70_000), PutSRecord(2, 3, 7), PutOutgoing(Mail(OWN, 2, ((1, 5),), (), b"x")),
-                PutHeldMail(Mail(2, OWN, ((2, 5),), (), b"x")), PutInbox(InboxItem(1, 2, 4, b"x")),
-                PutInbox(InboxItem(2, 2, 4, b"x")), DropInbox(1), DropOutgoing(3, (2,)), PutRetired(9),
+                PutCount(2, 70_000),
+                PutSRecord(2, 3, 7),
+                PutOutgoing(Mail(OWN, 2, ((1, 5),), (), b"x")),
+                PutHeldMail(Mail(2, OWN, ((2, 5),), (), b"x")),
+                PutInbox(InboxItem(1, 2, 4, b"x")),
+                PutInbox(InboxItem(2, 2, 4, b"x")),
+                DropInbox(1),
+                DropOutgoing(3, (2,)),
+                PutRetired(9),
                 PutMailLost(9, (4,)),
             ]
-        )  # fmt: skip
+        )
         store.load_mail(OWN)
     connection = sqlite3.connect(directory / STORE_NAME)
     assert connection.execute(f"UPDATE {change}").rowcount == 1
