@@ -430,7 +430,7 @@ class Agent(Driver):
     def _disconnect(self, call: Callable[[AgentCore], None]) -> None:
         """Run a call that disconnects, and wait until the network thread has closed the sockets."""
         self._tick(call)
-        self.wait_for(lambda: self._switches_done == self._switches_requested)
+        self.wait_for(lambda: self._connection_changes_done == self._connection_changes_requested)
 
     # ---- status ----
 

@@ -39,8 +39,8 @@ class Connection:
         self._error = UNREACHABLE
 
     @property
-    def stage(self) -> str:
-        """The step that the unfinished connection is waiting for, worded as a problem."""
+    def pending_reason(self) -> str:
+        """The reason why the connection is not established yet, for the status."""
         if not self._lookup.done:
             return f"name lookup for {self._lookup.host!r} has not finished"
         return next((monitor.reason for _, monitor in self._sockets if monitor.reason != UNREACHABLE), self._error)

@@ -1,4 +1,4 @@
-"""Run the protocol core against the clock, the durable state and the network.
+"""`Driver`, the base class of `Agent`: it runs the protocol core against the clock, the durable state and the network.
 
 One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
 returns. Messages are synced at once; acknowledgements are synced before a frame reports them. One background thread
@@ -47,7 +47,7 @@ _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
 class Driver:
-    """The core, state, lock and thread on which `Agent` builds the application's calls."""
+    """The base class of `Agent`. It owns the core, state, lock and thread; `Agent` adds the application's calls."""
 
     def __init__(
         self,
@@ -72,9 +72,9 @@ class Driver:
         self._failure: Exception | None = None
         self._todo: list[do.Connect | do.Disconnect | do.SendUp] = []
         """Effects that wait for the network thread."""
-        self._switches_requested = 0
+        self._connection_changes_requested = 0
         """Connects and disconnects that the core has requested."""
-        self._switches_done = 0
+        self._connection_changes_done = 0
         """Connects and disconnects that the thread has performed."""
         self._sleep_until = NEVER
         self._repair_at = NEVER
@@ -101,8 +101,10 @@ class Driver:
             log = StateLog(StateFile(state), encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}")
         else:
             log = StateLog(state, encode, cbor2.loads, zlib.crc32)
-        if log.cut:
-            _log.warning("%s: %d bytes of an unfinished record of the state were cut off", self.name, log.cut)
+        if log.truncated_bytes:
+            _log.warning(
+                "%s: %d bytes of an unfinished record of the state were cut off", self.name, log.truncated_bytes
+            )
         return log
 
     def _make_core(self, credential: Credential, settings: AgentSettings, journal: Path | None) -> AgentCore:
@@ -170,7 +172,7 @@ class Driver:
                 self._report(effect)
             elif not isinstance(effect, do.Save) and (self._state.error is None or isinstance(effect, do.Disconnect)):
                 self._todo.append(effect)
-                self._switches_requested += not isinstance(effect, do.SendUp)
+                self._connection_changes_requested += not isinstance(effect, do.SendUp)
         if error is None:
             return
         if submits:
@@ -183,6 +185,7 @@ class Driver:
             raise StateWriteError(f"the message was not sent: {_write_problem(error)}") from error
 
     def _settle(self, effect: do.Receipt) -> None:
+        """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
         if (receipt := self._receipts.pop(effect.number, None)) is not None:
             if effect.state != "renumbered":
                 receipt.id = effect.id or receipt.id
@@ -295,9 +298,8 @@ class Driver:
                 for event in events:
                     self._core.connection_changed(event)
                     self._linger.connection_changed(event)
-                if (
-                    self._switches_done == self._switches_requested
-                ):  # otherwise they belong to a connection that the core has abandoned
+                # While a change is outstanding, the input belongs to a connection that the core has abandoned.
+                if self._connection_changes_done == self._connection_changes_requested:
                     for frame in frames:
                         self._core.receive(frame)
                     if lost is not None:
@@ -314,7 +316,7 @@ class Driver:
             self._link.release_sockets()
         if todo:
             with self._mutex:
-                self._switches_done += sum(not isinstance(effect, do.SendUp) for effect in todo)
+                self._connection_changes_done += sum(not isinstance(effect, do.SendUp) for effect in todo)
                 for number, reason in dropped:
                     self._settle(self._core.drop_live(number, reason))
                 self._notify()
@@ -342,12 +344,13 @@ class Driver:
                         self._discard_outbox()
 
     def _detach(self) -> None:
-        reported = self._state.error is not None
+        """Detach from the station. Raise StateWriteError only for a new failure; an earlier one is already logged."""
+        had_failed = self._state.error is not None
         self._tick(AgentCore.detach)
         if self._state.error is not None and self._state.repair():
             self._core.unsaved = False
             self._core.begin(clock.now())  # lets the journal count the last tick
-        if not reported:
+        if not had_failed:
             self._require_saved()
 
     def _log_unsent(self) -> None:

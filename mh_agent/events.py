@@ -161,7 +161,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
     kind = delivery.kind
     sender = delivery.sender
     body = delivery.body
-    mail = kind is Kind.MAIL
+    mail = kind is Kind.MAIL  # a direct message, not station mail
     topic = delivery.topic or None
     if isinstance(delivery, LiveDelivered):
         return Live(acknowledge, token, sender, body, mail, topic, delivery.id)

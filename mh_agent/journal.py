@@ -158,7 +158,7 @@ class JournalingCore(AgentCore):
         self._tick_events.append((event, _wall(), values))
 
     def _record_live(self, live: do.LiveDelivered) -> None:
-        """Record `heard`. It needs no acknowledgement of its own, but must follow the deliveries before it."""
+        """Record a live delivery (the event `heard`). It needs no acknowledgement, but follows earlier deliveries."""
         stamp, slot = live.id
         deadline = self._live_deadlines.get(live.id)
         if deadline is None or len(self._unacknowledged) >= LIVE_MAX:

@@ -37,9 +37,9 @@ POLITE_MS = 1_000
 
 
 class Link:
-    """The present connection, and those whose handshakes continue beside it.
+    """The current connection, and those whose handshakes continue beside it.
 
-    Frames are sent on the present connection only, and wait here until it is established.
+    Frames are sent on the current connection only, and wait here until it is established.
     """
 
     def __init__(self, keys: CurveKeys) -> None:
@@ -57,7 +57,7 @@ class Link:
         self._wakeup_writer.setblocking(False)
 
     def wake(self) -> None:
-        """End the present or the next `wait`."""
+        """End the current or the next `wait`."""
         with contextlib.suppress(OSError):  # a name lookup may finish after `close`
             self._wakeup_writer.send(b"!")
 
@@ -78,7 +78,7 @@ class Link:
         """Advance all connections, and send what waits.
 
         Returns:
-            The events of handshakes, the frames received, and why the present connection was lost (None if it was not).
+            The events of handshakes, the frames received, and why the current connection was lost (None if it was not).
         """
         events = self._advance()
         frames: list[DownFrame] = []
@@ -133,7 +133,8 @@ class Link:
             return "not-attached"
         if isinstance(frame, LiveData):
             return self._send_live(frame)
-        if isinstance(frame, Hello):  # the driver reassembles fragments, so it is the driver that offers them
+        if isinstance(frame, Hello):
+            # The core offers 1.1. Version 1.2 needs fragments, which the driver implements, so the driver offers it.
             frame = replace(frame, version=EXTENDED_VERSION)
         data = encode_up(frame)
         if len(data) > FRAGMENT_BYTES and self._station_accepts_fragments and isinstance(frame, Data | TopicData):
@@ -173,7 +174,7 @@ class Link:
                 self._close_except(self._connections.keys() - {number})
                 continue
             if connection.dealer is None:
-                event = ConnectionEvent(number, "pending", connection.stage)
+                event = ConnectionEvent(number, "pending", connection.pending_reason)
             else:
                 event = ConnectionEvent(number, "established")
             if event != self._reported.get(number):

@@ -5,7 +5,8 @@ A record holds one `Save` and is applied atomically: length (4 bytes), checksum 
 length marks: session epoch and cursor, then (slot, n) for each changed entry of `seen`.
 
 A last record that a crash left incomplete is cut off at the next open. A bad record followed by intact ones is damage:
-the log does not open, and the store is left unchanged. The log is compacted at open and when it has grown to 1 MiB.
+the log does not open, and the store is left unchanged. The log is compacted into one snapshot record at open, and when
+it exceeds 1 MiB or twice the size of the last snapshot, whichever is larger.
 
 After a failed append or sync the store's content is unknown, and a second sync may succeed without writing anything.
 The log therefore keeps the current state in memory, and `repair` replaces the store's content with it.
@@ -89,16 +90,19 @@ class StateLog:
         self._compact_at = COMPACT_BYTES
         self._unsynced = False
         self._compact_on_close = False
-        """Set once a parked event is finished: its body should not stay on disk, and 0.1.0 cannot read its records."""
+        """Set once the application has finished a parked event (see `middleware/mobile_host/parking.py`).
+
+        The event's body should not stay on disk, and release 0.1.0 cannot read the records of parked events.
+        """
         self._current = AgentImage()
         """The state with every saved fact applied, including those that the store failed to take."""
         self.error: Exception | None = None
         """The failure that left the store behind the current state; None if it is up to date."""
-        self.cut = 0
-        """Bytes of an unfinished record that were cut off."""
+        self.truncated_bytes = 0
+        """The size of an unfinished last record that was removed at open."""
         try:
             self.image = AgentImage() if store is None else self._open(store.load())
-            """The state at the start."""
+            """The stored state as it was read at open. The log does not update it."""
         except BaseException:
             if self._close is not None:
                 self._close()
@@ -184,7 +188,8 @@ class StateLog:
         end = start + (length & ~_IS_ACKED)
         if not start < end <= len(data):
             return b""
-        # The checksum does not cover the form bit. Only a lone acknowledgement starts with a zero byte.
+        # The checksum does not cover the form bit, so check it against the payload. The compact form starts with a
+        # zero byte, the top byte of its 64-bit epoch. The other form starts with a CBOR array head, which is never 0.
         if bool(length & _IS_ACKED) != (data[start] == 0):
             return b""
         payload = data[start:end]
@@ -225,11 +230,11 @@ class StateLog:
         return True
 
     def _open(self, data: bytes) -> AgentImage:
-        image, whole = self._read(data)
-        self.cut = len(data) - whole
-        if self.cut and not (whole and self.repairable and self._is_torn(data[whole:])):
+        image, intact_bytes = self._read(data)
+        self.truncated_bytes = len(data) - intact_bytes
+        if self.truncated_bytes and not (intact_bytes and self.repairable and self._is_torn(data[intact_bytes:])):
             raise StateError(
-                f"{self._name} is damaged after {whole} of {len(data)} bytes and was left unchanged; "
+                f"{self._name} is damaged after {intact_bytes} of {len(data)} bytes and was left unchanged; "
                 "move it away to start again without its queued messages and subscriptions"
             )
         for fact in image.snapshot():

@@ -36,4 +36,5 @@ __all__ = [
     "encode_up",
 ]
 
+# Programs written for release 0.1.0 import this module, and use the field names of that release on decoded frames.
 released_fields.restore_attributes()

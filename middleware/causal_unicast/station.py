@@ -80,7 +80,7 @@ class MailStation:
         self._holding = Holding(image, self._rules, self._awaits)
         self._sending = {peer: Sending(image.outgoing.get(peer, {}), settings) for peer in sorted(self._peers)}
         self._inbox_bytes = sum(item.size for item in image.inbox.values())
-        self._risen: dict[int, None] = {}
+        self._advanced_senders: dict[int, None] = {}
         """The senders whose count in V has risen since held mail was last examined."""
         self._postponed = 0
         self._now = 0
@@ -135,7 +135,7 @@ class MailStation:
             self._write(PutSRecord(own, to, number))
             self._write(PutOutgoing(mail))
             self._sending[to].add(mail)
-        self._commit()
+        self._emit_persist()
         return number
 
     def _check_send(self, mail: Mail) -> None:
@@ -159,6 +159,7 @@ class MailStation:
             if self._inbox_bytes >= settings.inbox_bytes_max:
                 raise MailRefused("inbox-full", "this station's inbox is full; read and acknowledge its mail first")
         elif self._sending[to].bytes + mail.size > settings.outbox_bytes_max:
+            # Despite the reason code, this is the sender's outbox for `to`, not the receiver's inbox.
             raise MailRefused(
                 "mailbox-full",
                 f"station {to} has not acknowledged {len(self._image.outgoing[to])} mails yet; no more than "
@@ -166,7 +167,7 @@ class MailStation:
             )
 
     def taken(self, upto: int) -> None:
-        """Delete the inbox up to position `upto`, because the application has consumed it.
+        """Mark the inbox as consumed ("taken" by the application) up to position `upto`, and delete that mail.
 
         Raises:
             LocalProtocolError: no mail has been delivered at that position.
@@ -178,7 +179,7 @@ class MailStation:
             for position in range(image.inbox_taken + 1, upto + 1):
                 self._inbox_bytes -= image.inbox[position].size
             self._write(DropInbox(upto))
-            self._commit()
+            self._emit_persist()
 
     # ---- peers ----
 
@@ -207,7 +208,7 @@ class MailStation:
             self._acks.setdefault(sender, {})[number] = None
             return
         blocked = self._holding.blocked_by(mail)
-        if self._inbox_bytes >= settings.inbox_bytes_max or self._is_too_much(mail, blocked is not None):
+        if self._inbox_bytes >= settings.inbox_bytes_max or self._exceeds_held_limit(mail, blocked is not None):
             self._postponed += 1
             return
         if blocked is not None:
@@ -216,15 +217,15 @@ class MailStation:
         else:
             self._deliver(mail)
             self._deliver_held()
-        self._commit()
+        self._emit_persist()
         self._acks.setdefault(sender, {})[number] = None
 
-    def _is_too_much(self, mail: Mail, held: bool) -> bool:
+    def _exceeds_held_limit(self, mail: Mail, is_blocked: bool) -> bool:
         """Return whether blocked mail exceeds the limit for held mail.
 
         Deliverable mail is exempt, so held mail can never keep out the mail that it waits for.
         """
-        if not held:
+        if not is_blocked:
             return False
         return self._holding.bytes + mail.size > self._settings.held_bytes_max
 
@@ -246,7 +247,7 @@ class MailStation:
         for mail in mails:
             self._supersede(mail)
             self._sending[sender].acknowledged(mail, self._now)
-        self._commit()
+        self._emit_persist()
 
     def _supersede(self, mail: Mail) -> None:
         for key in superseded(self._image.records, mail.records, mail.dst):
@@ -260,6 +261,7 @@ class MailStation:
     # ---- delivery ----
 
     def _awaits(self, sender: int) -> bool:
+        """Return whether missing mail from `sender` can still arrive, so that later mail must wait for it."""
         return sender not in self._image.retired
 
     def _deliver(self, mail: Mail) -> None:
@@ -276,14 +278,14 @@ class MailStation:
         for slot, count in mail.vector:
             if count > image.counts.get(slot, 0):
                 self._write(PutCount(slot, count))
-                self._risen[slot] = None
+                self._advanced_senders[slot] = None
         if mail.id in image.held:
             self._holding.remove(mail)
             self._write(DropHeldMail(*mail.id))
         self._to_inbox(mail.src, mail.number, mail.body)
         if self._rules.scans(mail):
-            self._holding.wake(self._risen)
-            self._risen = {}
+            self._holding.wake(self._advanced_senders)
+            self._advanced_senders = {}
 
     def _deliver_held(self) -> None:
         """Deliver held mail until none is deliverable, in the same atomic write as the input that released it."""
@@ -324,7 +326,7 @@ class MailStation:
         self._acks.pop(slot, None)
         self._holding.wake([slot])
         self._deliver_held()
-        self._commit()
+        self._emit_persist()
 
     def configure(self, settings: MailSettings) -> None:
         """Apply new settings."""
@@ -352,6 +354,8 @@ class MailStation:
 
     def is_older(self, peer: int, sent: int, known: int) -> bool:
         """Return whether the counters that `peer` reports show that its store has rolled back.
+
+        The peer's store is then older than a state of it that this station has already seen.
 
         Call this during the link handshake. Later, mail in transit on another connection can be ahead of the report.
 
@@ -402,8 +406,8 @@ class MailStation:
         self._image.apply(write)
         self._writes.append(write)
 
-    def _commit(self) -> None:
-        """Emit the writes of one input as one `MailPersist`, followed by the arrivals that depend on it."""
+    def _emit_persist(self) -> None:
+        """Emit one input's writes as one `MailPersist` for the driver to commit, then the dependent arrivals."""
         self._out.append(MailPersist(tuple(self._writes)))
         self._out += self._arrived
         self._writes = []

@@ -34,7 +34,7 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import (
     EXTENDED_VERSION,
     JOINED_AT,
-    PROTOCOL_VERSION,
+    VERSION_1_1,
     Hello,
     LinkOptions,
     Move,
@@ -381,7 +381,7 @@ class Sessions:
         settings = station.settings
         unreplicated = station.unreplicated().get(record.host_id)
         welcome = Welcome(
-            EXTENDED_VERSION if record.extended else PROTOCOL_VERSION,
+            EXTENDED_VERSION if record.extended else VERSION_1_1,
             frame.epoch,
             record.last_number if unreplicated is None else unreplicated.number - 1,
             record.gap,

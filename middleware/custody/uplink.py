@@ -257,7 +257,7 @@ class Uplink:
             return Kind.BROADCAST, 0, frame.body
         addressee = station.numbers.get(frame.to, 0)
         if station.is_member(addressee):
-            return Kind.MAIL, addressee, frame.body
+            return Kind.MAIL, addressee, frame.body  # a direct message
         return Kind.REFUSED, record.host_id[0], f"no member host {frame.to!r}".encode()
 
     def _on_topic(self, channel: Channel, record: Record, frame: TopicData) -> tuple[Kind, int, bytes]:

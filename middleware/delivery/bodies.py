@@ -258,7 +258,7 @@ class Bodies:
         size = 0
         for n in frame.numbers:
             row = rows.get(n)
-            if row is not None and row.kind is Kind.MAIL and not row.lean:
+            if row is not None and row.kind is Kind.MAIL and not row.lean:  # a direct message with its body
                 if bodies and size + row.size > station.settings.nack_bytes_max:
                     break
                 bodies.append(SpoolItem(row.slot, n, row.item, row.size))

@@ -159,7 +159,7 @@ class Downlink:
         """Note which attached hosts need a newly delivered entry that is not a broadcast."""
         position = row.position or 0
         match row.kind:
-            case Kind.MAIL | Kind.REFUSED:
+            case Kind.MAIL | Kind.REFUSED:  # a direct message or a refusal, for one host
                 for record in self._by_host.get(row.addressee, ()):
                     self._note(record.channel, None if row.lean else position)
             case Kind.SUB | Kind.UNSUB | Kind.NOSUB:

@@ -96,7 +96,7 @@ class Subscriptions:
     def configure(self, topics: Topics) -> None:
         """Adopt new topics and permissions, and revoke what they deny.
 
-        Retained messages of removed topics are deleted. A topic that this station does not know yet keeps its own.
+        Retained messages of removed topics are deleted. Those of a topic that this station does not know yet stay.
         """
         station = self.station
         before, station.topics = station.topics, topics
@@ -190,13 +190,13 @@ class Subscriptions:
     # ---- reports to the host ----
 
     def unreported(self, record: Record) -> tuple[tuple[int, int, str], ...]:
-        """Return (slot, n, topic) of the unconfirmed ends for WELCOME or UNSUBSCRIBED, and mark them as sent."""
-        unconfirmed = {sub: name for sub, (name, known) in record.ended_subs.items() if not known}
+        """Return (slot, n, topic) of each ended subscription that the host has not confirmed; mark it as sent."""
+        unconfirmed = {sub: name for sub, (name, confirmed) in record.ended_subs.items() if not confirmed}
         record.reported_subs = frozenset(unconfirmed)
         return tuple((*sub, name) for sub, name in sorted(unconfirmed.items()))
 
     def session_confirmed(self, record: Record) -> None:
-        """Confirm the ends that WELCOME listed, and report any newer ones. The caller saves the record."""
+        """Confirm the ended subscriptions in WELCOME, and report newer ones. The caller saves the record."""
         self._mark_reported(record)
         self.report_ended(record)
 
@@ -208,17 +208,17 @@ class Subscriptions:
 
     def _mark_reported(self, record: Record) -> None:
         if record.reported_subs:
-            known = {
+            updated = {
                 sub: (name, reported or sub in record.reported_subs)
                 for sub, (name, reported) in record.ended_subs.items()
             }
             if ALL_SUBS in record.reported_subs:
-                known.pop(ALL_SUBS, None)
-            record.set_ended_subs(known)
+                updated.pop(ALL_SUBS, None)
+            record.set_ended_subs(updated)
             record.reported_subs = frozenset()
 
     def report_ended(self, record: Record) -> None:
-        """Send UNSUBSCRIBED for the unconfirmed ends, unless the session is unconfirmed and may still be discarded."""
+        """Send UNSUBSCRIBED for `unreported`, unless the session is unconfirmed and may still be discarded."""
         confirmed = record.last_epoch == record.session_epoch
         if record.channel is None or not confirmed or record.join:
             return

@@ -35,12 +35,12 @@ def fault_of(
     return None
 
 
-def _list_fault(past: Past, message: LiveMessage, known: Collection[int], is_keyed: bool) -> Fault | None:
+def _list_fault(past: Past, message: LiveMessage, known: Collection[int], one_per_sender: bool) -> Fault | None:
     """Check that the entries ascend, are newer than the horizon, and had not expired when the message was sent."""
-    before = past.horizon
-    if before and not message.stamp - message.delta <= before < message.stamp:
-        return "live-tag", f"horizon {before} in message {message.stamp}"
-    oldest = max(before + 1, message.stamp - message.delta)
+    horizon = past.horizon
+    if horizon and not message.stamp - message.delta <= horizon < message.stamp:
+        return "live-tag", f"horizon {horizon} in message {message.stamp}"
+    oldest = max(horizon + 1, message.stamp - message.delta)
     senders = set()
     previous = (0, 0)
     for entry in past.entries:
@@ -51,6 +51,6 @@ def _list_fault(past: Past, message: LiveMessage, known: Collection[int], is_key
             return "live-unknown-slot", f"slot {sender} is not known here"
         senders.add(sender)
         previous = entry
-    if is_keyed and len(senders) < len(past.entries):
+    if one_per_sender and len(senders) < len(past.entries):
         return "live-tag", "two entries of one sender"
     return None

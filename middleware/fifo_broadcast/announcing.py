@@ -75,8 +75,8 @@ class Announcing:
         state = self._state
         if not state.place.far:
             return None
-        group_view = state.words.report()
-        view = state.words.view
+        group_view = state.view_exchange.report()
+        view = state.view_exchange.view
         unsettled = bool(group_view.closings) or bool(view.closed.keys() - view.dropped)
         if group_view != self._announced_view or (unsettled and now >= self.full_due):
             return None
@@ -88,14 +88,16 @@ class Announcing:
         state = self._state
         stored = state.table.vector("stored")
         return [
-            i for i in state.peers if state.is_live(i, now) and (not state.words.agrees(i) or self._lags(i, stored))
+            i
+            for i in state.peers
+            if state.is_live(i, now) and (not state.view_exchange.agrees(i) or self._lags(i, stored))
         ]
 
     def _lags(self, peer: int, stored: list[int]) -> bool:
         """Return whether the peer's acknowledgements are behind `stored`, so that a frame may have been lost."""
         state = self._state
         if peer in state.place.far:
-            return not state.words.views[peer].serving
+            return not state.view_exchange.views[peer].serving
         if any(state.accepted.claims[peer][k] < stored[k] for k in state.origins):
             return True
         minima = state.accepted.beyond.get(peer)
@@ -105,7 +107,7 @@ class Announcing:
         """Return the peers to ask for full CLAIMS, and double the timeout if a poll is due."""
         state = self._state
         if self._want_all:
-            return tuple(i for i in state.peers if i not in state.place.far or i not in state.words.views)
+            return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
         if now < state.progress + state.patience:
             return ()
         want = tuple(self._lagging(now))
@@ -161,7 +163,7 @@ class Announcing:
             beyond = Beyond(state.place.mark, minima[0], minima[1], minima[2], self._silent(state.place.near, now))
         elif silent := self._silent(state.place.gateways, now):
             beyond = Beyond(NO_MARK, down=silent)
-        group_view = state.words.report()
+        group_view = state.view_exchange.report()
         frame = Claims(full, own[0], own[1], own[2], sent, hlc, want, group_view, beyond)
         state.dirty = self.full_pending = self._want_all = False
         self._announced_view = group_view
@@ -176,4 +178,4 @@ class Announcing:
     def full(self, hlc: int, sent: int) -> Claims:
         """Return full CLAIMS for a single far station or non-member, without recording them as sent."""
         stored, stable, reduce = (tuple((k, vector[k]) for k in self._state.origins) for vector in self._own_vectors())
-        return Claims(True, stored, stable, reduce, sent, hlc, (), self._state.words.report())
+        return Claims(True, stored, stable, reduce, sent, hlc, (), self._state.view_exchange.report())

@@ -80,7 +80,7 @@ class FifoEntity(PeerState):
     def set_layout(self, layout: Layout) -> None:
         """Apply a new cluster layout."""
         if layout != self.layout:
-            self._follow(self.words.view, layout)
+            self._follow(self.view_exchange.view, layout)
 
     def _follow(self, view: View, layout: Layout) -> None:
         before = self.place.mark
@@ -147,7 +147,7 @@ class FifoEntity(PeerState):
                 faults.append(Reject(sender, "bad-row", fault))
                 break
             if row.n > self.known[origin]:
-                if origin in self.words.view.closed:
+                if origin in self.view_exchange.view.closed:
                     continue
                 self.known[origin] = row.n
             if not 0 < row.n - rows.stored <= self.settings.out_of_order_max:
@@ -189,7 +189,7 @@ class FifoEntity(PeerState):
         own_stored = self.table.origins[self.own].stored
         beyond = claims.beyond
         if claims.view is not None:
-            self.words.views[sender] = claims.view
+            self.view_exchange.views[sender] = claims.view
         gateway_vectors = () if beyond is None else (beyond.stored, beyond.stable, beyond.reduce)
         for vector in (claims.stored, claims.stable, claims.reduce, *gateway_vectors):
             for slot, value in vector:
@@ -200,7 +200,7 @@ class FifoEntity(PeerState):
         if near := sender in self.accepted.claims:
             self._merge(sender, claims, now)
         for slot, value in claims.stored:
-            ended = slot in self.words.view.final
+            ended = slot in self.view_exchange.view.final
             if slot != sender and not ended:  # the sender's window may still hold back entries of its own stream
                 self.known[slot] = max(self.known[slot], value)
         self.known[sender] = max(self.known[sender], claims.sent)

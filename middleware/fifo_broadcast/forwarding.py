@@ -95,7 +95,7 @@ class Forwarding:
         stored = state.table.origins[origin].stored
         if route.sent is not None and route.sent >= stored:
             return []
-        live = [i for i in route.receivers if i in state.words.views and state.is_live(i, now)]
+        live = [i for i in route.receivers if i in state.view_exchange.views and state.is_live(i, now)]
         if not live:
             return []
         lowest = self._lowest(live, origin, stored)

@@ -25,8 +25,9 @@ class PeerState:
     def __init__(self, own: int, view: View, settings: Settings, table: MessageTable, layout: Layout) -> None:
         self.own = own
         """This station's slot."""
-        self.words = ViewExchange(own, view, table)
+        self.view_exchange = ViewExchange(own, view, table)
         """This station's view of the group, and the views that the peers have reported."""
+        self.words = self.view_exchange  # released name
         self.settings = settings
         self.table = table
         self.layout = layout
@@ -77,7 +78,7 @@ class PeerState:
         A new row for an existing member starts at the old minima, which hold everywhere. A joining station's row starts
         at zero, and so do the gateways' reports, which did not include that station.
         """
-        self.words.follow(view)
+        self.view_exchange.follow(view)
         before = self.place
         old = self.origins
         grown = view.members != old
@@ -134,8 +135,8 @@ class PeerState:
 
     def is_heard(self, station: int, now: int) -> bool:
         """Return whether a frame from `station` itself has arrived within `down_after`."""
-        heard = self.last_heard.get(station)
-        return heard is not None and now - heard < self.settings.down_after
+        received_at = self.last_heard.get(station)
+        return received_at is not None and now - received_at < self.settings.down_after
 
     def is_silent(self, station: int, now: int) -> bool:
         """Return whether `station` has been silent for `down_after`. Just after a start, no station is silent."""
@@ -186,7 +187,7 @@ class PeerState:
         near = self.place.near
         if self.settings.copies < 2 or not near:
             return stored
-        serving = [i for i in near if (view := self.words.views.get(i)) is not None and view.serving]
+        serving = [i for i in near if (view := self.view_exchange.views.get(i)) is not None and view.serving]
         return max((self.accepted.claims[i][self.own] for i in serving), default=0)
 
     def claim(self, station: int, stream: int, value: int) -> None:

@@ -116,7 +116,7 @@ class Repair:
     def _target(self, origin: int, request: _Request, first: int, now: int) -> int:
         """Return the station to ask; this station's own slot if there is none at present."""
         state = self._state
-        closed = origin in state.words.view.closed
+        closed = origin in state.view_exchange.view.closed
         target = state.own if closed else state.leader(state.place.forwarders_of(origin), now) or origin
         if closed or request.tries >= 2:
             place = state.place

@@ -290,7 +290,7 @@ class Sessions:
         """Process a `LanAck`. One for an abandoned packet only shows that the peer is reachable."""
         session = self.sessions.get(peer)
         if session is None or session.flight is None or session.flight.number != number:
-            self.heard(peer)
+            self.frame_received(peer)
             return
         flight, session.flight = session.flight, None
         self.resume(session, flight.sums)
@@ -317,7 +317,7 @@ class Sessions:
         if session is not None and session.flight is not None and session.flight.due <= now:
             session.flight = replace(session.flight, due=now + self._settings.packet_timeout)
 
-    def heard(self, peer: str) -> None:
+    def frame_received(self, peer: str) -> None:
         """Resume a lapsed session after any other frame from `peer`, at most once per `packet_timeout`."""
         session = self.sessions.get(peer)
         if session is not None and self._replica.now >= session.retry_at:

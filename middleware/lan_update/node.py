@@ -138,7 +138,7 @@ class LanNode:
         return entry.version
 
     def _version(self, held: Entry | None) -> Version:
-        """Return a version above that of `held`, even if the clock is behind it."""
+        """Return a version above that of the key's stored entry `held`, even if the clock is behind it."""
         wall = self._replica.wall
         if held is None or wall > held.version.time:
             return Version(wall, 0, self._own, self._boot)
@@ -235,7 +235,7 @@ class LanNode:
         """
         if ahead is not None:
             self._sessions.of(peer).clock = self._replica.wall + ahead - self._replica.now
-        self._sessions.heard(peer)
+        self._sessions.frame_received(peer)
 
     # ---- time ----
 
@@ -249,7 +249,10 @@ class LanNode:
             replica.commit()
 
     def _repeat(self) -> None:
-        """Retry failed exchanges. At a fresh node with a correct clock, also store `alive` and purge tombstones."""
+        """Retry failed exchanges. At a fresh node with a correct clock, also purge tombstones.
+
+        Such a node stores the current time as `alive`, from which `freshness` computes its downtime at the next start.
+        """
         replica = self._replica
         freshness = self._freshness
         self._sessions.repeat(everybody=freshness.reports_stale())

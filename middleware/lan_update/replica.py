@@ -95,9 +95,9 @@ class Replica:
 
     def note_loser(self, entry: Entry) -> None:
         """Record a received older entry in the history, if it is concurrent with the current one."""
-        present = self.entries[entry.key]
-        if not has_seen(present, entry.version) and entry.version not in self.image.history.get(entry.key, ()):
-            self._write_history(entry, present.version)
+        current = self.entries[entry.key]
+        if not has_seen(current, entry.version) and entry.version not in self.image.history.get(entry.key, ()):
+            self._write_history(entry, current.version)
 
     def add_holders(self, entry: Entry, holders: frozenset[str]) -> None:
         """Store the tombstone `entry` with the new set of `holders`."""

@@ -90,8 +90,8 @@ class Live:
         settings = _settings(station.settings)
         self.core = LiveStation(station.own, station.fifo.peers, settings, station.wall)
         self._tags = TagTable(self.core, station.table.vector("stored"))
-        station.on_own_row = self._made
-        station.causal.before = self._before
+        station.on_own_row = self._tag_own_entry
+        station.causal.before = self._deliver_predecessors
 
     def configure(self) -> None:
         """Apply changed settings. Before the first tick there is nothing to do, since `start` reads them."""
@@ -127,8 +127,8 @@ class Live:
         wall = self.station.wall
         if not wall:
             return None  # no tick yet
-        if (closed := self.skew.refusal()) is not None:
-            return closed[1]
+        if (refusal := self.skew.refusal()) is not None:
+            return refusal[1]
         left = self.core.quiet_until - self.core.read(wall)
         return f"paused for another {left // MS + 1} ms after a start or a change of live-delta" if left >= 0 else None
 
@@ -162,7 +162,8 @@ class Live:
             message.past.rest,
             tuple((slot, n) for slot, n in enumerate(floor) if n),
             max(0, min(frame.deadline, message.delta)),
-            *(record.host_id[0], record.host_id[1] & 0xFFFFFFFF),
+            record.host_id[0],
+            record.host_id[1] & 0xFFFFFFFF,
             kind,
             addressee,
             frame.body,
@@ -206,7 +207,7 @@ class Live:
             )
         blocker = self._floors.blocker(cast)
         if blocker is None:
-            self._enter((cast.stamp, slot), cast)
+            self._pass_to_core((cast.stamp, slot), cast)
         elif (why := self.core.refusal(_carried((cast.stamp, slot), cast), self.station.wall)) in DROP_AT_ONCE:
             self.counts[why.value] += 1
             self._log.dropped(why.value, slot)
@@ -219,7 +220,7 @@ class Live:
             return f"kind {cast.kind}, deadline {cast.deadline}, delta {cast.delta}, {len(cast.body)} bytes"
         return None
 
-    def _enter(self, message_id: Id, cast: LiveCast) -> None:
+    def _pass_to_core(self, message_id: Id, cast: LiveCast) -> None:
         """Pass a message whose floor has been delivered to the delta-causal core."""
         self._perform(self.core.receive(message_id[1], _carried(message_id, cast), self.station.wall))
 
@@ -243,7 +244,7 @@ class Live:
             self._own.report_drop(own, self._deliver(own.id, own.cast))
         if self._floors:
             for message_id, cast in self._floors.freed():
-                self._enter(message_id, cast)
+                self._pass_to_core(message_id, cast)
 
     def _deliver(self, message_id: Id, cast: LiveCast) -> str:
         """Send a message to the local recipients that have been sent all their pending entries. The others miss it.
@@ -259,7 +260,7 @@ class Live:
         if cast.stamp + cast.delta < self.core.newest:
             self.counts["overtaken"] += 1  # a station with a fast clock may already have sent a successor
             return "overtaken"
-        made = len(station.out)
+        first_effect = len(station.out)
         self._collect_revoked()
         self._downlink.flush(early=True)
         groups: dict[int, list[Channel]] = {}
@@ -277,7 +278,7 @@ class Live:
             self.counts["given"] += len(channels)
             station.out.append(SendLive(channels, frame))
         self._log.delivered(message_id, self.core.clock, sum(map(len, groups.values())))
-        self._early += [effect for effect in station.out[made:] if isinstance(effect, Deliver | SendLive)]
+        self._early += [effect for effect in station.out[first_effect:] if isinstance(effect, Deliver | SendLive)]
         return ""
 
     def _channels(self, cast: LiveCast) -> list[Channel]:
@@ -292,8 +293,8 @@ class Live:
         else:
             on_topic = cast.kind is Kind.TOPIC
             wanted = self._subscriptions.subscribers(cast.addressee) if on_topic else station.channels
-        without = {*self._downlink.channels_of(cast.host), *self._behind}
-        return [channel for channel in wanted if channel not in without]
+        excluded = {*self._downlink.channels_of(cast.host), *self._behind}
+        return [channel for channel in wanted if channel not in excluded]
 
     def opened(self, record: Record) -> None:
         """Withhold live messages from a new session until all that its host may have received is delivered here."""
@@ -323,6 +324,7 @@ class Live:
             self.station.out = [other for other in out if not isinstance(other, Deliver | SendLive) or other.channels]
 
     def _is_served(self, channel: Channel) -> bool:
+        """Return whether the channel's session is still open and has lost no permission in this tick."""
         record = self.station.channels.get(channel)
         return record is not None and record.state == "open" and channel not in self._revoked
 
@@ -332,11 +334,11 @@ class Live:
 
     # ---- ordering against log entries ----
 
-    def _made(self, row: Row) -> None:
+    def _tag_own_entry(self, row: Row) -> None:
         """Tag a new entry of this station with all live messages known here."""
         self._tags.keep(row.id, self.core.tail(self.station.wall))
 
-    def _before(self, row: Row) -> None:
+    def _deliver_predecessors(self, row: Row) -> None:
         """Deliver the live messages that precede `row`, which is about to be delivered. Later arrivals are dropped."""
         if self._own or self._floors:
             self.pump()

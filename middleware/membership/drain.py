@@ -1,11 +1,15 @@
 """Orderly retirement: a station drains its hosts, and a successor takes over the rest (docs/internals/membership.md).
 
-1. *Draining.* Attached hosts receive MOVE and leave by ordinary handoffs. The records that remain are open ones, which
-are spooled to the end of the log, moved ones whose new station has sent SPOOLED, and tombstones.
+1. *Draining.* Attached hosts receive MOVE and leave by ordinary handoffs. The custody records that remain are those
+of absent hosts, moved ones whose new station has sent SPOOLED, and tombstones. For each absent host, everything pending
+up to the log's end is copied to its spool, so that the record does not depend on this station's log.
 2. *Handing over.* These records go to the successor unchanged (ADOPT), as do the bodies that only this station may have
 (KEEP). The GC watermark is frozen, so that nothing is dropped that the successor still has to spool.
 3. *Succession.* The successor holds the records until the removal is final. From then on, every reference to the
 retired station (a host's `last`, a record's `prev` or `moved_to`) means the successor.
+
+`View.retiring` is the successor's slot while this station retires, and 0 otherwise. `StationState.held` has the records
+that this station holds as a successor, each with the slot of the retiring station.
 """
 
 from __future__ import annotations
@@ -38,9 +42,10 @@ BYTES_AT_ONCE = 64 * MIB
 """The spool bytes that are offered in one round."""
 
 
-def _unready(record: Record) -> bool:
+def _depends_on_former_station(record: Record) -> bool:
     """Return whether the record still depends on its former station, which would not know of the successor."""
-    return record.link and record.confirmed and not record.ready
+    awaits_released = record.link  # the former station has not sent RELEASED
+    return awaits_released and record.confirmed and not record.ready
 
 
 @dataclass(slots=True)
@@ -87,10 +92,15 @@ class Drain:
 
     # ---- the retiring station ----
 
+    @property
+    def _successor(self) -> int:
+        """The successor's slot while this station retires; otherwise 0."""
+        return self.station.view.retiring
+
     def retire(self, successor: int) -> None:
         """Begin to retire this station in favour of `successor`, or change the successor."""
         station = self.station
-        if not self._announced and station.view.retiring != successor and successor in station.fifo.peers:
+        if not self._announced and self._successor != successor and successor in station.fifo.peers:
             self._adopted.clear()
             self._bodies.kept.clear()
             self._keep_at = 0
@@ -157,10 +167,13 @@ class Drain:
     def obstacles(self) -> list[str]:
         """Return descriptions of the known conditions that the retirement still waits for."""
         if self.station.view.handing_over:
-            missing = len(self._missing())
-            bodies = sum(map(len, self._unkept().values()))
-            left = [f"hosts not handed over yet: {missing}"] if missing else []
-            return left + self._lacking() + ([f"message bodies not handed over yet: {bodies}"] if bodies else [])
+            obstacles = []
+            if records := len(self._records_to_hand_over()):
+                obstacles.append(f"hosts not handed over yet: {records}")
+            obstacles += self._replication_obstacles()
+            if bodies := sum(map(len, self._bodies_to_hand_over().values())):
+                obstacles.append(f"message bodies not handed over yet: {bodies}")
+            return obstacles
         names = [self.station.name_of(record.host_id[0]) for record in self._unspooled()]
         return [*(f"{name} is not spooled yet" for name in names), *self._other_obstacles()]
 
@@ -168,7 +181,11 @@ class Drain:
         """Return the records that must be spooled before they can be handed over."""
         station = self.station
         end = station.table.last_position
-        return [r for r in station.all_records() if r.is_active and (_unready(r) or first_pending(station, r) <= end)]
+        return [
+            record
+            for record in station.all_records()
+            if record.is_active and (_depends_on_former_station(record) or first_pending(station, record) <= end)
+        ]
 
     def _other_obstacles(self) -> list[str]:
         """Return the obstacles to the handover other than unspooled records."""
@@ -180,14 +197,14 @@ class Drain:
             if record.state == "moved" and not record.successor_spooled and record.moved_to is not None:
                 left.append(f"{station.name_of(record.host_id[0])} is on its way to station {record.moved_to[0]}")
         for peer in station.fifo.peers:
-            view = station.fifo.words.views.get(peer)
+            view = station.fifo.view_exchange.views.get(peer)
             if view is None or not view.serving:
                 left.append(f"station {peer} has not reported its view, or has not joined completely")
-        for origin in dict.fromkeys(origin for origin, _ in station.held.values()):
-            left.append(f"this station is the successor of station {origin}, whose retirement is not final")
-        return [*left, *self._driver_obstacles, *self._lacking()]
+        for retiring_slot in dict.fromkeys(slot for slot, _ in station.held.values()):
+            left.append(f"this station is the successor of station {retiring_slot}, whose retirement is not final")
+        return [*left, *self._driver_obstacles, *self._replication_obstacles()]
 
-    def _lacking(self) -> list[str]:
+    def _replication_obstacles(self) -> list[str]:
         """Return an obstacle if a peer lacks entries stored here, since a station that does not serve is no replica."""
         stable, own = self.station.fifo.stable, self.station.own
         here = enumerate(self._stored_before)
@@ -195,25 +212,27 @@ class Drain:
             return []
         return ["some station lacks messages that this one has"]
 
-    def _missing(self) -> list[Record]:
+    def _records_to_hand_over(self) -> list[Record]:
         """Return the records that the successor has not acknowledged."""
         return [record for record in self.station.all_records() if record.key not in self._adopted]
 
     def _hand_over(self) -> None:
         """Offer the unacknowledged records and bodies, and emit `HandedOver` once the successor has everything."""
         station = self.station
-        missing = self._missing()
+        records = self._records_to_hand_over()
         room = BYTES_AT_ONCE
-        for record in missing[:RECORDS_AT_ONCE]:
+        for record in records[:RECORDS_AT_ONCE]:
             if room > 0 and self._offer_at.get(record.key, 0) <= station.now:
                 self._offer_at[record.key] = station.now + RETRY
                 room -= self._offer(record)
         self._hand_over_bodies()
-        if not missing and not self._announced and not self._lacking() and not self._unkept():
+        if records or self._announced:
+            return
+        if not self._replication_obstacles() and not self._bodies_to_hand_over():
             self._announced = True
-            station.out.append(HandedOver(station.view.retiring))
+            station.out.append(HandedOver(self._successor))
 
-    def _unkept(self) -> dict[int, list[int]]:
+    def _bodies_to_hand_over(self) -> dict[int, list[int]]:
         """Return, by origin, the numbers of the direct messages whose body may exist only here.
 
         Entries that arrived after the handover began are left out if their origin, which has the body, remains.
@@ -224,7 +243,8 @@ class Drain:
         for slot in self.station.fifo.origins:
             upto = table.origins[slot].stored if slot in view.closed else entry(self._stored_before, slot)
             for row in table.rows(slot, table.origins[slot].floor + 1, upto):
-                if row.kind is Kind.MAIL and not row.lean and row.id not in self._bodies.kept:
+                is_direct_with_body = row.kind is Kind.MAIL and not row.lean  # a lean entry is header-only
+                if is_direct_with_body and row.id not in self._bodies.kept:
                     left.setdefault(slot, []).append(row.n)
         return left
 
@@ -234,25 +254,24 @@ class Drain:
         if self._keep_at > station.now:
             return
         self._keep_at = station.now + RETRY
-        for slot, numbers in self._unkept().items():
+        for slot, numbers in self._bodies_to_hand_over().items():
             for first in range(0, len(numbers), NUMBERS_MAX):
-                station.send_to_peer(station.view.retiring, Keep(slot, tuple(numbers[first : first + NUMBERS_MAX])))
+                station.send_to_peer(self._successor, Keep(slot, tuple(numbers[first : first + NUMBERS_MAX])))
 
     def _offer(self, record: Record) -> int:
         """Send ADOPT and the next parts of the record's spool. Return the size of those parts in bytes."""
         station = self.station
         parts = self._parts(record)
         image = record.image()
-        station.send_to_peer(
-            station.view.retiring, Adopt(image, len(parts), station.table.last_position + 1, station.hlc)
-        )
+        station.send_to_peer(self._successor, Adopt(image, len(parts), station.table.last_position + 1, station.hlc))
         first = self._sent_parts.get(record.key, 0)
         for i in range(first, min(first + PARTS_AT_ONCE, len(parts))):
-            station.out.append(SendPeer(station.view.retiring, AdoptPart(record.key, i, len(parts), parts[i])))
+            station.out.append(SendPeer(self._successor, AdoptPart(record.key, i, len(parts), parts[i])))
         self._sent_parts[record.key] = first + PARTS_AT_ONCE if first + PARTS_AT_ONCE < len(parts) else 0
         return sum(item.size for part in parts[first : first + PARTS_AT_ONCE] for _, item in part)
 
     def _parts(self, record: Record) -> list[tuple[tuple[int, SpoolItem], ...]]:
+        """Split the record's spool into the contents of ADOPT_PART frames."""
         parts: list[list[tuple[int, SpoolItem]]] = []
         size = 0
         for spooled in record.spool:
@@ -265,11 +284,12 @@ class Drain:
 
     def adopted(self, peer: int, frame: Adopted) -> None:
         """Handle ADOPTED: the successor has stored a record."""
-        if self.station.view.handing_over and peer == self.station.view.retiring:
+        if self.station.view.handing_over and peer == self._successor:
             self._adopted.add(frame.key)
             self._wake()
 
     def _wake(self) -> None:
+        """Make the next round due at once."""
         self._due = self.station.now
 
     # ---- the successor ----
@@ -337,13 +357,13 @@ class Drain:
     def apply_succession(self, slot: int, successor: int) -> None:
         """Replace the retired `slot` by `successor` in all records, and activate or discard those held for it."""
         station = self.station
-        for key, (origin, record) in list(station.held.items()):
-            if origin == slot:
+        for key, (retiring_slot, record) in list(station.held.items()):
+            if retiring_slot == slot:
                 del station.held[key]
                 if successor == station.own:
                     self._activate(record)
                 else:
-                    station.persist(DropHeld(key, False), *station.spools.trim(record, station.table.last_position))
+                    self._drop_held(record)
         for record in station.all_records():
             before = record.image()
             if record.moved_to is not None and record.moved_to[0] == slot:
@@ -360,19 +380,28 @@ class Drain:
     def discard_held(self, slot: int) -> None:
         """Discard the records held for `slot`, which was lost while retiring. Its hosts will report their positions."""
         station = self.station
-        for key, (origin, record) in list(station.held.items()):
-            if origin == slot:
+        for key, (retiring_slot, record) in list(station.held.items()):
+            if retiring_slot == slot:
                 del station.held[key]
-                station.persist(DropHeld(key, False), *station.spools.trim(record, station.table.last_position))
+                self._drop_held(record)
+
+    def _drop_held(self, record: Record) -> None:
+        """Delete a held record and its spool from the store."""
+        station = self.station
+        station.persist(DropHeld(record.key, spool=False), *station.spools.trim(record, station.table.last_position))
 
     def _activate(self, record: Record) -> None:
-        """Take custody of a held record, and spool it to the end of this log before the GC watermark counts it."""
+        """Take custody of a held record.
+
+        Everything pending up to this log's end is copied to its spool before the GC watermark counts the record.
+        """
         station = self.station
-        joined = record.join and station.bound_order(record.host_id) is not None  # the host has joined elsewhere since
-        if joined or record.host_id[0] in station.revoked or station.has_left(record.host_id[0]):
-            station.persist(DropHeld(record.key, False), *station.spools.trim(record, station.table.last_position))
+        is_unconfirmed = record.join != 0  # `join` is the order of a new incarnation until the host confirms it
+        joined_elsewhere = is_unconfirmed and station.bound_order(record.host_id) is not None
+        if joined_elsewhere or record.host_id[0] in station.revoked or station.has_left(record.host_id[0]):
+            self._drop_held(record)
             return
-        writes: list[Write] = [DropHeld(record.key, True)]
+        writes: list[Write] = [DropHeld(record.key, spool=True)]  # the active record keeps the spool
         if record.is_active or record.state == "moved":
             waiting, end = self._bodies.spoolable(record, 0)
             writes += station.spools.add(record, waiting)
@@ -385,7 +414,7 @@ class Drain:
             record.prev = successor_of(record.prev) or record.prev
         if record.state == "open" and record.prev == EVERYWHERE:
             # Claim again: the retiring station ignored later claims, whose senders may be lost by now.
-            record.link = True
+            record.link = True  # await RELEASED again
         record.away_from = station.now
         record.away_since = record.away_since or station.wall
         station.add(record)

@@ -35,17 +35,17 @@ class Group:
     def add(self, slot: int) -> None:
         """Make `slot` a member, with nothing acknowledged yet. A retiring station adds no members."""
         if not self.station.view.retiring and slot not in self.station.view.members:
-            self._set(replace(self.station.view, members=tuple(sorted((*self.station.view.members, slot)))))
+            self._set_view(replace(self.station.view, members=tuple(sorted((*self.station.view.members, slot)))))
 
     def close(self, slot: int, successor: int) -> None:
         """Close the station `slot`. It has retired in favour of `successor`, or is lost if that is 0."""
-        self._set(self._closed(self.station.view, slot, successor, ()))
+        self._set_view(self._with_closed(self.station.view, slot, successor, ()))
 
     def release(self, slot: int) -> None:
         """Stop waiting for the hosts of the lost station `slot`."""
         view = self.station.view
         if slot in view.closed and slot not in view.released:
-            self._set(replace(view, released=view.released | {slot}))
+            self._set_view(replace(view, released=view.released | {slot}))
 
     # ---- views of other stations ----
 
@@ -65,19 +65,19 @@ class Group:
         view = self.station.view
         if reported is None:
             return True
-        if self._ended(reported):
+        if self._halt_if_removed(reported):
             return False
         view = replace(view, members=tuple(sorted({*view.members, *reported.members})))
         for closing in reported.closings:
             if closing.slot != self.station.own:
-                view = self._closed(view, closing.slot, closing.successor, closing.hold)
+                view = self._with_closed(view, closing.slot, closing.successor, closing.hold)
         released = view.released | (set(reported.released) & view.closed.keys())
         if released != view.released:
             view = replace(view, released=released)
-        self._set(view)
+        self._set_view(view)
         return sender not in self.station.view.closed
 
-    def _ended(self, reported: GroupView) -> bool:
+    def _halt_if_removed(self, reported: GroupView) -> bool:
         """Halt and return True if `reported` shows that this station has been removed."""
         station = self.station
         if station.own in reported.closed:
@@ -85,7 +85,7 @@ class Group:
             return True
         return False
 
-    def _closed(self, view: View, slot: int, successor: int, hold: tuple[int, ...]) -> View:
+    def _with_closed(self, view: View, slot: int, successor: int, hold: tuple[int, ...]) -> View:
         """Return `view` with `slot` closed, merging the successor and retention hold with earlier reports."""
         if slot in view.final or slot not in view.members:
             return view
@@ -95,7 +95,7 @@ class Group:
             return view
         return replace(view, closed={**view.closed, slot: closed})
 
-    def _set(self, view: View) -> None:
+    def _set_view(self, view: View) -> None:
         if view != self.station.view:
             self._deliverable += self.station.set_view(view)
 
@@ -112,18 +112,20 @@ class Group:
         The caller applies those removals to the records, and then calls `release_holds`.
         """
         fresh = [
-            slot for slot in self.station.view.closed if slot not in self.station.view.final and self._settle(slot)
+            slot
+            for slot in self.station.view.closed
+            if slot not in self.station.view.final and self._try_finalise(slot)
         ]
-        self._serve()
+        self._try_begin_serving()
         return fresh
 
-    def _settle(self, slot: int) -> bool:
+    def _try_finalise(self, slot: int) -> bool:
         """Make the removal of `slot` final and return True, if all peers have reported and the cut is stored here."""
         station = self.station
         view = station.view
         claims: dict[int, Closing] = {}
         for peer in station.fifo.peers:
-            reported = station.fifo.words.views.get(peer)
+            reported = station.fifo.view_exchange.views.get(peer)
             closing = next((c for c in reported.closings if c.slot == slot), None) if reported is not None else None
             if closing is None:
                 return False
@@ -143,22 +145,22 @@ class Group:
         if successor:  # no retention hold is needed, since the successor has custody of the hosts
             view = replace(view, dropped=view.dropped | {slot})
         station.log(CLOSED, slot, successor, cut)
-        self._set(view)
+        self._set_view(view)
         return True
 
-    def _serve(self) -> None:
+    def _try_begin_serving(self) -> None:
         """Begin to serve hosts once every remaining station knows all members of this view, this station included."""
         station = self.station
         view = station.view
         if view.serving or view.sponsor:
             return
-        views = [station.fifo.words.views.get(peer) for peer in station.fifo.peers]
+        views = [station.fifo.view_exchange.views.get(peer) for peer in station.fifo.peers]
         if views and all(reported is not None and station.own not in reported.members for reported in views):
             station.out.append(Halt("this station's sponsor is lost, and no other station knows of it: join again"))
             return
         known = set(view.members)
         if all(reported is not None and known <= set(reported.members) for reported in views):
-            self._set(replace(view, serving=True))
+            self._set_view(replace(view, serving=True))
 
     def _needs_hold(self, record: Record) -> bool:
         """Return whether a record that came from a lost station still depends on its retention hold."""
@@ -174,12 +176,13 @@ class Group:
         if not view.closed:
             return
         hold_needed = any(r.prev == EVERYWHERE and r.link and self._needs_hold(r) for r in station.all_records())
+        # `off` lists the lost stations whose retention hold this station does not need.
         off = () if hold_needed else tuple(sorted(slot for slot in view.released if slot in view.final))
-        if off != station.fifo.words.off:
-            station.fifo.words.off = off
+        if off != station.fifo.view_exchange.off:
+            station.fifo.view_exchange.off = off
             station.fifo.changed()
         holds = set(view.retention_holds())
         waiting = (view.closed.keys() - view.dropped) - set(off)
-        views = [station.fifo.words.views.get(peer) for peer in station.fifo.peers]
+        views = [station.fifo.view_exchange.views.get(peer) for peer in station.fifo.peers]
         if holds and not waiting and all(reported is not None and holds <= set(reported.off) for reported in views):
-            self._set(replace(view, dropped=view.dropped | holds))
+            self._set_view(replace(view, dropped=view.dropped | holds))

@@ -26,7 +26,7 @@ from roamcast.middleware.mobile_host.roaming import Roaming
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station, Stations
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello
+from roamcast.middleware.model.host_frames import VERSION_1_1, Hello
 from roamcast.middleware.model.settings import SECOND
 
 EPOCH_LEAP_MAX = 1 << 32
@@ -44,7 +44,7 @@ class Phase(Enum):
 
 
 class Attachment:
-    """The present connection and attempt. The owner sets `phase` to OFF or ENDED."""
+    """The current connection and attempt. The owner sets `phase` to OFF or ENDED."""
 
     def __init__(
         self,
@@ -62,16 +62,16 @@ class Attachment:
         self.last = image.last
         """The slot of the last session's station."""
         self.station = 0
-        """The slot of the present connection's station."""
+        """The slot of the current connection's station."""
         self.problem: str | None = None
         """The reason why the host is not attached; None once it is."""
-        self.input_is_stale = False
+        self.input_is_outdated = False
         """Set when the connection changes, because the tick's remaining input belongs to the old one."""
         self.roaming = Roaming(stations, image.stations, settings, rng)
         self.preferred: int | None = None
         """The station that the application asked for. Its handshake continues during a session elsewhere."""
         self._handshakes = Handshakes(settings)
-        self._present: Handshake | None = None
+        self._current: Handshake | None = None
         self._late_failures: dict[Station, str] = {}
         """Failures that came after their attempt had timed out. They are more informative than the next timeout."""
         self._name = name
@@ -79,14 +79,16 @@ class Attachment:
         self._effects = effects
         self._session = session
         self._ephemeral = ephemeral
-        self._stales = 0
+        self._stale_answers = 0
+        """The STALE answers to the current attempt."""
         self._attempt_by = NEVER
         self._resume_at = NEVER
-        self._held_until = 0
+        self._back_off_until = 0
+        """The end of the back-off after another process has replaced this one's session."""
 
     @property
     def now(self) -> int:
-        """The time of the present tick, in monotonic microseconds."""
+        """The time of the current tick, in monotonic microseconds."""
         return self._session.now
 
     @property
@@ -95,17 +97,17 @@ class Attachment:
         return self.phase is Phase.ATTACHING or (self.phase is Phase.PAUSED and bool(self._handshakes.unused))
 
     def connection_changed(self, event: ConnectionEvent) -> Handshake | None:
-        """Process the driver's report. Return a connection to `attempt` in place of the present one, if any."""
-        present = self._present
-        is_present = present is not None and present.connection == event.connection
-        handshake = present if is_present else self._handshakes.unused.get(event.connection)
+        """Process the driver's report. Return a connection to `attempt` in place of the current one, if any."""
+        current = self._current
+        is_current = current is not None and current.connection == event.connection
+        handshake = current if is_current else self._handshakes.unused.get(event.connection)
         if handshake is None:
             return None
         if event.state == "established":
             return self._established(handshake)
         if event.state == "pending":
             handshake.problem = event.reason
-        elif is_present:
+        elif is_current:
             self.failed(event.reason)
         else:
             del self._handshakes.unused[event.connection]
@@ -114,23 +116,23 @@ class Attachment:
         return None
 
     def attempt(self, handshake: Handshake) -> None:
-        """Make this the present connection, and send HELLO on it."""
-        self._present = handshake
+        """Make this the current connection, and send HELLO on it."""
+        self._current = handshake
         self.station = handshake.slot
         self.phase = Phase.ATTACHING
-        self._stales = 0
+        self._stale_answers = 0
         self._session.options = None
         self._session.liveness.new_connection()
         if handshake.established:
             self._begin_using(handshake)
         self._emit_connect(handshake)
-        self.input_is_stale = True
+        self.input_is_outdated = True
         self._hello()
 
     def frame_received(self) -> None:
-        """Record a frame on the present connection, which no later attempt may reuse."""
-        if self._present is not None:
-            self._handshakes.unused.pop(self._present.connection, None)
+        """Record a frame on the current connection, which no later attempt may reuse."""
+        if self._current is not None:
+            self._handshakes.unused.pop(self._current.connection, None)
 
     def restart_timeout(self) -> None:
         """Give the station the full time to answer HELLO, from now."""
@@ -138,14 +140,14 @@ class Attachment:
 
     def welcomed(self) -> None:
         """Enter the open phase, and close the connections that lost the race."""
-        assert self._present is not None
+        assert self._current is not None
         self.phase = Phase.OPEN
         self.last = self.station
         self.problem = None
         self._late_failures.clear()
         self._close_unused()
         idle_ping = self._session.liveness.idle_ping
-        if idle_ping.attached(self.station, self._present.started):
+        if idle_ping.attached(self.station, self._current.started):
             self._effects.report("idle-ping-shortened", seconds=idle_ping.interval / SECOND)
 
     def abandon_handshakes(self) -> None:
@@ -155,10 +157,10 @@ class Attachment:
         self.preferred = None
 
     def start_round(self, *first: int) -> None:
-        """Start a round of attempts with the slots in `first`. After a takeover, wait for the hold to end."""
-        if self.now < self._held_until:
+        """Start a round of attempts with the slots in `first`. Pause instead while backing off after REPLACED."""
+        if self.now < self._back_off_until:
             self.problem = "another process has attached with this host's identity"
-            self._pause_for(self._held_until - self.now, self.problem)
+            self._pause_for(self._back_off_until - self.now, self.problem)
             return
         self.roaming.begin_round(*first)
         self._next_attempt()
@@ -175,27 +177,27 @@ class Attachment:
         else:
             self.start_round(self.last)
 
-    def hold(self) -> None:
-        """Stay away for a while, because another process has attached with this identity."""
-        self._held_until = self.now + self.roaming.hold()
+    def back_off_after_replacement(self) -> None:
+        """Pause, because another process has attached with this identity. The two would otherwise alternate rapidly."""
+        self._back_off_until = self.now + self.roaming.pause_after_replacement()
         self.abandon_handshakes()
         self.start_round(self.last)
 
     def failed(self, reason: str) -> None:
-        """Give up the present connection, and try the next station."""
-        if self._present is not None:
-            self._handshakes.unused.pop(self._present.connection, None)
-            self._late_failures.pop(self._present.station, None)
+        """Give up the current connection, and try the next station."""
+        if self._current is not None:
+            self._handshakes.unused.pop(self._current.connection, None)
+            self._late_failures.pop(self._current.station, None)
         self._move_on(reason)
 
-    def stale(self, highest: int) -> None:
+    def stale_epoch(self, highest: int) -> None:
         """Handle STALE: an earlier run or another process used epoch `highest`. Repeat HELLO above it."""
-        self._stales += 1
+        self._stale_answers += 1
         if highest > self.epoch + EPOCH_LEAP_MAX:
             self.failed("bad frame: an epoch out of range")
             return
         self.epoch = highest
-        if self._stales > self._settings.stale_max:
+        if self._stale_answers > self._settings.stale_max:
             self.failed("stale")
         else:
             self._hello()
@@ -220,17 +222,17 @@ class Attachment:
     def disconnect(self, polite: bool = False) -> None:
         """Close the connection in use, if any. Handshakes continue."""
         self._session.liveness.stop_waiting()
-        self._present = None
+        self._current = None
         self._effects.emit(Disconnect(polite, tuple(self._handshakes.unused)))
-        self.input_is_stale = True
+        self.input_is_outdated = True
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """End the attempt or the pause if its time is up."""
         deadline = self.next_deadline()
         if deadline is None or self.now < deadline:
             return
-        if self._present is not None:
-            self._move_on(self._late_failures.get(self._present.station, self._present.problem))
+        if self._current is not None:
+            self._move_on(self._late_failures.get(self._current.station, self._current.problem))
         else:
             self.start_round(self.last)
 
@@ -241,15 +243,17 @@ class Attachment:
         return self._resume_at if self.phase is Phase.PAUSED else None
 
     def _established(self, handshake: Handshake) -> Handshake | None:
-        """Handle a completed handshake. Return it if it should replace the present connection."""
+        """Handle a completed handshake. Return it if it should replace the current connection."""
         self._handshakes.complete(handshake, self.now)
-        present = self._present
-        if handshake is present:
+        current = self._current
+        if handshake is current:
             self._begin_using(handshake)
             self._emit_connect(handshake)
             self.restart_timeout()
-        elif present is None or not present.established or handshake.slot == self.preferred != present.slot:
+        elif current is None or not current.established:
             return handshake
+        elif handshake.slot == self.preferred and current.slot != self.preferred:
+            return handshake  # the application asked for this station
         elif self.phase is Phase.OPEN:
             self._close_unused()
         return None
@@ -264,8 +268,8 @@ class Attachment:
         self._handshakes.keep_only(None if self.preferred == self.station else self.preferred)
         if not self._handshakes.unused:
             self.preferred = None
-        if len(self._handshakes.unused) < before and self._present is not None and self._present.established:
-            self._emit_connect(self._present)
+        if len(self._handshakes.unused) < before and self._current is not None and self._current.established:
+            self._emit_connect(self._current)
 
     def _emit_connect(self, handshake: Handshake) -> None:
         _, slot, endpoint, key = handshake.station
@@ -281,7 +285,7 @@ class Attachment:
         if (ready := self._handshakes.ready()) is not None:
             self.attempt(ready)
         elif (station := self.roaming.next_station()) is not None:
-            self.attempt(self._handshakes.to(station, self.now))
+            self.attempt(self._handshakes.reuse_or_open(station, self.now))
         else:
             self.pause("no station answered")
 
@@ -292,7 +296,7 @@ class Attachment:
         last_epoch, cursor = session.freeze_cursor()
         self._effects.send(
             Hello(
-                version=PROTOCOL_VERSION,
+                version=VERSION_1_1,  # a driver that supports 1.2 offers that instead; see `mh_agent.link.Link.send`
                 name=self._name,
                 incarnation=session.incarnation,
                 ephemeral=self._ephemeral,

@@ -1,7 +1,7 @@
 """The protocol of one mobile host, without input or output.
 
 The host numbers its attempts to attach; that number is the *epoch*. An attempt is a new connection and a HELLO. A
-*session* begins with the WELCOME for the present epoch, and ends when the connection breaks, falls silent, or
+*session* begins with the WELCOME for the current epoch, and ends when the connection breaks, falls silent, or
 loses a frame. Nothing is repaired within a session. The next HELLO names the last session and the *cursor*, the
 position up to which the application has acknowledged, and the station replays the rest. In the other direction, WELCOME
 names the host's highest stored sequence number, and the host resends everything above it.
@@ -123,11 +123,11 @@ class AgentCore:
     def expire(self) -> None:
         """Run the timers that are due."""
         if self._attachment.phase is Phase.OPEN:
-            reason = self._session.expire()
+            reason = self._session.run_timers()
             if reason is not None:
                 self._connection_over(reason)
         else:
-            self._attachment.expire()
+            self._attachment.run_timers()
 
     def next_deadline(self) -> int | None:
         """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
@@ -147,7 +147,7 @@ class AgentCore:
     def flush(self) -> list[AgentEffect]:
         """Close the tick and return its effects in order. At most one is a Save, and it comes first."""
         self._session.flush()
-        self._attachment.input_is_stale = False
+        self._attachment.input_is_outdated = False
         return self._effects.flush(self._attachment.epoch)
 
     # ---- commands ----
@@ -266,7 +266,7 @@ class AgentCore:
 
     @property
     def session(self) -> Session:
-        """The present or last session, for inspection only."""
+        """The current or last session, for inspection only."""
         return self._session
 
     @property
@@ -317,8 +317,8 @@ class AgentCore:
             self._attachment.attempt(better)
 
     def link_lost(self, reason: str) -> None:
-        """Handle the loss of the present connection, or the failure to establish it."""
-        if self._attachment.input_is_stale:
+        """Handle the loss of the current connection, or the failure to establish it."""
+        if self._attachment.input_is_outdated:
             return
         if self._attachment.phase is Phase.OPEN:
             self._connection_over(reason)
@@ -326,9 +326,9 @@ class AgentCore:
             self._attachment.failed(reason)
 
     def receive(self, frame: DownFrame) -> None:
-        """Process a frame from the present connection. Before WELCOME, only answers to HELLO have an effect."""
+        """Process a frame from the current connection. Before WELCOME, only answers to HELLO have an effect."""
         attachment = self._attachment
-        if attachment.input_is_stale or attachment.phase not in (Phase.ATTACHING, Phase.OPEN):
+        if attachment.input_is_outdated or attachment.phase not in (Phase.ATTACHING, Phase.OPEN):
             return
         if attachment.phase is Phase.ATTACHING:
             attachment.frame_received()
@@ -338,7 +338,7 @@ class AgentCore:
                     self._welcomed(frame)
             case Stale(highest):
                 if attachment.phase is Phase.ATTACHING and highest >= attachment.epoch:
-                    attachment.stale(highest)
+                    attachment.stale_epoch(highest)
             case Reset(epoch):
                 if epoch == attachment.epoch:
                     self._lose_state("unknown to the stations")
@@ -434,7 +434,7 @@ class AgentCore:
         elif epoch == self._attachment.epoch:
             self._close("replaced")
             self._effects.report("replaced", station=self._attachment.station)
-            self._attachment.hold()
+            self._attachment.back_off_after_replacement()
 
     def _refused(self, code: str, text: str) -> None:
         if code == "gone" and self._leaving:

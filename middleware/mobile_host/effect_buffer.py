@@ -10,7 +10,7 @@ from roamcast.middleware.model.host_frames import LiveData, UpFrame
 
 
 class EffectBuffer:
-    """Facts and effects of the present tick."""
+    """Facts and effects of the current tick."""
 
     def __init__(self, image: AgentImage) -> None:
         self._epoch = image.epoch

@@ -25,7 +25,7 @@ class Save:
 
 @dataclass(slots=True)
 class Connect:
-    """Make `connection` the present one, opening it unless it exists. Close all others except those in `keep`.
+    """Make `connection` the current one, opening it unless it exists. Close all others except those in `keep`.
 
     From here on, frames are sent and received on this connection only. A driver that never calls
     `AgentCore.connection_changed` may ignore `connection` and `keep` and always open a new connection; it then attaches
@@ -50,7 +50,7 @@ class Disconnect:
 
 @dataclass(slots=True)
 class SendUp:
-    """Send a frame on the present connection. Queue it until the connection is up, or call `AgentCore.link_lost`."""
+    """Send a frame on the current connection. Queue it until the connection is up, or call `AgentCore.link_lost`."""
 
     frame: UpFrame
 
@@ -127,7 +127,7 @@ class Delivered:
     """The sender's sequence number; for presence, the host's epoch."""
     kind: Kind
     own: bool
-    """Whether this host sent it, in its present incarnation."""
+    """Whether this host sent it, in its current incarnation."""
     body: bytes
     topic: str = ""
     """The topic's name; empty if there is none."""

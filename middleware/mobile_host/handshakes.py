@@ -48,11 +48,11 @@ class Handshakes:
         self._opened = 0
         self._last_duration = 0
 
-    def to(self, station: Station, now: int) -> Handshake:
+    def reuse_or_open(self, station: Station, now: int) -> Handshake:
         """Return a recent connection to `station`, or a new one if the others may have been lost in an outage."""
-        patience = min(max(self._settings.redial, 2 * self._last_duration), self._settings.handshake_timeout // 2)
+        reuse_age_max = min(max(self._settings.redial, 2 * self._last_duration), self._settings.handshake_timeout // 2)
         for handshake in self.unused.values():
-            if handshake.station == station and now - handshake.started < patience:
+            if handshake.station == station and now - handshake.started < reuse_age_max:
                 return handshake
         self._opened += 1
         handshake = self.unused[self._opened] = Handshake(self._opened, station, now)
@@ -69,13 +69,13 @@ class Handshakes:
 
     def keep_only(self, slot: int | None) -> None:
         """Give up the connections to all stations but one; None gives up all."""
-        self.unused = {number: one for number, one in self.unused.items() if one.slot == slot}
+        self.unused = {number: kept for number, kept in self.unused.items() if kept.slot == slot}
 
     def drop_station(self, station: Station) -> None:
         """Give up the connections to one station."""
-        self.unused = {number: one for number, one in self.unused.items() if one.station != station}
+        self.unused = {number: kept for number, kept in self.unused.items() if kept.station != station}
 
     def expire(self, now: int) -> None:
         """Give up connections older than `handshake_timeout`."""
         oldest = now - self._settings.handshake_timeout
-        self.unused = {number: one for number, one in self.unused.items() if one.started > oldest}
+        self.unused = {number: kept for number, kept in self.unused.items() if kept.started > oldest}

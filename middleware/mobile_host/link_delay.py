@@ -1,4 +1,4 @@
-"""Measure how long answers take on the present connection. All times are microseconds."""
+"""Measure how long answers take on the current connection. All times are microseconds."""
 
 from __future__ import annotations
 

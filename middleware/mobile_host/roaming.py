@@ -97,7 +97,7 @@ class Roaming:
         """Reset the back-off, because the host is on another network."""
         self._failures = 0
 
-    def hold(self) -> int:
+    def pause_after_replacement(self) -> int:
         """Return the pause in microseconds after another process has attached with this identity."""
         return self._rng.randint(self._settings.hold_min, self._settings.hold_max)
 

@@ -3,7 +3,7 @@
 `open` starts a session from a WELCOME, and `close` ends it. The inbox and the outbox outlive it.
 
 Nothing is repaired within a session. A MSG frame is accepted only if its `prev` is the last position received; anything
-else means that a frame was lost. `receive` and `expire` then return the reason why the session is over, and the core
+else means that a frame was lost. `receive` and `run_timers` then return why the session is over, and the core
 attaches again.
 
 Live messages have no window, so each direction has its own congestion control. Incoming ones are paused with LIVE_FLOW
@@ -74,7 +74,7 @@ class Session:
         self.live_sent = 0
         self.live_dropped = 0
         self.options: LinkOptions | None = None
-        """The options of the present connection; None if its station speaks host link 1.1."""
+        """The options of the current connection; None if its station speaks host link 1.1."""
         self._rejected: dict[int, Rejected] = {}
         """Refusals by sequence number, until the UACK that makes them final."""
         self._live_pause = PingBarrier()
@@ -420,7 +420,7 @@ class Session:
         self._effects.send(Leave(self._epoch))
         self.liveness.leaving(self.now)
 
-    def expire(self) -> str | None:
+    def run_timers(self) -> str | None:
         """Run the timers that are due. Return why the session is over, or None."""
         reason = self.liveness.overdue(self.now)
         if reason is not None:

@@ -87,7 +87,7 @@ class AgentSettings:
     """A session that ends within this many microseconds counts as a failed round."""
     hold_min: int = 15 * SECOND
     """The shortest pause in microseconds after another process has attached with the same identity. The default allows
-    two such processes at most four takeovers a minute."""
+    two such processes to replace each other at most four times a minute."""
     hold_max: int = 30 * SECOND
     """The longest such pause in microseconds."""
     stale_max: int = 3

@@ -244,7 +244,7 @@ def from_plain(plain: Any) -> Fact:
 
 @dataclass(slots=True)
 class AgentImage:
-    """The agent's whole durable state. Incarnation 0 means that there is none yet."""
+    """The in-memory form (*image*) of the agent's whole stored state. Incarnation 0 means that there is none yet."""
 
     incarnation: int = 0
     epoch: int = 0

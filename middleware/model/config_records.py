@@ -130,7 +130,7 @@ FOUND_MAX = 10_000
 
 @dataclass(slots=True)
 class LanImage:
-    """The durable state of the configuration at one node. `apply` defines the meaning of every write."""
+    """The in-memory form (*image*) of one node's stored configuration. `apply` defines the meaning of every write."""
 
     entries: dict[str, Entry] = field(default_factory=dict)
     """The current entry of each key."""

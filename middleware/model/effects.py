@@ -133,7 +133,7 @@ class SlotGiven:
     id: str
     """The joining station's id."""
     generation: int
-    """The random number that identifies its data directory."""
+    """The random id of its data directory; not a counter."""
     slot: int
 
 

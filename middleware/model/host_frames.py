@@ -16,12 +16,15 @@ from dataclasses import dataclass
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Item, Kind
 
-PROTOCOL_VERSION = (1, 1)
-"""(major, minor) of the basic host link. A station answers another major version with REFUSED."""
+VERSION_1_1 = (1, 1)
+"""(major, minor) of the basic host link. `transport.wire` explains how versions are negotiated and added."""
 
 EXTENDED_VERSION = (1, 2)
 """The version of a host link with FRAGMENT, PROGRESS, LINK_OPTIONS, LIVE_FLOW and REJECTED. An agent offers it in
 HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends these frames."""
+
+PROTOCOL_VERSION = VERSION_1_1
+"""The version that every agent and station supports. A station answers another major version with REFUSED."""
 
 
 JOINED_AT = -(1 << 32)

@@ -10,7 +10,7 @@ class JoiningIdentity:
     """The identity of the joining station that has used an invitation."""
 
     generation: int
-    """The random number that identifies its data directory."""
+    """The random id of its data directory; not a counter."""
     key: str
     """Its CURVE public key for station links, in Z85."""
 
@@ -48,7 +48,7 @@ InvitationWrite = PutInvitation | DropInvitation
 
 @dataclass(slots=True)
 class InvitationImage:
-    """The stored invitations, by key. `apply` defines the meaning of every write."""
+    """The in-memory form (*image*) of the stored invitations, by key. `apply` defines the meaning of every write."""
 
     invitations: dict[str, Invitation] = field(default_factory=dict)
 

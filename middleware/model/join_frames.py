@@ -19,7 +19,7 @@ class Join:
     id: str
     """The requested station id."""
     generation: int
-    """The random number of the data directory. With `key`, it distinguishes a retry from another station."""
+    """The random id of the data directory; not a counter. With `key`, it distinguishes a retry from another station."""
     hosts: str
     """The endpoint at which hosts reach the station."""
     stations: str

@@ -173,7 +173,7 @@ MailWrite = (
 
 @dataclass(slots=True)
 class MailImage:
-    """The durable state of station mail at one station. `apply` defines the meaning of every write."""
+    """The in-memory form (*image*) of one station's stored mail state. `apply` defines the meaning of every write."""
 
     counts: dict[int, int] = field(default_factory=dict)
     """The vector V, by slot."""

@@ -34,16 +34,20 @@ Vector = tuple[int, ...]
 
 
 class Kind(IntEnum):
-    """The type of a log entry, which determines its audience. The values are part of the wire and store formats."""
+    """The type of a log entry, which determines its audience. The values are part of the wire and store formats.
+
+    `MAIL` is a direct message from one host to another. It is unrelated to station mail (`causal_unicast`), which
+    never enters this log.
+    """
 
     BROADCAST = 0  # to every host
     MAIL = 1  # a direct message to the host `addressee`
     REFUSED = 2  # to the sender: its message was refused, e.g. because the recipient is unknown, revoked or has left
-    ENROL = 3  # to nobody: `host` becomes a member
-    BIND = 4  # to nobody: the record created by enrolment is bound to `incarnation`
-    JOIN = 5  # to nobody: a new `incarnation` of `host` has joined
-    LEAVE = 6  # to nobody: `host` has left permanently
-    EXPIRE = 7  # to nobody: custody of (`host`, `incarnation`) has expired
+    ENROL = 3  # to no host: `host` becomes a member
+    BIND = 4  # to no host: the record created by enrolment is bound to `incarnation`
+    JOIN = 5  # to no host: a new `incarnation` of `host` has joined
+    LEAVE = 6  # to no host: `host` has left permanently
+    EXPIRE = 7  # to no host: custody of (`host`, `incarnation`) has expired
     TOPIC = 8  # to the hosts that are subscribed to topic `addressee` at this point of the order
     RETAINED = 9  # like TOPIC, and becomes the topic's retained message
     CLEAR = 10  # like TOPIC, and clears the topic's retained message

@@ -86,7 +86,7 @@ class Link:
     slot: int
     """The sender's slot."""
     generation: int
-    """The random number that identifies the sender's data directory."""
+    """The random id of the sender's data directory; not a counter."""
     boot: int
     """64 random bits that identify the sender's process."""
     starts: int
@@ -471,6 +471,7 @@ class Reserve:
 
     slot: int
     generation: int
+    """The random id of the joining station's data directory; not a counter."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -479,6 +480,7 @@ class Reserved:
 
     slot: int
     generation: int
+    """The random id of the joining station's data directory; not a counter."""
     granted: bool
     """True if the reservation is durable; False if the slot belongs to another station."""
     highest: int

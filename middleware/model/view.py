@@ -79,7 +79,7 @@ class View:
     sponsor: int = 0
     """The slot of the station whose snapshot this joining station awaits; 0 once it has the snapshot."""
     retiring: int = 0
-    """The slot of the successor while this station retires; otherwise 0."""
+    """The slot of the successor (not a flag) while this station retires; otherwise 0."""
     handing_over: bool = False
     """True once this retiring station has stopped serving and transfers its custody records to the successor."""
 

@@ -1,4 +1,4 @@
-"""Durable writes: the contents of a `Persist` effect, and the store image that they produce.
+"""Durable writes: the contents of a `Persist` effect, and the stored state that they produce.
 
 `DurableState.apply` defines the meaning of every write. The simulator uses `DurableState` as its disk, and tests check
 that the SQLite store holds the same after the same writes.
@@ -104,7 +104,7 @@ def apply_spool(write: SpoolWrite, spools: dict[RecordKey, list[SpoolLine]], ite
 
 @dataclass(slots=True, frozen=True)
 class RecordImage:
-    """The durable part of a custody record, without its spool (see docs/internals/custody.md).
+    """The in-memory form (*image*) of a stored custody record, without its spool (docs/internals/custody.md).
 
     A record covers one *stay* of a host: the time from the arrival of custody at this station until its release.
     """
@@ -118,7 +118,7 @@ class RecordImage:
     prev: int | None
     """The slot of the station that custody came from; None if it began here."""
     link: bool
-    """True while station `prev` has not released its record, and so still retains the log for the host."""
+    """True while this record awaits RELEASED from station `prev`, which until then retains the log for the host."""
     arrival_vector: Vector
     """This station's DELIV vector when custody arrived."""
     arrival_position: int
@@ -146,9 +146,9 @@ class RecordImage:
     moved_to: tuple[int, int] | None
     """(slot, epoch) of the attempt that custody is promised to, or None."""
     successor_spooled: bool
-    """True once the station in `moved_to` has sent SPOOLED."""
+    """True once the station in `moved_to` (the host's next station, not a retirement's successor) has sent SPOOLED."""
     join: int
-    """The rank of a new incarnation that the host has not confirmed yet; otherwise 0."""
+    """The join order of a new incarnation that the host has not confirmed yet; otherwise 0."""
     gap: bool
     """True if messages for the host were discarded and the host has not confirmed the notification."""
     expiry_acked: bool
@@ -177,7 +177,7 @@ class HostEntry:
     incarnation: int
     """The newest incarnation; 0 if none is bound yet."""
     stamp: tuple[int, int, int]
-    """(rank, slot, n) of the log entry that made this incarnation the newest. The first one has rank 0."""
+    """(join order, slot, n) of the log entry that made this incarnation the newest. The first one has order 0."""
     gone: bool
     """True if the host has left or was revoked."""
     replaced: tuple[int, ...] = ()
@@ -196,8 +196,9 @@ class LastValue:
     order: tuple[int, int, int]
     """The sort key; the largest wins. (hybrid clock, slot, 0), or for presence (incarnation rank, epoch, 1 if away)."""
     slot: int
-    """With `n`, the message's id."""
+    """The slot of the message's origin."""
     n: int
+    """The message's number in that station's stream."""
     position: int
     """The message's position in this station's log."""
     cleared: bool
@@ -287,6 +288,7 @@ class PutHeld:
     """
 
     origin: int
+    """The slot of the retiring station."""
     image: RecordImage
 
 
@@ -296,7 +298,7 @@ class DropHeld:
 
     key: RecordKey
     spool: bool
-    """True to keep its spool, because the record becomes active here."""
+    """True to keep its spool, because the record becomes active here; False to delete the spool too."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -333,6 +335,7 @@ class PutReservation:
 
     slot: int
     generation: int
+    """The random id of the joining station's data directory; not a counter."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -406,7 +409,7 @@ class DurableState:
     spools: dict[RecordKey, list[SpoolLine]] = field(default_factory=dict)
     """Each record's spool, in ascending order of position."""
     held: dict[RecordKey, tuple[int, RecordImage]] = field(default_factory=dict)
-    """(origin, record) of the records stored by `PutHeld`."""
+    """(slot of the retiring station, record) of the records stored by `PutHeld`."""
     items: dict[MessageId, SpoolItem] = field(default_factory=dict)
     """The payloads of spooled and retained messages."""
     last: dict[int, LastValue] = field(default_factory=dict)
@@ -416,7 +419,7 @@ class DurableState:
     view: View | None = None
     """The view of the group; None while the group is unchanged since its founding."""
     reserved: dict[int, int] = field(default_factory=dict)
-    """The generation for which each slot is reserved."""
+    """The generation (random directory id) of the joining station for which each slot is reserved."""
     invitations: InvitationImage = field(default_factory=InvitationImage)
     lan: LanImage = field(default_factory=LanImage)
     """The replicated configuration."""

@@ -18,7 +18,7 @@ receiver's mail than it has acknowledged. The receiver answers `WentBack`, and t
 
 A healthy station's `Link` can look the same if newer entries or mail overtook it through a third station. The receiver
 of `WentBack` therefore compares the report with its current counters, and resends `Link` if they refute it. A boot id
-that has passed is not checked again, because a store cannot roll back while its process runs.
+that has passed this check is exempt from it, because a store cannot roll back while its process runs.
 
 After a start, the station assigns no numbers until all peers have answered, or until one has and `SETTLE` has given the
 others time to object.
@@ -76,13 +76,16 @@ class LinkPeer:
 
     member: Member
     seen: Seen
+    """The start count and boot id of the peer's newest known process."""
     answered: bool = False
     """True while the outgoing connection is linked."""
     ever_answered: bool = False
     due: int = 0
     """The time at which the next `Link` is sent."""
     retry: int = RETRY_MIN
+    """The wait for an answer to the next `Link` of the handshake."""
     sent_at: int | None = None
+    """The time of the last `Link` sent on the outgoing connection."""
     received_at: int | None = None
     """The time of the last frame from the peer."""
     replied_at: int = 0
@@ -90,8 +93,11 @@ class LinkPeer:
     waiting_since: int | None = None
     """The time of the first unanswered `Link` on this connection."""
     first_round_trip: int = 0
+    """The time that the peer took to answer the first `Link` on this connection."""
     version: tuple[int, int] = (0, 0)
+    """The peer's `LINK_VERSION`; (0, 0) before its first `Link`."""
     refusal: str = ""
+    """The code and text of the last refusal by either side; empty once the peer has answered."""
     unanswered: int = 0
     """The number of probes since the last answer."""
     unresponsive: bool = False
@@ -395,6 +401,7 @@ class Links:
             peer.retry = RETRY_MIN
 
     def _mismatch(self, member: Member, frame: Link) -> Refusal | None:
+        """Return a refusal if the `Link` does not match the configuration of `member`, or None."""
         if frame.version[0] != LINK_VERSION[0]:
             return Refusal("version", f"yours {_dotted(frame.version)}, mine {_dotted(LINK_VERSION)}")
         if frame.group != self._me.group:
@@ -408,12 +415,12 @@ class Links:
     def _stop_if_rolled_back(self, peer: LinkPeer, frame: Link) -> bool:
         """Emit `Stop` and return True if the peer's `Link` shows that this station has rolled back."""
         report = WentBack(frame.your_starts, frame.highest_yours, frame.mail_yours)
-        if frame.your_starts <= self._me.starts and not self._knows_more(peer, report):
+        if frame.your_starts <= self._me.starts and not self._report_is_ahead(peer, report):
             return False
         self._stop(peer, report)
         return True
 
-    def _knows_more(self, peer: LinkPeer, report: WentBack) -> bool:
+    def _report_is_ahead(self, peer: LinkPeer, report: WentBack) -> bool:
         """Return whether the peer's report exceeds this station's current counters."""
         mail = self._mail
         ahead = report.highest > self._highest(self._me.slot) or report.mail_sent > mail.sent_number
@@ -429,7 +436,7 @@ class Links:
         return older or frame.starts <= peer.seen.starts or frame.highest_own < self._highest(slot)
 
     def _on_went_back(self, peer: LinkPeer, report: WentBack, now: int) -> None:
-        if report.starts >= self._me.starts or self._knows_more(peer, report):
+        if report.starts >= self._me.starts or self._report_is_ahead(peer, report):
             self._stop(peer, report)
         else:
             self._relink(peer, now)  # newer entries or mail had overtaken the Link

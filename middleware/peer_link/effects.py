@@ -17,6 +17,7 @@ class Identity:
     id: str
     slot: int
     generation: int
+    """The random id of the station's data directory; not a counter."""
     boot: int
     """64 random bits that identify this process."""
     starts: int
@@ -30,6 +31,7 @@ class Member:
     slot: int
     id: str
     generation: int
+    """The random id of the station's data directory; not a counter."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -23,9 +23,12 @@ MARK_INTERVAL: Final = SECOND
 URGENT_MARK_INTERVAL: Final = 200 * MS
 """The same, after a copy was dropped: the original may have arrived and been discarded."""
 KEYS_MAX: Final = 1 << 16
+"""The most payloads that are tracked. Further ones are not, so they may be sent twice; the receiver ignores copies."""
 ROUND_TRIP_SAMPLES: Final = 4
 ROUND_TRIP_MAX: Final = 3 * SECOND
 """Longer samples measure a queue or a pause, not the link."""
+_FIRST_MARK_KEY: Final = "link"
+"""A dummy key without a payload. It makes a mark due at once on a new connection, whose echo measures a round trip."""
 
 Keys = Sequence[Hashable]
 F = TypeVar("F", bound=frames.StationFrame)
@@ -64,8 +67,8 @@ class InTransit:
     """
 
     def __init__(self, round_trip: int) -> None:
-        self._sent_after: dict[Hashable, int] = {"link": -MARK_INTERVAL}
-        """By key: the time of the last mark before that payload. The initial entry causes a second sample."""
+        self._sent_after: dict[Hashable, int] = {_FIRST_MARK_KEY: -MARK_INTERVAL}
+        """By key: the time of the last mark before that payload."""
         self._marked_at = -MARK_INTERVAL
         self._interval = MARK_INTERVAL
         self._samples = deque([round_trip], ROUND_TRIP_SAMPLES)
@@ -79,7 +82,7 @@ class InTransit:
         return min(*self._samples, ROUND_TRIP_MAX)
 
     def add(self, keys: Keys) -> None:
-        """Record payloads that the connection has accepted."""
+        """Record payloads that the connection has accepted, unless `KEYS_MAX` are already tracked."""
         if len(self._sent_after) < KEYS_MAX:
             self._sent_after.update(dict.fromkeys(keys, self._marked_at))
 

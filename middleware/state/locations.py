@@ -68,6 +68,7 @@ class HostLocations:
 
     def targets(self, row: Row, settings: Settings, view: View) -> frozenset[int] | None:
         """Return the peers that receive the body together with the new entry `row`, or None for all peers."""
+        # Only direct messages (`Kind.MAIL`) have a single recipient, so only they can be header-only.
         if row.kind is not Kind.MAIL or row.size < settings.lean_bytes or settings.copies > 1:
             return None
         return self._placement(row, view)

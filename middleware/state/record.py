@@ -66,7 +66,7 @@ class Record:
     prev: int | None = None
     """The slot of the station that custody came from, or `EVERYWHERE`; None if custody began here."""
     link: bool = False
-    """True while station `prev` has not released its record, and so still retains the log for the host."""
+    """True while this record awaits RELEASED from station `prev`, which until then retains the log for the host."""
     arrival_vector: Vector = ()
     """This station's DELIV vector when custody arrived."""
     arrival_position: int = 0
@@ -94,7 +94,7 @@ class Record:
     moved_to: tuple[int, int] | None = None
     """(slot, epoch) of the attempt that custody is promised to, or None."""
     successor_spooled: bool = False
-    """True once the station in `moved_to` has sent SPOOLED."""
+    """True once the station in `moved_to` (the host's next station, not a retirement's successor) has sent SPOOLED."""
     join: int = 0
     """The join order of a new incarnation that the host has not confirmed yet; otherwise 0."""
     gap: bool = False

@@ -68,6 +68,7 @@ class Draft:
     hosts: str
     stations: str
     generation: int
+    """The random id of the station's data directory; not a counter."""
     key: str
     """CURVE public key for the links between stations, Z85."""
     host_key: str

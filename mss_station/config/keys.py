@@ -7,7 +7,7 @@ hosts (hosts.key). Until the first rotation there is no hosts.key, and curve.key
 learn the new key before it is used. Each step is durable before the next:
 
 1. `begin` saves the pair that hosts know in hosts.key, and the new pairs in next.key.
-2. The station publishes its record with the keys [new, old], signed with the old key (`announced`). A peer that has
+2. The station publishes its record with the keys [new, old], signed with the old key (see `announced`). A peer that has
    this record accepts connections and signatures under both.
 3. The station waits until every active member accepts the new CURVE key, which it tests by connecting with that key
    (`mss_station/services/key_rotation.py`). After a restart it tests again. It waits for a member that is down until

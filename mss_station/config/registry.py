@@ -126,6 +126,7 @@ class ConfigRegistry:
     def __init__(self, own: StationInfo, entries: Mapping[str, Entry], former: Mapping[int, str] | None = None) -> None:
         self._own = own
         self._encoded: dict[str, bytes] = {}
+        """The encoded value of each entry, by key."""
         self._records: dict[str, StationRecord] = {}
         self._peers: tuple[StationInfo, ...] = ()
         self._peers_by_key: dict[str, StationInfo] = {}
@@ -223,7 +224,7 @@ class ConfigRegistry:
         return changes if named is None else changes + self._with_topics(self._hosts.revoke(*named, value is not None))
 
     def _with_topics(self, changes: Iterable[HostChange]) -> list[Change]:
-        """Return the host changes, followed by TopicsChanged if a list names one of the hosts."""
+        """Return the host changes, followed by TopicsChanged if a permission or group names one of the hosts."""
         names = {change.card.name for change in changes if not isinstance(change, Fault)}
         listed = [name for name in names if self.topic_registry.host_changed(name)]
         return [*changes, *(self._topics_changed() if listed else ())]
@@ -411,6 +412,7 @@ class ConfigRegistry:
         names = self._read(
             key, value, topic_schema.read_names, changes, "the list counts as empty until it is corrected"
         )
+        # None means that there is no list. An undecodable list counts as empty, so that it allows no host.
         self.topic_registry.put_list(key, () if names is None and value is not None else names)
 
     def _topics_changed(self) -> list[Change]:
@@ -436,5 +438,5 @@ class ConfigRegistry:
         )
 
     def early_faults(self) -> list[str]:
-        """Return the faults that may disappear when more entries arrive."""
+        """Return the provisional faults: those that may disappear when more entries arrive."""
         return [*self.topic_registry.faults(), *self.clusters.faults]

@@ -55,6 +55,7 @@ class StationRecord:
     id: str
     slot: int
     generation: int
+    """The random id of the station's data directory; not a counter."""
     hosts: str
     """Endpoint for hosts."""
     stations: str
@@ -65,7 +66,7 @@ class StationRecord:
     """Ed25519 public keys, hexadecimal, newest first."""
     state: str = ACTIVE
     heir: str | None = None
-    """Id of the successor of a retiring or retired station."""
+    """Id of the successor of a retiring or retired station. `heir` is its stored name."""
     released: bool | None = None
     """True if messages are not kept for the hosts of this lost station."""
     host_key: str | None = None
@@ -96,6 +97,7 @@ class LogHead:
 
     slot: int
     generation: int
+    """The random id of the station's data directory; not a counter."""
     seq: int
     """Number of the newest closed segment."""
     end: bytes

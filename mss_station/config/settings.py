@@ -3,6 +3,9 @@
 To add a setting, add an entry to `SETTINGS`; commands, validation and the manual follow from it. Use `_core` for a
 field of `middleware.model.settings.Settings`, which then reaches the protocol cores through `core_settings`. Read any
 other setting with `ConfigRegistry.value`. The cores' remaining timers depend on each other and keep their defaults.
+
+A station of an older release stores and relays a setting that it does not know, but ignores it. During an upgrade, a
+new setting therefore applies only at the upgraded stations.
 """
 
 from __future__ import annotations
@@ -53,8 +56,11 @@ class Setting:
     """Description for operators, in complete sentences."""
     default: Plain
     least: int = 1
+    """The smallest valid number, in microseconds for a duration."""
     most: int = INT64_MAX
+    """The largest valid number."""
     words: tuple[str, ...] = ()
+    """The valid keywords of a setting of `Kind.WORD`."""
     effect: str = AT_ONCE
     """Text that explains when a change takes effect."""
     field: str = ""
@@ -117,7 +123,7 @@ def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_M
 
 
 PUBLISH_PEERS: Final = 8
-"""Measured; see docs/reference/station-link.md."""
+"""The default of `publish-peers`, chosen by measurement; see docs/reference/station-link.md."""
 
 SETTINGS: Final = {
     setting.name: setting

@@ -30,12 +30,12 @@ def segments(directory: Path) -> list[int]:
     return segments_in(directory / FOLDER, DIGITS)
 
 
-def remove_old(directory: Path, present: int, before: int, is_safe: Callable[[int], bool]) -> int:
+def remove_old(directory: Path, current: int, before: int, is_safe: Callable[[int], bool]) -> int:
     """Remove expired segments, but never the newest one.
 
     Args:
         directory: The station's directory.
-        present: The number of the segment being written. Only lower numbers are removed.
+        current: The number of the segment being written. Only lower numbers are removed.
         before: Segments last modified before this time (UTC microseconds) have expired.
         is_safe: Returns whether a segment may be removed without loss. Any other expired segment is kept until less
             than a tenth of the disk is free.
@@ -47,7 +47,7 @@ def remove_old(directory: Path, present: int, before: int, is_safe: Callable[[in
     for seq in segments(directory)[:-1]:
         path = segment_path(directory, seq)
         with suppress(OSError):
-            if seq >= present or path.stat().st_mtime_ns // 1_000 >= before:
+            if seq >= current or path.stat().st_mtime_ns // 1_000 >= before:
                 continue
             safe = is_safe(seq)
             if safe or not has_room(directory):
@@ -72,21 +72,21 @@ class Resumed:
     """Closing time of the preceding segment in UTC microseconds; 0 if unknown, None if there is none."""
 
 
-def resume(directory: Path, known: int) -> Resumed:
+def resume(directory: Path, highest_stored: int) -> Resumed:
     """Inspect the segments of the previous boot, and truncate a torn block.
 
     Args:
         directory: The station's directory.
-        known: The highest segment number recorded in the store, or 0.
+        highest_stored: The highest segment number recorded in the store, or 0.
 
     Raises:
         OSError: The files cannot be read or truncated.
     """
     seqs = segments(directory)
     last = seqs[-1] if seqs else 0
-    if last < known:
-        note = f"segments {last + 1} to {known} are missing"
-        return Resumed(known + 1, b"", None, note, 0)
+    if last < highest_stored:
+        note = f"segments {last + 1} to {highest_stored} are missing"
+        return Resumed(highest_stored + 1, b"", None, note, 0)
     if not last:
         return Resumed(1, b"", None)
     path = segment_path(directory, last)
@@ -95,7 +95,7 @@ def resume(directory: Path, known: int) -> Resumed:
         segment = read_segment(data)
     except CutHeader:  # the header is incomplete, so the segment has no events
         path.unlink()
-        return resume(directory, known)
+        return resume(directory, highest_stored)
     except DecodeError as error:
         return Resumed(last + 1, b"", None, f"segment {last} is damaged ({error})", 0)
     if segment.trailer is not None:

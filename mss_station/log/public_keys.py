@@ -8,7 +8,10 @@ from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 
 
 def known_keys(info: StationInfo, registry: ConfigRegistry, wall: int) -> str:
-    """Return keys.json, dated `wall` (UTC microseconds): every signing key of every current and former station."""
+    """Return the text of keys.json, dated `wall` (UTC microseconds), with every signing key.
+
+    Former stations and replaced keys are included, so that old segments can still be verified.
+    """
     recorded = [StationKeys(record.id, record.slot, record.signing) for record in registry.members()]
     own = next((station for station in recorded if station.id == info.id), StationKeys(info.id, info.slot, ()))
     own = StationKeys(own.id, own.slot, tuple(dict.fromkeys((info.signing_key, *own.keys))))

@@ -62,7 +62,7 @@ class StationIdentity:
     station_id: str
     slot: int
     generation: int
-    """Random number of up to 64 bits, drawn when the station's directory was created."""
+    """The random id of the station's directory, of up to 64 bits, drawn at its creation; not a counter."""
 
 
 def connect(path: Path, mode: Literal["ro", "rw"]) -> sqlite3.Connection:

@@ -117,7 +117,7 @@ class StationInfo:
     slot: int
     group: str
     generation: int
-    """Random number drawn when the directory is created. A slot belongs to one generation permanently."""
+    """The random id of the directory, drawn at its creation; not a counter. A slot belongs to one such id forever."""
     hosts: str
     """Endpoint that hosts connect to."""
     stations: str
@@ -147,8 +147,9 @@ class StationConfig:
     bind_hosts: str
     """Endpoint to listen on for hosts: `bind-hosts` if it is set, otherwise the advertised endpoint."""
     bind_stations: str
+    """The same for other stations, from `bind-stations`."""
     durability: str | None
-    """"power", "process", or None to use the group's setting."""
+    """'power', 'process', or None to use the group's setting."""
     spacing_us: int | None
     """Microseconds between ticks per attached host, or None to use the group's setting."""
     routes: dict[str, str]

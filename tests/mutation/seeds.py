@@ -87,7 +87,7 @@ KILLS = (
     Kill("save:moved", "mixed", 5, "no quiescence", WHOLE),
     Kill("save:deletion", "mixed", 2, "no quiescence", WHOLE),
     Kill("prev_ignored", "mixed", 19, "order", WHOLE),
-    Kill("given_forgotten", "mixed", 3, "twice", WHOLE),
+    Kill("delivered_forgotten", "mixed", 3, "twice", WHOLE),
     Kill("late_ack_lost", "mixed", 3, "twice", WHOLE),
     Kill("base_newest", "mixed", 19, "rows differ", WHOLE),
     Kill("number_late", "mixed", 8, "state lost", HOST_CRASHES),

@@ -126,7 +126,7 @@ class SegmentFolder:
 
         Args:
             events: may be empty, to start a segment only.
-            wall: the present time, in microseconds since the Unix epoch.
+            wall: the current time, in microseconds since the Unix epoch.
             owner: the value that the header depends on. A new segment starts when it changes.
         """
         try:

@@ -86,7 +86,7 @@ class SegmentHeader:
     slot: int = 0
     """Stations only."""
     generation: int = 0
-    """Stations only."""
+    """Stations only: the random id of the station's data directory; not a counter."""
     incarnation: int = 0
     """Journals only."""
     key: bytes = b""

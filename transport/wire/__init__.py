@@ -17,9 +17,31 @@ To add a frame:
 3. Add `Layout(kind, TheFrame, ...)` to the link's table, at the same place as in step 1, with one `Field` for each
    dataclass field.
 4. Add an example to `tests/vectors/examples.py`, and run `python -m tests.vectors.examples` to write its golden vector.
-5. Handle the frame in the receiving core, and describe it in docs/reference/host-link.md or station-link.md.
+5. Handle the frame in the receiving core. For an up frame, add a case to the `match` in `middleware/custody/uplink.py`.
+   The frame needs an `epoch` field, which is compared with the session's first. A frame without a case is dropped.
+6. Give the frame a new minor version of its link, and send it only to peers that have negotiated that version (below).
+7. Describe it in docs/reference/host-link.md or station-link.md.
 
-`tests/unit/transport/test_wire_contract.py` fails until steps 1 to 4 agree. An older peer rejects an unknown kind but
-keeps the connection. To extend an existing frame, append a field: older decoders skip it, but the new decoder requires
-it, so a frame that older peers still send needs a new kind instead.
+`tests/unit/transport/test_wire_contract.py` fails until steps 1 to 4 agree. To extend an existing frame, append a
+field: older decoders skip it, but the new decoder requires it, so a frame that older peers still send needs a new kind
+instead.
+
+The effect of an unknown kind depends on the receiver:
+
+- An agent ignores the frame.
+- A station answers an agent with REFUSED `unknown-kind`, which ends the agent's session. After 16 bad frames on one
+  connection it bans the host for 60 s.
+- A station logs and drops the frame of another station.
+
+The versions of the host link are constants in `middleware/model/host_frames.py`. Add a constant for a new version, and
+never raise an existing one: stations compare with `>=`, so they would silently treat 1.2 agents as 1.1 agents.
+
+- Offer: the agent's core writes 1.1 into HELLO, and the driver raises it to 1.2 (`mh_agent/link.py`; in the simulator,
+  `middleware/simulator/nodes/slow_link_host.py`).
+- Negotiation: `middleware/custody/sessions.py` sets `Record.extended` and chooses the version in WELCOME, and
+  `mss_station/net/hosts.py` enables fragments for the connection.
+- Sending: for the frames of 1.2, a station checks `Record.extended`, and an agent checks that LINK_OPTIONS has arrived.
+
+Stations exchange `LINK_VERSION` (`middleware/model/station_frames.py`) in `Link`. See `Links.takes_fragments` for a
+check of the peer's version.
 """

@@ -26,6 +26,7 @@ def encode_map(values: Mapping[str, Any]) -> bytes:
 
 
 def _plain(value: Any) -> Any:
+    """Return `value` with its map keys in deterministic order and its tuples as lists."""
     if isinstance(value, Mapping):
         return {key: _plain(value[key]) for key in sorted(value, key=key_order)}
     return [_plain(each) for each in value] if isinstance(value, list | tuple) else value
@@ -38,12 +39,12 @@ def decode_map(data: bytes) -> dict[str, Any]:
 
 def _read_map(reader: Reader, nesting: int) -> dict[str, Any]:
     values: dict[str, Any] = {}
-    before = (-1, b"")
+    previous_order = (-1, b"")
     for _ in range(reader.count(LAN_VALUE_BYTES_MAX, MAP)):
         key = reader.text(0, LAN_VALUE_BYTES_MAX)
-        if key_order(key) <= before:
+        if key_order(key) <= previous_order:
             raise reader.error("map keys duplicated or out of order")
-        before = key_order(key)
+        previous_order = key_order(key)
         values[key] = _read_value(reader, nesting)
     return values
 

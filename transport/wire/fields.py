@@ -191,7 +191,7 @@ def _past(*parts: Field) -> Field:
 HOST_ID = group(NATURAL, UINT64)
 """A mobile host: its number and incarnation."""
 MEMBER = integer(1, SLOT_MAX)
-"""The slot of a present or former member. Slot 0 is never assigned."""
+"""The slot of a current or former member. Slot 0 is never assigned."""
 SLOTS = Field(_read_slots, _plain_slots)
 VECTOR = Field(_read_vector)
 MESSAGE = group(SLOT, COUNTER)

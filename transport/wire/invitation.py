@@ -80,7 +80,7 @@ def parse(pasted: str, wall: int | None = None) -> Token:
     """Parse a pasted token.
 
     Args:
-        wall: the present time, in microseconds since the Unix epoch. None leaves the expiry check to the sponsor, which
+        wall: the current time, in microseconds since the Unix epoch. None leaves the expiry check to the sponsor, which
             lets a station resume a join that it began in time.
 
     Raises:

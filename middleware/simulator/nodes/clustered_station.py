@@ -112,7 +112,7 @@ class ClusterStationNode(LiveStationNode):
             self.sends["forwarded"] += 1
             self.sends["by-standby"] += self.slot in fifo.layout.standbys
         layout = fifo.layout
-        living = fifo.words.view.living
+        living = fifo.view_exchange.view.living
         now = self.core.station.now
         down_after = fifo.settings.down_after
         if layout.parted(living):

@@ -76,7 +76,7 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "given_forgotten",
+        "delivered_forgotten",
         "Delivered but unacknowledged messages are forgotten at a re-attach.",
         Edit("middleware/mobile_host/inbox.py", "Inbox.open", "self._delivered", "()"),
     ),

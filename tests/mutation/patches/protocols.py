@@ -69,7 +69,7 @@ MUTANTS = (
     Mutant(
         "deliverable_limited",
         "The limit on held bytes also refuses deliverable mail, which can deadlock the receiver.",
-        Edit("middleware/causal_unicast/station.py", "MailStation._is_too_much", "not held", "False"),
+        Edit("middleware/causal_unicast/station.py", "MailStation._exceeds_held_limit", "not is_blocked", "False"),
     ),
     Mutant(
         "retired_awaited",
@@ -292,7 +292,7 @@ MUTANTS = (
         "no_third_party",
         "Missing entries are requested only from their origin, and a lost station's stream is cut without them.",
         Edit("middleware/fifo_broadcast/repair.py", "Repair._target", "closed or request.tries >= 2", "False"),
-        Edit("middleware/membership/group.py", "Group._settle", "stored < cut", "False"),
+        Edit("middleware/membership/group.py", "Group._try_finalise", "stored < cut", "False"),
     ),
     Mutant(
         "kept_forgotten",

@@ -512,7 +512,12 @@ MUTANTS = (
     Mutant(
         "live_settle",
         "A durable message does not settle the live messages that precede it, so they can follow it.",
-        Edit("middleware/live/service.py", "Live._before", "past != NOTHING and row.slot != self.station.own", "False"),
+        Edit(
+            "middleware/live/service.py",
+            "Live._deliver_predecessors",
+            "past != NOTHING and row.slot != self.station.own",
+            "False",
+        ),
     ),
     Mutant(
         "live_state",
@@ -522,7 +527,7 @@ MUTANTS = (
     Mutant(
         "no_keep",
         "A draining station does not hand over the bodies that only it has.",
-        Edit("middleware/membership/drain.py", "Drain._unkept", "return left", "return {}"),
+        Edit("middleware/membership/drain.py", "Drain._bodies_to_hand_over", "return left", "return {}"),
     ),
     Mutant(
         "no_shift",
@@ -569,7 +574,7 @@ MUTANTS = (
         "No retention hold protects the log for the hosts of a lost station.",
         Edit(
             "middleware/membership/group.py",
-            "Group._settle",
+            "Group._try_finalise",
             "if successor:\n    view = replace(view, dropped=view.dropped | {slot})",
             "view = replace(view, dropped=view.dropped | {slot})",
         ),
@@ -579,7 +584,7 @@ MUTANTS = (
         "A joining station serves hosts before all members count it.",
         Edit(
             "middleware/membership/group.py",
-            "Group._serve",
+            "Group._try_begin_serving",
             "all(reported is not None and known <= set(reported.members) for reported in views)",
             "True",
         ),

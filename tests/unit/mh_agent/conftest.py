@@ -41,7 +41,7 @@ class StationEnd:
         self.socket.rcvhwm = queue
         self.port = self.socket.bind_to_random_port("tcp://127.0.0.1")
         self.channel = b""
-        self.heard: list[Any] = []
+        self.received: list[Any] = []
 
     def expect(self, kind: type, patience_s: float = PATIENCE_S) -> Any:
         """Return the next frame of this kind, skipping others."""
@@ -50,13 +50,13 @@ class StationEnd:
             if self.socket.poll(int(1_000 * max(0.0, end - time.monotonic()))):
                 channel, data = self.socket.recv_multipart()
                 frame = decode_up(data)
-                self.heard.append(frame)
+                self.received.append(frame)
                 if isinstance(frame, kind):
                     self.channel = channel
                     return frame
         raise AssertionError(f"no {kind.__name__} within {patience_s} s")
 
-    def say(self, *frames: Any) -> None:
+    def send(self, *frames: Any) -> None:
         for frame in frames:
             self.socket.send_multipart([self.channel, encode_down(frame)])
 
@@ -66,13 +66,13 @@ class StationEnd:
 
     def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, **more: Any) -> Hello:
         hello: Hello = self.expect(Hello)
-        self.say(Welcome(PROTOCOL_VERSION, hello.epoch, last_number, gap, at, 256 << 10, 512, **more))
+        self.send(Welcome(PROTOCOL_VERSION, hello.epoch, last_number, gap, at, 256 << 10, 512, **more))
         return hello
 
     def deliver(self, prev: int, *bodies: bytes) -> None:
         """Send messages from bob at the positions after `prev`. Each has its position as its number."""
         items = [(i, Item(2, i, "bob", 7, i, Kind.BROADCAST, body)) for i, body in enumerate(bodies, prev + 1)]
-        self.say(Msg(prev, prev + len(bodies), tuple(items)))
+        self.send(Msg(prev, prev + len(bodies), tuple(items)))
 
 
 @pytest.fixture

@@ -86,7 +86,7 @@ def test_accepted_message_is_in_the_file_and_is_sent_when_there_is_a_link(make_a
     station.welcome()
     data = station.expect(Data)
     assert data.body == b"before any link"
-    station.say(Uack(1, data.number, 1, 30))
+    station.send(Uack(1, data.number, 1, 30))
     assert receipt.wait(10) == "stored"
     assert receipt.id == (1, 30)
 
@@ -120,7 +120,7 @@ def test_close_sends_the_acknowledgements_and_detaches(make_agent, station):
     agent.receive(10).ack()
     agent.close()
     station.expect(Detach)
-    assert any(frame == Ack(1, 1) for frame in station.heard)
+    assert any(frame == Ack(1, 1) for frame in station.received)
     with pytest.raises(AgentClosed):
         agent.broadcast(b"x")
     agent.close()
@@ -143,14 +143,14 @@ def test_leave_ends_the_iteration(make_agent, station):
     leaver = threading.Thread(target=agent.leave)
     leaver.start()
     station.expect(Leave)
-    station.say(Left())
+    station.send(Left())
     leaver.join()
     assert list(agent) == []
     with pytest.raises(AgentEnded):
         agent.broadcast(b"x")
 
 
-def test_leave_that_nobody_confirms_times_out(make_agent):
+def test_an_unconfirmed_leave_times_out(make_agent):
     with pytest.raises(TimeoutError):
         make_agent().leave(0.01)
 
@@ -158,7 +158,7 @@ def test_leave_that_nobody_confirms_times_out(make_agent):
 def test_final_refusal_is_an_error_for_the_iteration(make_agent, station):
     agent = make_agent()
     station.expect(Hello)
-    station.say(Refused("revoked", "no longer"))
+    station.send(Refused("revoked", "no longer"))
     with pytest.raises(AgentEnded, match="revoked: no longer"):
         list(agent)
 
@@ -192,8 +192,8 @@ def test_drain_delivers_everything_and_detaches(make_agent, station):
     station.deliver(0, b"1", b"2")
     for _ in range(2):
         while station.expect(Ping).cursor != 2:
-            station.say(Pong(2))
-        station.say(Pong(2))
+            station.send(Pong(2))
+        station.send(Pong(2))
     station.expect(Detach)
     drainer.join()
     assert events.complete
@@ -239,10 +239,10 @@ def test_move_of_the_station_attaches_at_another_one_at_once(make_agent, station
     station.welcome()
     receipt = agent.broadcast(b"on the way")
     station.expect(Data)
-    station.say(Move((station.listed("north", 1), south.listed("south", 2))))
+    station.send(Move((station.listed("north", 1), south.listed("south", 2))))
     south.welcome()
     assert south.expect(Data).body == b"on the way"
-    south.say(Uack(2, 1, 2, 1))
+    south.send(Uack(2, 1, 2, 1))
     assert receipt.wait(10) == "stored"
 
 
@@ -251,11 +251,11 @@ def test_message_that_went_with_a_lost_station_is_reported_by_its_receipt(make_a
     station.welcome()
     receipt = agent.broadcast(b"x")
     station.expect(Data)
-    station.say(Uack(1, 1, 1, 1))
+    station.send(Uack(1, 1, 1, 1))
     assert receipt.wait(10) == "stored"
-    station.say(Ask(1))
+    station.send(Ask(1))
     assert station.expect(Seen) == Seen(1, (), 1, 1, (1,))
-    station.say(Fates(1, (1,)))
+    station.send(Fates(1, (1,)))
     assert agent.wait_for(lambda: receipt.state == "lost", 10)
 
 
@@ -366,7 +366,7 @@ def test_async_agent(credential, station):
                 break
             assert await agent.receive(0.01) is None
             receipt = await agent.broadcast(b"x")
-            station.say(Uack(1, (await asyncio.to_thread(station.expect, Data)).number, 1, 1))
+            station.send(Uack(1, (await asyncio.to_thread(station.expect, Data)).number, 1, 1))
             assert await agent.wait(receipt, 10) == "stored"
             with pytest.raises(AttributeError):
                 agent.fly  # noqa: B018
@@ -386,7 +386,7 @@ def test_command_send(credential, station, capsys):
     station.welcome()
     data = station.expect(Data)
     assert (data.body, data.to) == (b"hello", None)
-    station.say(Uack(1, 1, 1, 1))
+    station.send(Uack(1, 1, 1, 1))
     sender.join()
     assert codes == [0]
 

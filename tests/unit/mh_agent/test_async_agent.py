@@ -64,7 +64,7 @@ async def test_flush_ignores_later_messages_and_does_not_delay_them(loaded, stat
         await agent.send("bob", b"1")
         flushed = asyncio.create_task(agent.flush())
         later = await asyncio.create_task(agent.send("bob", b"2"))
-        station.say(Uack(1, station.expect(Data).number, 1, 1))
+        station.send(Uack(1, station.expect(Data).number, 1, 1))
         assert await flushed
         assert await asyncio.gather(agent.wait(later), agent.close(0)) == ["pending", None]
 
@@ -175,7 +175,7 @@ async def test_close_during_an_exception_does_not_acknowledge(loaded, saved_stat
 async def test_drain(loaded, station, saved_state):
     def answer():
         while isinstance(station.expect(Ping | Detach), Ping):
-            station.say(Pong(3))
+            station.send(Pong(3))
 
     async with loaded() as agent:
         answering = asyncio.create_task(asyncio.to_thread(answer))

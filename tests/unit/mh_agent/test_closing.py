@@ -30,7 +30,7 @@ def test_a_short_program_sends(credential, station, program):
         process.stdout.readline()
         hello = station.welcome()
         assert station.expect(Data).body == b"x"
-        station.say(Uack(hello.epoch, 1, 1, 1))
+        station.send(Uack(hello.epoch, 1, 1, 1))
         assert process.communicate(timeout=20) == (b"", b"")
     assert process.returncode == 0
 
@@ -80,7 +80,7 @@ def test_flush_covers_earlier_runs(make_agent, station):
     agent = make_agent()
     assert not agent.flush(0.01)
     hello = station.welcome()
-    station.say(Uack(hello.epoch, station.expect(Data).number, 1, 1))
+    station.send(Uack(hello.epoch, station.expect(Data).number, 1, 1))
     assert agent.flush(10)
 
 
@@ -88,7 +88,7 @@ def test_waits_end_with_the_membership(make_agent, station):
     agent = make_agent()
     receipt = agent.send("bob", b"x")
     station.expect(Hello)
-    station.say(Refused("revoked", "no longer"))
+    station.send(Refused("revoked", "no longer"))
     assert not agent.flush()
     assert receipt.wait() == "pending"
 

@@ -30,7 +30,7 @@ def test_a_membership_that_has_ended_is_reported_at_once(
     sender.start()
     station.welcome()
     station.expect(Data)
-    station.say(answer)
+    station.send(answer)
     sender.join(20)
     assert codes == [3], "it must not wait for its timeout"
     assert f"mh-agent: never to be sent: {why}" in capsys.readouterr().err

@@ -47,7 +47,7 @@ def recorded(journal: Path) -> list[tuple]:
     return [row[1:] for row in sorted(rows)]
 
 
-def given_at(position: int, e: int = 1) -> tuple:
+def delivery_at(position: int, e: int = 1) -> tuple:
     """Return the event for the message that `StationEnd.deliver` sends at this position."""
     return (GIVEN, e, position, 2, position, 7, position)
 
@@ -59,7 +59,9 @@ def test_acknowledged_messages_are_recorded_in_order_with_their_position(make_ag
     messages = [agent.receive(10) for _ in range(3)]
     messages[1].ack()
     agent.close(0)
-    assert recorded(journal) == [(LOST,), given_at(11), given_at(12)], "the third was given and never acknowledged"
+    assert recorded(journal) == [(LOST,), delivery_at(11), delivery_at(12)], (
+        "the third was delivered and never acknowledged"
+    )
     (segment,) = segments(journal)
     assert (segment.status, segment.header.writer, segment.header.group) == ("unsigned", "journal", "demo")
     assert (segment.header.id, segment.header.note) == ("ada", "")
@@ -73,7 +75,7 @@ def test_taking_the_next_and_closing_count_as_acknowledging(make_agent, station,
     agent.receive(10)
     agent.receive(10)
     agent.close(0)
-    assert recorded(journal) == [(LOST,), given_at(1), given_at(2)]
+    assert recorded(journal) == [(LOST,), delivery_at(1), delivery_at(2)]
 
 
 def test_a_sent_message_is_recorded_with_the_delivered_position(make_agent, station, journal):
@@ -109,7 +111,7 @@ def test_a_message_that_comes_again_in_the_next_session_is_recorded_once(make_ag
     station.deliver(100)
     first.ack()
     agent.close(0)
-    assert recorded(journal) == [(LOST,), given_at(1)], "at the place where it was given"
+    assert recorded(journal) == [(LOST,), delivery_at(1)], "at the place where it was delivered"
 
 
 def test_gaps_and_a_new_incarnation_are_recorded(make_agent, station, journal):
@@ -121,7 +123,7 @@ def test_gaps_and_a_new_incarnation_are_recorded(make_agent, station, journal):
     station.deliver(3, b"1")
     agent.receive(10).ack()
     agent.network_changed()
-    station.say(Reset(station.expect(Hello).epoch))
+    station.send(Reset(station.expect(Hello).epoch))
     lost = station.expect(Hello)
     assert lost.incarnation != hello.incarnation
     event = agent.receive(10)
@@ -139,11 +141,11 @@ def test_renumbered_messages_are_recorded_again(make_agent, station, journal):
     hello = station.welcome()
     station.expect(Ack)  # it knows that it is welcome
     agent.broadcast(b"1")
-    station.say(Uack(1, station.expect(Data).number, 1, 1))
+    station.send(Uack(1, station.expect(Data).number, 1, 1))
     agent.suspend()
     agent.send("bob", b"2")
     agent.resume()
-    station.say(Reset(station.expect(Hello).epoch))
+    station.send(Reset(station.expect(Hello).epoch))
     assert station.welcome().incarnation != hello.incarnation
     assert station.expect(Data).number == 1
     agent.close(0)
@@ -195,7 +197,7 @@ def test_a_new_run_continues_in_the_next_segment(make_agent, station, journal):
         "the state was there: nothing is lost"
     )
     make_agent(journal=journal)
-    assert until(lambda: len(segments(journal)) == 3), "also before anything is given or sent"
+    assert until(lambda: len(segments(journal)) == 3), "also before anything is delivered or sent"
 
 
 def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, station, journal, caplog, monkeypatch):
@@ -209,7 +211,7 @@ def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, stat
     try:
         for round in (1, 2):
             agent.broadcast(b"x")
-            station.say(Uack(1, station.expect(Data).number, 1, round))
+            station.send(Uack(1, station.expect(Data).number, 1, round))
             assert until(lambda: agent.status["journal"]["unwritten"] == round)  # noqa: B023
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
@@ -219,7 +221,7 @@ def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, stat
     agent.close(0)
     logged = [(record.name, record.message) for record in caplog.records if "journal" in record.message]
     assert logged == [("roamcast.transport.witness", "ada: the journal cannot be written: File too large")]
-    assert recorded(journal) == [(LOST,), given_at(1)]
+    assert recorded(journal) == [(LOST,), delivery_at(1)]
     assert segments(journal)[1].header.note == "2 events before this could not be written"
 
 
@@ -267,7 +269,7 @@ def test_async_agent_keeps_one_too(credential, station, journal):
             await agent.receive(10)
 
     asyncio.run(run())
-    assert recorded(journal) == [(LOST,), given_at(1)]
+    assert recorded(journal) == [(LOST,), delivery_at(1)]
 
 
 def test_command_listen_keeps_one(credential, station, journal, tmp_path):
@@ -281,7 +283,7 @@ def test_command_listen_keeps_one(credential, station, journal, tmp_path):
     assert station.expect(Ack).cursor == 0
     listener.terminate()
     assert listener.wait(10) == 0
-    assert recorded(journal) == [(LOST,), given_at(1), given_at(2)]
+    assert recorded(journal) == [(LOST,), delivery_at(1), delivery_at(2)]
     assert main(["listen", str(credential), "--journal", str(credential)]) == 3
 
 

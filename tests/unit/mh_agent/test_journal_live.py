@@ -28,12 +28,19 @@ class Rig:
     def __init__(self, path: Path, held: ExitStack) -> None:
         self.path, self.now = path, 1_000_000_000
         self.core = journal.JournalingCore(
-            path, "g", held, name="me", stations=[("s1", 1, "tcp://s1:1", b"k" * 40)], enrolled_at=1,
-            image=AgentImage(), settings=AgentSettings(), rng=random.Random(1),
-        )  # fmt: skip
+            path,
+            "g",
+            held,
+            name="me",
+            stations=[("s1", 1, "tcp://s1:1", b"k" * 40)],
+            enrolled_at=1,
+            image=AgentImage(),
+            settings=AgentSettings(),
+            rng=random.Random(1),
+        )
         effects = self.tick(AgentCore.start)
         assert any(isinstance(each, Connect) for each in effects)
-        self.hear(Welcome(PROTOCOL_VERSION, 1, 0, False, 0, 1 << 18, 512))
+        self.receive(Welcome(PROTOCOL_VERSION, 1, 0, False, 0, 1 << 18, 512))
 
     def tick(self, *calls: Any, after: int = 0) -> list[Any]:
         self.now += after
@@ -43,7 +50,7 @@ class Rig:
         self.core.expire()
         return self.core.flush()
 
-    def hear(self, *frames: Any, after: int = 0) -> None:
+    def receive(self, *frames: Any, after: int = 0) -> None:
         """Receive frames without delay."""
         at = self.now + after
         fresh = [replace(frame, at=at) if isinstance(frame, LiveMsg) else frame for frame in frames]
@@ -54,8 +61,8 @@ class Rig:
         self.tick(lambda core: found.append(core.take()), after=after)
         return found[0]
 
-    def ack(self, given: Any) -> None:
-        self.tick(lambda core: core.ack(given.token))
+    def ack(self, delivered: Any) -> None:
+        self.tick(lambda core: core.ack(delivered.token))
 
     def recorded(self, *events: str) -> list[tuple[Any, ...]]:
         """Return the rows of these events, in order."""
@@ -66,8 +73,10 @@ class Rig:
             for event in set(events) & segment.names:
                 columns = segment.columns(event)
                 names = [name for name in columns if name not in ("wall", "seq", "addressee", "host32", "number")]
-                rows += [(columns["seq"][i], event, *(columns[name][i] for name in names))
-                         for i in range(len(columns["seq"]))]  # fmt: skip
+                rows += [
+                    (columns["seq"][i], event, *(columns[name][i] for name in names))
+                    for i in range(len(columns["seq"]))
+                ]
         return [row[1:] for row in sorted(rows)]
 
 
@@ -86,13 +95,13 @@ def row(n: int) -> Msg:
 
 
 def test_it_is_recorded_at_once_if_nothing_before_it_is_unacknowledged(rig: Rig) -> None:
-    rig.hear(live(0))
+    rig.receive(live(0))
     rig.take(after=400)
     assert rig.recorded(HEARD) == [(HEARD, 1, 0, 2, 70, 0, 600)]
 
 
 def test_it_is_recorded_after_earlier_deliveries(rig: Rig) -> None:
-    rig.hear(row(1), live(1), row(2))
+    rig.receive(row(1), live(1), row(2))
     first, second, third = rig.take(), rig.take(), rig.take()
     assert rig.recorded(GIVEN, HEARD) == []
     rig.ack(first)
@@ -104,10 +113,10 @@ def test_it_is_recorded_after_earlier_deliveries(rig: Rig) -> None:
 
 def test_it_records_the_last_message_sent_before_it(rig: Rig) -> None:
     rig.tick(lambda core: core.submit(b"1"))
-    rig.hear(live(0))
+    rig.receive(live(0))
     rig.take()
     rig.tick(lambda core: core.submit(b"2"))
-    rig.hear(live(0, 80))
+    rig.receive(live(0, 80))
     rig.take()
     assert [event for event, *_ in rig.recorded(SENT, HEARD)] == [SENT, HEARD, SENT, HEARD]
     assert [after for _, _, _, _, _, after, _ in rig.recorded(HEARD)] == [1, 2]
@@ -115,7 +124,7 @@ def test_it_records_the_last_message_sent_before_it(rig: Rig) -> None:
 
 def test_duplicate_and_late_deliveries_are_recorded_as_such(rig: Rig) -> None:
     """The journal takes the deadline from the frame, and does not rely on the inbox."""
-    rig.hear(live(0), live(0))
+    rig.receive(live(0), live(0))
     buffered = rig.core.session.inbox._live
     for index, entry in enumerate(list(buffered)):  # imitate an inbox that ignores deadlines
         buffered[index] = entry._replace(deadline=2 * entry.deadline, station_deadline=2 * entry.station_deadline)
@@ -124,12 +133,12 @@ def test_duplicate_and_late_deliveries_are_recorded_as_such(rig: Rig) -> None:
     assert [values[-1] for _, *values in rig.recorded(HEARD)] == [-500, -500]
 
 
-def test_a_flood_that_nobody_acknowledges_takes_no_memory(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unacknowledged_flood_takes_no_memory(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal, "LIVE_MAX", 10)
-    rig.hear(row(1))
+    rig.receive(row(1))
     first = rig.take()
     for stamp in range(100, 200):
-        rig.hear(live(1, stamp))
+        rig.receive(live(1, stamp))
         rig.take()
     assert len(rig.core._unacknowledged) == 10 and len(rig.core._live_deadlines) <= 10
     rig.ack(first)

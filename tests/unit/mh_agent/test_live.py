@@ -53,10 +53,12 @@ def test_it_is_sent_and_its_receipt_does_not_wait(attached: Agent, station: Any)
     receipts.append(attached.broadcast(bytearray(b"topic"), "t", deadline=2))
     assert [receipt.wait() for receipt in receipts] == ["sent"] * 3
     frames = [station.expect(LiveData) for _ in range(3)]
-    said = [(frame.to, frame.is_topic, frame.deadline, frame.body) for frame in frames]
-    assert said == [
-        (None, False, 250_000, b"all"), ("bob", False, 1_000_000, b"mail"), ("t", True, 2_000_000, b"topic")
-    ]  # fmt: skip
+    sent = [(frame.to, frame.is_topic, frame.deadline, frame.body) for frame in frames]
+    assert sent == [
+        (None, False, 250_000, b"all"),
+        ("bob", False, 1_000_000, b"mail"),
+        ("t", True, 2_000_000, b"topic"),
+    ]
     assert len({frame.tag for frame in frames}) == 3 and all(frame.tag for frame in frames)
     assert attached.status["live"] == {"sent": 3, "given": 0, "dropped": 0, "expired": 0}
 
@@ -64,14 +66,14 @@ def test_it_is_sent_and_its_receipt_does_not_wait(attached: Agent, station: Any)
 def test_a_drop_at_the_station_shows_in_the_receipt(attached: Agent, station: Any) -> None:
     first, second = attached.broadcast(b"1", deadline=1), attached.broadcast(b"2", deadline=1)
     tag = station.expect(LiveData).tag
-    station.say(LiveRefused("expired", "it was over", tag))
+    station.send(LiveRefused("expired", "it was over", tag))
     assert dropped(attached, first) == "expired" and second.state == "sent"
     assert attached.status["live"]["dropped"] == 1
 
 
-def test_receipts_that_nobody_keeps_are_forgotten(attached: Agent, station: Any) -> None:
+def test_unreferenced_receipts_are_forgotten(attached: Agent, station: Any) -> None:
     gone = weakref.ref(attached.broadcast(b"1", deadline=1))
-    station.say(LiveRefused("expired", "it was over", station.expect(LiveData).tag))
+    station.send(LiveRefused("expired", "it was over", station.expect(LiveData).tag))
     assert gone() is None and attached.wait_for(lambda: attached.status["live"]["dropped"] == 1, 10)
 
 
@@ -82,7 +84,7 @@ def test_without_a_link_it_is_dropped_and_nothing_raised(make_agent: Callable[..
     station.welcome()
     agent.broadcast(b"durable")
     station.expect(Data)
-    assert not [frame for frame in station.heard if isinstance(frame, LiveData)], "it is not sent later either"
+    assert not [frame for frame in station.received if isinstance(frame, LiveData)], "it is not sent later either"
 
 
 @pytest.mark.parametrize("deadline", [0, -1, float("nan"), float("inf")])
@@ -125,7 +127,7 @@ def test_a_direct_message_without_a_recipient_is_not_broadcast(
     attached.send("bob", b"mail")
     frame = station.expect(Data)
     assert (frame.to, frame.number, frame.body) == ("bob", 1, b"mail")
-    assert not [frame for frame in station.heard if isinstance(frame, LiveData)]
+    assert not [frame for frame in station.received if isinstance(frame, LiveData)]
 
 
 def test_invalid_arguments_raise(attached: Agent) -> None:
@@ -180,26 +182,28 @@ def test_a_congested_link(attached: Agent, station: Any) -> None:
     assert bodies == [b"%d" % i + BODY for i in range(durable)]
     attached.broadcast(b"last")
     station.expect(Data, FLOOD_S)
-    came = [frame for frame in station.heard if isinstance(frame, LiveData)]
-    assert len(came) == sum(receipt.state == "sent" for receipt in receipts)
-    assert attached.status["live"]["dropped"] == len(receipts) - len(came)
-    numbers = [frame.number for frame in station.heard if isinstance(frame, Data | LiveData)]
+    arrived = [frame for frame in station.received if isinstance(frame, LiveData)]
+    assert len(arrived) == sum(receipt.state == "sent" for receipt in receipts)
+    assert attached.status["live"]["dropped"] == len(receipts) - len(arrived)
+    numbers = [frame.number for frame in station.received if isinstance(frame, Data | LiveData)]
     assert numbers == sorted(numbers), "each behind the durable message before it"
 
 
 def test_an_incoming_live_message_is_an_event(attached: Agent, station: Any) -> None:
-    station.say(live(b"all"), live(b"mail", kind=Kind.MAIL), live(b"on t", "t", Kind.TOPIC))
+    station.send(live(b"all"), live(b"mail", kind=Kind.MAIL), live(b"on t", "t", Kind.TOPIC))
     events = [attached.receive(10) for _ in range(3)]
     assert all(isinstance(event, Live) for event in events)
     assert [(event.sender, event.body, event.mail, event.topic) for event in events] == [
-        ("bob", b"all", False, None), ("bob", b"mail", True, None), ("bob", b"on t", False, "t"),
-    ]  # fmt: skip
+        ("bob", b"all", False, None),
+        ("bob", b"mail", True, None),
+        ("bob", b"on t", False, "t"),
+    ]
     events[-1].ack()
     assert attached.status["live"]["given"] == 3
 
 
 def test_a_message_read_too_late_is_not_delivered(attached: Agent, station: Any) -> None:
-    station.say(live(b"x", left=1))
+    station.send(live(b"x", left=1))
     station.deliver(0, b"durable")
     assert attached.wait_for(lambda: attached.status["in_hand"] == 1, 10)
     assert attached.receive(10).body == b"durable"
@@ -214,7 +218,7 @@ def test_with_asyncio(credential: Path, station: Any) -> None:
             receipt = await agent.send("bob", b"x", deadline=1)
             assert await agent.wait(receipt, 10) == "sent"
             frame = await asyncio.to_thread(station.expect, LiveData)
-            station.say(LiveRefused("unknown", "no member host bob", frame.tag), live(b"y"))
+            station.send(LiveRefused("unknown", "no member host bob", frame.tag), live(b"y"))
             assert (await agent.receive(10)).body == b"y" and receipt.reason == "unknown"
 
     asyncio.run(talk())
@@ -238,7 +242,7 @@ def test_send_live(credential: Path, station: Any, capsys: pytest.CaptureFixture
     frame = station.expect(LiveData)
     assert (frame.to, frame.deadline, frame.body) == ("bob", 200_000, b"hello")
     if code:
-        station.say(LiveRefused(code, "", frame.tag))
+        station.send(LiveRefused(code, "", frame.tag))
     sender.join(20)
     assert codes == [left]
     assert f"mh-agent: dropped: {code}" in capsys.readouterr().err if code else not capsys.readouterr().err
@@ -252,7 +256,7 @@ def test_send_live_that_is_never_attached(credential: Path, capsys: pytest.Captu
 def test_send_live_after_the_membership_has_ended(credential: Path, station: Any) -> None:
     sender, codes = run_send(credential, "--deadline", "1", "--timeout", "60")
     station.expect(Hello)
-    station.say(Refused("revoked", "this host was revoked"))
+    station.send(Refused("revoked", "this host was revoked"))
     sender.join(20)
     assert codes == [3]
 

@@ -50,7 +50,7 @@ def test_the_agent_needs_no_posix_only_call(credential, station, tmp_path):
         hello = station.welcome()
         station.deliver(0, b"echo")
         assert station.expect(Data).body == b"echo"
-        station.say(Uack(hello.epoch, 1, 1, 1))
+        station.send(Uack(hello.epoch, 1, 1, 1))
     assert process.returncode == 0
 
 

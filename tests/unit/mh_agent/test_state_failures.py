@@ -52,7 +52,7 @@ def test_a_failed_send_is_never_sent_and_the_agent_continues(make_agent, station
     assert [body for _, body, _ in saved_state().outbox.values()] == [b"before", b"after"]
     station.welcome(last_number=1)
     station.expect(Data)
-    assert [frame.body for frame in station.heard if isinstance(frame, Data)] == [b"before", b"after"]
+    assert [frame.body for frame in station.received if isinstance(frame, Data)] == [b"before", b"after"]
 
 
 @pytest.mark.parametrize("fault", [size_limit, failing_sync])
@@ -60,14 +60,14 @@ def test_a_failure_in_the_background_pauses_the_agent(make_agent, station, fault
     agent = make_agent()
     hello = station.expect(Hello)
     with fault():
-        station.say(Welcome(PROTOCOL_VERSION, hello.epoch, 0, False, 0, 256 << 10, 512))
+        station.send(Welcome(PROTOCOL_VERSION, hello.epoch, 0, False, 0, 256 << 10, 512))
         assert agent.wait_for(lambda: "cannot be written" in (agent.status["problem"] or ""), 10)
         assert agent.receive(0.1) is None
         with pytest.raises(StateWriteError):
             agent.send("bob", b"x")
         assert agent.status["outbox"] == 0
     station.welcome()
-    assert not any(isinstance(frame, Ack) for frame in station.heard)
+    assert not any(isinstance(frame, Ack) for frame in station.received)
     station.deliver(0, b"1")
     assert agent.receive(10).body == b"1"
     assert agent.status["problem"] is None

@@ -49,12 +49,12 @@ def test_a_torn_record_is_cut_and_the_file_goes_on(path, bytes_lost):
     log.close()
     os.truncate(path, path.stat().st_size - bytes_lost)
     log = open_log(path)
-    assert log.cut > 0
+    assert log.truncated_bytes > 0
     assert list(log.image.outbox) == [1]
     log.save((Queued(2, None, b"again"),))
     log.close()
     log = open_log(path)
-    assert (log.cut, log.image.outbox[2]) == (0, (None, b"again", 0))
+    assert (log.truncated_bytes, log.image.outbox[2]) == (0, (None, b"again", 0))
     log.close()
 
 

@@ -21,7 +21,7 @@ from roamcast.middleware.mobile_host.state import (
     SubsEnded,
     Told,
     Welcomed,
-)  # fmt: skip
+)
 
 
 class Appended:
@@ -146,7 +146,7 @@ def test_damage_at_the_end_is_cut_where_it_can_be():
     damaged = store.content[:-1] + bytes([store.content[-1] ^ 1])
     log = open_log(Replaced(damaged))
     assert log.image.epoch == 7
-    assert log.cut > 0
+    assert log.truncated_bytes > 0
     with pytest.raises(StateError, match="damaged"):
         open_log(Appended(damaged))
 

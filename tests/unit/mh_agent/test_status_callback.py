@@ -10,12 +10,12 @@ from roamcast.middleware.model.host_frames import Data, Leave, Left, Uack
 
 
 def confirm(station):
-    station.say(Uack(1, station.expect(Data).number, 1, 1))
+    station.send(Uack(1, station.expect(Data).number, 1, 1))
 
 
 def let_leave(station):
     station.expect(Leave)
-    station.say(Left())
+    station.send(Left())
 
 
 CALLS = {

@@ -36,12 +36,18 @@ def test_a_topic_from_the_call_to_its_last_event(make_agent, station):
     hello = station.welcome()
     assert station.expect(TopicData) == TopicData(1, 1, 0, Kind.SUB, "weather", b"")
     news = on(8, Kind.TOPIC, "weather", b"rain", hlc=80)
-    station.say(Msg(0, 3, (
-        (1, own(hello, 5, 1, Kind.SUB, "weather")),
-        (1, on(3, Kind.RETAINED, "weather", b"sun", hlc=70)),
-        (2, news),
-        (3, own(hello, 6, 2, Kind.UNSUB, "weather")),
-    )))  # fmt: skip
+    station.send(
+        Msg(
+            0,
+            3,
+            (
+                (1, own(hello, 5, 1, Kind.SUB, "weather")),
+                (1, on(3, Kind.RETAINED, "weather", b"sun", hlc=70)),
+                (2, news),
+                (3, own(hello, 6, 2, Kind.UNSUB, "weather")),
+            ),
+        )
+    )
     change, value, message, end = [agent.receive(10) for _ in range(4)]
     assert change == Subscription(None, 0, "weather", "subscribed")
     assert value == Message(None, 0, "bob", b"sun", False, False, (2, 3), "weather", True, (70, 2))
@@ -63,8 +69,10 @@ def test_a_topic_message_is_saved_and_sent_unchanged(make_agent, station, creden
     assert b"rain" in credential.with_suffix(".state").read_bytes()
     station.welcome()
     assert [(frame.kind, frame.body) for frame in (station.expect(TopicData) for _ in range(3))] == [
-        (Kind.TOPIC, b"sun"), (Kind.RETAINED, b"rain"), (Kind.UNSUB, b""),
-    ]  # fmt: skip
+        (Kind.TOPIC, b"sun"),
+        (Kind.RETAINED, b"rain"),
+        (Kind.UNSUB, b""),
+    ]
 
 
 def test_invalid_names_and_arguments(make_agent):
@@ -82,10 +90,16 @@ def test_a_refusal_is_an_event_in_its_place_and_on_the_receipt(make_agent, stati
     hello = station.welcome()
     asked, sent = agent.subscribe("secret"), agent.broadcast(b"x", "secret")
     station.expect(TopicData)
-    station.say(Msg(0, 2, (
-        (1, own(hello, 5, 1, Kind.NOSUB, "secret", b"no right to receive")),
-        (2, own(hello, 6, 2, Kind.REFUSED, "", b"no right to send")),
-    )))  # fmt: skip
+    station.send(
+        Msg(
+            0,
+            2,
+            (
+                (1, own(hello, 5, 1, Kind.NOSUB, "secret", b"no right to receive")),
+                (2, own(hello, 6, 2, Kind.REFUSED, "", b"no right to send")),
+            ),
+        )
+    )
     assert agent.receive(10) == Subscription(None, 0, "secret", "refused", "no right to receive")
     assert agent.wait_for(lambda: sent.state == "refused", 10)
     assert (asked.state, asked.reason, sent.reason) == ("refused", "no right to receive", "no right to send")
@@ -95,7 +109,7 @@ def test_an_ended_subscription_is_delivered_until_it_is_acknowledged(make_agent,
     agent = make_agent(acknowledge="manual")
     station.welcome(ended=((1, 5, "weather"),))
     assert agent.receive(10) == Subscription(None, 0, "weather", "ended")
-    station.say(Unsubscribed(1, ((0, 0, ""), (1, 5, "weather"))))
+    station.send(Unsubscribed(1, ((0, 0, ""), (1, 5, "weather"))))
     assert agent.receive(10) == Subscription(None, 0, "", "ended")
     agent.close()
     agent = make_agent(acknowledge="manual")
@@ -108,13 +122,20 @@ def test_presence(make_agent, station):
     agent.subscribe(Presence.topic("bob"))
     station.welcome()
     assert station.expect(TopicData).topic == "$presence/bob"
-    station.say(Msg(0, 2, (
-        (1, on(3, Kind.ONLINE, "$presence/bob", hlc=9, number=4)),
-        (2, on(4, Kind.OFFLINE, "$presence/bob", hlc=10, number=4)),
-    )))  # fmt: skip
+    station.send(
+        Msg(
+            0,
+            2,
+            (
+                (1, on(3, Kind.ONLINE, "$presence/bob", hlc=9, number=4)),
+                (2, on(4, Kind.OFFLINE, "$presence/bob", hlc=10, number=4)),
+            ),
+        )
+    )
     assert [agent.receive(10) for _ in range(2)] == [
-        Presence(None, 0, "bob", True, 4, False, (9, 2)), Presence(None, 0, "bob", False, 4, False, (10, 2)),
-    ]  # fmt: skip
+        Presence(None, 0, "bob", True, 4, False, (9, 2)),
+        Presence(None, 0, "bob", False, 4, False, (10, 2)),
+    ]
 
 
 def test_async_agent_has_the_same_calls(credential, station):
@@ -125,7 +146,7 @@ def test_async_agent_has_the_same_calls(credential, station):
             await agent.broadcast(b"x", topic="t", retain=True)
             receipt = await agent.unsubscribe("t")
             frames = [await asyncio.to_thread(station.expect, TopicData) for _ in range(3)]
-            station.say(Uack(1, 3, 1, 3))
+            station.send(Uack(1, 3, 1, 3))
             assert await agent.wait(receipt, 10) == "stored"
             return frames
 
@@ -142,19 +163,25 @@ def test_the_journal_omits_retained_messages(make_agent, station, tmp_path):
     agent.broadcast(b"x", "t")
     agent.send("t", b"x")
     station.expect(Data)
-    station.say(Msg(0, 9, (
-        (2, own(hello, 5, 1, Kind.SUB, "t")),
-        (2, on(3, Kind.RETAINED, "t", number=30)),
-        (4, on(8, Kind.ONLINE, "$presence/bob", number=5)),
-        (6, on(9, Kind.OFFLINE, "$presence/bob", number=4)),
-        (7, on(10, Kind.TOPIC, "t", number=31)),
-    )))  # fmt: skip
+    station.send(
+        Msg(
+            0,
+            9,
+            (
+                (2, own(hello, 5, 1, Kind.SUB, "t")),
+                (2, on(3, Kind.RETAINED, "t", number=30)),
+                (4, on(8, Kind.ONLINE, "$presence/bob", number=5)),
+                (6, on(9, Kind.OFFLINE, "$presence/bob", number=4)),
+                (7, on(10, Kind.TOPIC, "t", number=31)),
+            ),
+        )
+    )
     events = [agent.receive(10) for _ in range(4)]
     events[-1].ack()
     agent.close(0)
     (segment,) = [read_segment(file.read_bytes()) for file in (tmp_path / "journal").glob("*.rclog")]
-    given, sent = segment.columns(GIVEN), segment.columns(SENT)
-    places = list(zip(given["c"], given["slot"], given["n"], given["number"], strict=True))
+    delivered, sent = segment.columns(GIVEN), segment.columns(SENT)
+    places = list(zip(delivered["c"], delivered["slot"], delivered["n"], delivered["number"], strict=True))
     assert places == [(2, 1, 5, 1), (4, 2, 8, 5), (7, 2, 10, 31)]
     assert list(zip(sent["number"], sent["addressee"], strict=True)) == [(1, "#t"), (2, "#t"), (3, "t")]
 
@@ -164,15 +191,21 @@ def test_command_listen_output(credential, station):
     listener = subprocess.Popen([*COMMAND, *options], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     hello = station.welcome()
     assert [station.expect(TopicData).topic for _ in range(2)] == ["t", "$presence/bob"]
-    station.say(Msg(0, 8, (
-        (1, own(hello, 5, 1, Kind.SUB, "t")),
-        (1, on(3, Kind.RETAINED, "t", b"last")),
-        (2, on(4, Kind.TOPIC, "t", b"news")),
-        (3, on(5, Kind.BROADCAST, "", b"all")),
-        (4, on(6, Kind.ONLINE, "$presence/bob")),
-        (5, on(7, Kind.OFFLINE, "$presence/bob")),
-        (6, own(hello, 6, 2, Kind.NOSUB, "$presence/bob", b"no such topic")),
-    )))  # fmt: skip
+    station.send(
+        Msg(
+            0,
+            8,
+            (
+                (1, own(hello, 5, 1, Kind.SUB, "t")),
+                (1, on(3, Kind.RETAINED, "t", b"last")),
+                (2, on(4, Kind.TOPIC, "t", b"news")),
+                (3, on(5, Kind.BROADCAST, "", b"all")),
+                (4, on(6, Kind.ONLINE, "$presence/bob")),
+                (5, on(7, Kind.OFFLINE, "$presence/bob")),
+                (6, own(hello, 6, 2, Kind.NOSUB, "$presence/bob", b"no such topic")),
+            ),
+        )
+    )
     lines = [listener.stdout.readline() for _ in range(6)]
     assert lines == [
         "!t\tsubscribed\n",
@@ -183,9 +216,9 @@ def test_command_listen_output(credential, station):
         "@bob\toffline\n",
     ]
     assert listener.stderr.readline() == "mh-agent: $presence/bob: refused: no such topic\n"
-    station.say(Unsubscribed(1, ((1, 5, "t"),)))
+    station.send(Unsubscribed(1, ((1, 5, "t"),)))
     assert listener.stderr.readline() == "mh-agent: t: ended\n"
-    station.say(Unsubscribed(1, ((0, 0, ""),)))
+    station.send(Unsubscribed(1, ((0, 0, ""),)))
     assert listener.stderr.readline() == "mh-agent: all topics: ended\n"
     assert [station.expect(TopicData).number for _ in range(2)] == [3, 4], "asked for again"
     listener.terminate()
@@ -199,7 +232,7 @@ def test_the_command_resubscribes_after_state_lost(credential, station):
     )
     station.welcome()
     station.expect(TopicData)
-    station.say(Uack(1, 1, 1, 1), Reset(1))
+    station.send(Uack(1, 1, 1, 1), Reset(1))
     station.welcome()
     assert listener.stderr.readline() == f"mh-agent: {StateLost.__name__}\n"
     assert station.expect(TopicData) == TopicData(2, 1, 0, Kind.SUB, "t", b"")
@@ -222,9 +255,9 @@ def test_command_send_on_a_topic(credential, station, capsys, options, frame, re
     sender.start()
     hello = station.welcome()
     assert station.expect(TopicData) == frame
-    station.say(Uack(1, 1, 1, 1))
+    station.send(Uack(1, 1, 1, 1))
     if refused:
-        station.say(Msg(0, 1, ((1, own(hello, 1, 1, Kind.REFUSED, "", b"no such topic: 't'")),)))
+        station.send(Msg(0, 1, ((1, own(hello, 1, 1, Kind.REFUSED, "", b"no such topic: 't'")),)))
     sender.join()
     assert codes == [3 if refused else 0]
     assert capsys.readouterr().err == ("mh-agent: refused: no such topic: 't'\n" if refused else "")

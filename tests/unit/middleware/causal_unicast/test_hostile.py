@@ -86,15 +86,15 @@ def test_an_acknowledgement_from_the_wrong_station_deletes_nothing(make_network)
 def test_mail_that_names_a_new_slot_is_accepted_once_the_slot_is_known(make_network):
     """Another station can learn of the join earlier, and name the slot in its headers."""
     net = make_network(3)
-    newcomer = Mail(7, B, ((7, 1),), (), b"hello")
-    of_a = Mail(A, B, ((A, 1), (7, 2)), ((7, B, 1), (7, C, 2)), b"heard")
-    net.deliver_frame(7, B, newcomer)
+    of_new_station = Mail(7, B, ((7, 1),), (), b"hello")
+    of_a = Mail(A, B, ((A, 1), (7, 2)), ((7, B, 1), (7, C, 2)), b"reply")
+    net.deliver_frame(7, B, of_new_station)
     net.deliver_frame(A, B, of_a)
     assert net.delivered(B) == [] and net.acked(B, A) == net.acked(B, 7) == []
     net.tick(B, MailStation.add, 7)
     net.deliver_frame(A, B, of_a)
-    net.deliver_frame(7, B, newcomer)
-    assert net.delivered(B) == [b"hello", b"heard"] and net.acked(B, 7) == net.acked(B, A) == [1]
+    net.deliver_frame(7, B, of_new_station)
+    assert net.delivered(B) == [b"hello", b"reply"] and net.acked(B, 7) == net.acked(B, A) == [1]
 
 
 def test_false_counts_can_suppress_another_stations_mail(make_network):

@@ -1,4 +1,4 @@
-"""When a station is removed with mail in transit, nobody waits for it, and all other mail stays in order."""
+"""When a station is removed with mail in transit, no station waits for it, and all other mail stays in order."""
 
 from __future__ import annotations
 

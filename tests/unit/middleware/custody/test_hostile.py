@@ -190,7 +190,7 @@ def test_a_request_for_a_host_that_is_not_here(pair, host_id):
     untouched(net, a, b)
 
 
-def test_custody_frames_that_nobody_asked_for_change_nothing(pair):
+def test_unsolicited_custody_frames_change_nothing(pair):
     """Reordered, lost and duplicate frames are normal, as are frames about unknown attempts."""
     net, a, b = pair
     host_id = a.host_id

@@ -85,7 +85,7 @@ def test_expiry_by_time(duo):
 
 
 @pytest.mark.parametrize("jump", [9_000 * HOUR, -9_000 * HOUR])
-def test_a_jump_of_the_wall_clock_expires_nobody(duo, jump):
+def test_a_jump_of_the_wall_clock_expires_no_host(duo, jump):
     """Expiry by time pauses for an hour after a jump, so a dead clock battery expires no host."""
     net, a, w = duo(**SLOW)
     net.run(2 * HOUR)
@@ -102,7 +102,7 @@ def test_a_jump_of_the_wall_clock_expires_nobody(duo, jump):
     assert state(net, a) == ["open"]
 
 
-def test_nobody_expires_in_the_first_hour_after_a_start(duo):
+def test_no_host_expires_in_the_first_hour_after_a_start(duo):
     """A station that was switched off for longer than the limit waits for its hosts first."""
     net, a, w = duo(**SLOW)
     a.cut()

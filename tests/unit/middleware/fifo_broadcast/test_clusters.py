@@ -320,7 +320,7 @@ def test_a_view_reaches_far_stations_despite_loss(make_group: Make, mutants: fro
     group.run(100 * MS)
     group.lose = lambda source, target, frame: False
     group.run(3 * SECOND)
-    reported = group.up[5].words.views.get(1)
+    reported = group.up[5].view_exchange.views.get(1)
     assert (reported is not None and reported.serving) == shown
 
 

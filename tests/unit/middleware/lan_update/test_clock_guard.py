@@ -67,7 +67,7 @@ def test_one_wrong_clock_among_two_peers_does_not_stop_the_others(lan):
         lan.put("a", "i", b"1")
 
 
-def test_of_two_nodes_nobody_knows_which_is_right(make_lan):
+def test_two_nodes_cannot_determine_whose_clock_is_right(make_lan):
     lan = make_lan("a", "b")
     lan.skew["a"] = DAY
     meet(lan)

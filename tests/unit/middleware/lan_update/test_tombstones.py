@@ -155,6 +155,6 @@ def test_a_key_may_be_set_again_before_and_after_the_purge(lan):
     lan.put("c", "k", None)
     lan.deliver()
     lan.purge()
-    lan.put("a", "k", b"anew")
+    lan.put("a", "k", b"again")
     lan.deliver()
-    assert lan.all_get("k") == [b"anew"] * 3
+    assert lan.all_get("k") == [b"again"] * 3

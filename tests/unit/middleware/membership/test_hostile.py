@@ -35,10 +35,10 @@ NATURAL = (1 << 63) - 1
 WIDE = (COUNTER,) * (SLOT + 1)
 """The longest vector that the wire allows, with the highest numbers."""
 
-NOBODY = (3 << 32 | 77, 5)
+UNKNOWN_HOST = (3 << 32 | 77, 5)
 ITEM = SpoolItem(1, COUNTER, b"item", 4)
 IMAGE = Record(
-    NOBODY, NATURAL, last_epoch=NATURAL, base=WIDE, send_floor=WIDE, arrival_vector=WIDE, moved_to=(SLOT, NATURAL)
+    UNKNOWN_HOST, NATURAL, last_epoch=NATURAL, base=WIDE, send_floor=WIDE, arrival_vector=WIDE, moved_to=(SLOT, NATURAL)
 ).image()
 GROUP = GroupView((1, 2, 3))
 
@@ -50,23 +50,23 @@ def claims(view: GroupView | None = GROUP, **fields: object) -> Claims:
 FRAMES = {
     "adopt an unknown host": Adopt(IMAGE, 0, PLACE, NATURAL),
     "adopt, parts never come": Adopt(IMAGE, 65_536, -PLACE, NATURAL),
-    "part of nothing": AdoptPart((*NOBODY, 1), 0, 1, ((PLACE, ITEM),)),
-    "adopted nothing": Adopted((*NOBODY, NATURAL)),
+    "part of nothing": AdoptPart((*UNKNOWN_HOST, 1), 0, 1, ((PLACE, ITEM),)),
+    "adopted nothing": Adopted((*UNKNOWN_HOST, NATURAL)),
     "reserve nothing": Reserve(0, NATURAL),
     "reserve a member": Reserve(1, NATURAL),
     "reserved nothing": Reserved(SLOT, NATURAL, True, SLOT),
     "request behind the end": SnapshotReq(PLACE, NATURAL),
     "request before the beginning": SnapshotReq(-PLACE, 0),
     "snapshot": Snapshot(0, 0, 0, (), (), (), True, ((SLOT, COUNTER, COUNTER),), PLACE, NATURAL, View((SLOT,))),
-    "claimed": Claimed(NOBODY, NATURAL),
-    "noted": Noted(NOBODY, NATURAL),
-    "group query": GroupQuery(NOBODY, 0),
-    "closings of nobody": claims(replace(GROUP, closings=(Closing(SLOT, SLOT, COUNTER, COUNTER, WIDE),))),
+    "claimed": Claimed(UNKNOWN_HOST, NATURAL),
+    "noted": Noted(UNKNOWN_HOST, NATURAL),
+    "group query": GroupQuery(UNKNOWN_HOST, 0),
+    "closings of an unknown slot": claims(replace(GROUP, closings=(Closing(SLOT, SLOT, COUNTER, COUNTER, WIDE),))),
     "closing of the receiver": claims(replace(GROUP, closings=(Closing(2, 3, COUNTER, COUNTER, WIDE),))),
     "released and off": claims(replace(GROUP, released=(SLOT, 1), off=(SLOT, 1), final=(SLOT, 1))),
-    "nobody is a member": claims(GroupView(())),
+    "no members": claims(GroupView(())),
     "without a view": claims(None),
-    "streams of nobody": claims(stored=((SLOT, COUNTER),)),
+    "streams of an unknown slot": claims(stored=((SLOT, COUNTER),)),
     "more of the own stream than there is": claims(stored=((2, COUNTER),)),
 }
 
@@ -97,7 +97,7 @@ def test_repeated_nonsensical_frames_leave_no_state(three):
     assert len(drain._arriving) <= 1
     assert len(net.cores[2].reservation._open) == 0
     assert net.disks[2].reserved == {}
-    assert len(net.cores[2].station.fifo.words.views) <= 2
+    assert len(net.cores[2].station.fifo.view_exchange.views) <= 2
 
 
 def test_a_joining_station_accepts_only_requested_parts_from_its_sponsor(make_net):
@@ -144,7 +144,7 @@ def test_a_successor_keeps_serving_after_adopting_impossible_vectors(three):
         Seen(1, ((2, 0),), 5, 5, (9,)),
         Seen(1, ((2, 0),), 5, 5, (0,)),
     ],
-    ids=["a number that nobody has", "a vector of them", "more sent than can be", "stored beyond ack", "no number"],
+    ids=["a number that no station has", "a vector of them", "more sent than can be", "stored beyond ack", "no number"],
 )
 def test_seen_with_entries_that_do_not_exist_is_refused(three, frame):
     net, a, _ = three
@@ -200,6 +200,6 @@ def test_the_arriving_records_are_bounded(three):
 
 def test_a_join_order_out_of_range_does_not_move_the_clock(three):
     net, *_ = three
-    net.hand(1, 2, Adopt(Record(NOBODY, 1).image(), 0, 0, NATURAL))
+    net.hand(1, 2, Adopt(Record(UNKNOWN_HOST, 1).image(), 0, 0, NATURAL))
     assert len(net.disks[2].held) == 1
     assert net.cores[2].station.next_join_order() < HLC_LIMIT

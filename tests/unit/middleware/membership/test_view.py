@@ -14,8 +14,8 @@ def test_a_number_beyond_the_cut_means_the_cut():
 
 
 def test_a_successor_answers_until_it_is_removed_too():
-    heirs = {2: Ending(3, 1, ()), 3: Ending(1, 1, ())}
-    view = View((1, 2, 3), closed={2: (3, ()), 3: (1, ())}, final=heirs)
+    endings = {2: Ending(3, 1, ()), 3: Ending(1, 1, ())}
+    view = View((1, 2, 3), closed={2: (3, ()), 3: (1, ())}, final=endings)
     assert (view.successor_of(2), view.successor_of(3), view.successor_of(1)) == (1, 1, 1)
     lost = View((1, 2, 3), closed={2: (3, ()), 3: (0, ())}, final={2: Ending(3, 1, ()), 3: LOST})
     assert lost.successor_of(2) == 0

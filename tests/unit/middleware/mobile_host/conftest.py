@@ -47,9 +47,13 @@ class Rig:
     def start_core(self) -> AgentCore:
         self.seed += 1
         return AgentCore(
-            name="me", stations=self.credential, enrolled_at=HOME, image=self.disk, settings=self.settings,
+            name="me",
+            stations=self.credential,
+            enrolled_at=HOME,
+            image=self.disk,
+            settings=self.settings,
             rng=random.Random(self.seed),
-        )  # fmt: skip
+        )
 
     def tick(self, *calls: Callable[[AgentCore], Any], after: int = 0, crash_at: int | None = None) -> list[Any]:
         """Run a tick `after` microseconds later. With `crash_at`, only that many effects are performed."""
@@ -67,7 +71,7 @@ class Rig:
                     self.disk.apply(fact)
         return self.effects
 
-    def hear(self, *frames: Any, after: int = 0) -> list[Any]:
+    def receive(self, *frames: Any, after: int = 0) -> list[Any]:
         return self.tick(*[lambda core, frame=frame: core.receive(frame) for frame in frames], after=after)
 
     def crash(self) -> None:
@@ -113,7 +117,7 @@ class Rig:
         """Start the core if necessary and send it a WELCOME. Return the effects of that tick."""
         if self.core.status()["state"] == "off":
             self.tick(AgentCore.start)
-        return self.hear(self.welcome(**fields))
+        return self.receive(self.welcome(**fields))
 
     def reattach(self, **fields: Any) -> list[Any]:
         """Break the link of a settled session, and welcome the next attempt."""
@@ -121,22 +125,22 @@ class Rig:
         return self.attach(**fields)
 
     def msg(self, prev: int, last: int, *entries: tuple[int, Item]) -> list[Any]:
-        return self.hear(Msg(prev, last, entries))
+        return self.receive(Msg(prev, last, entries))
 
     def take(self) -> Any:
         return self.core.take()
 
     def take_all(self) -> list[Any]:
         taken = []
-        while (given := self.core.take()) is not None and not isinstance(given, Ended):
-            taken.append(given)
+        while (delivered := self.core.take()) is not None and not isinstance(delivered, Ended):
+            taken.append(delivered)
         return taken
 
     def bodies(self) -> list[bytes]:
-        return [given.body for given in self.take_all() if isinstance(given, Delivered)]
+        return [delivered.body for delivered in self.take_all() if isinstance(delivered, Delivered)]
 
-    def ack(self, given: Any, after: int = 0) -> list[Any]:
-        return self.tick(lambda core: core.ack(given.token), after=after)
+    def ack(self, delivered: Any, after: int = 0) -> list[Any]:
+        return self.tick(lambda core: core.ack(delivered.token), after=after)
 
     def submit(self, body: bytes = b"x", to: str | None = None) -> int:
         numbers: list[int] = []
@@ -195,4 +199,4 @@ def subscribed(rig) -> Rig:
 @pytest.fixture
 def shape() -> Callable[[list[Any]], list[Any]]:
     """Summarise deliveries as (kind, id, retained), and notices as their type."""
-    return lambda given: [(g.kind, g.id, g.retained) if isinstance(g, Delivered) else type(g) for g in given]
+    return lambda delivered: [(g.kind, g.id, g.retained) if isinstance(g, Delivered) else type(g) for g in delivered]

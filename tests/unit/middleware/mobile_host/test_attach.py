@@ -1,4 +1,4 @@
-"""Attaching: HELLO, WELCOME, choice of station, back-off, refusals, takeovers, a new incarnation."""
+"""Attaching: HELLO, WELCOME, choice of station, back-off, refusals, replacement, a new incarnation."""
 
 from __future__ import annotations
 
@@ -133,14 +133,14 @@ def test_only_the_welcome_of_the_present_attempt_opens(rig):
     rig.tick(AgentCore.start)
     old = rig.welcome()
     rig.tick(after=2 * SECOND)
-    assert rig.hear(old) == []
+    assert rig.receive(old) == []
     assert rig.core.status()["state"] == "attaching"
 
 
 def test_session_frames_before_the_welcome_are_ignored(rig, make_item):
     rig.tick(AgentCore.start)
     rig.submit()
-    rig.hear(Msg(0, 1, ((1, make_item(2, 1)),)), Uack(1, 1, 1, 1), Left())
+    rig.receive(Msg(0, 1, ((1, make_item(2, 1)),)), Uack(1, 1, 1, 1), Left())
     assert rig.take() is None
     assert rig.receipts == []
     assert rig.core.status()["outbox"] == 1
@@ -154,9 +154,9 @@ def test_frames_in_the_tick_that_abandons_a_connection_are_ignored(rig):
 
 def test_wait_stops_the_timeout_for_fifteen_seconds_and_is_shown(rig):
     rig.tick(AgentCore.start)
-    rig.hear(Wait("former station is down", 3, 77), after=SECOND)
+    rig.receive(Wait("former station is down", 3, 77), after=SECOND)
     assert rig.core.status()["waiting"] == {"reason": "former station is down", "station": "s3", "since": 77}
-    rig.hear(Wait("former station is down", 3, 77), after=5 * SECOND)
+    rig.receive(Wait("former station is down", 3, 77), after=5 * SECOND)
     assert rig.core.next_deadline() == rig.now + 15 * SECOND
     rig.tick(after=14 * SECOND)
     assert rig.connects == []
@@ -167,19 +167,19 @@ def test_wait_stops_the_timeout_for_fifteen_seconds_and_is_shown(rig):
 
 def test_stale_goes_above_the_highest_epoch_on_the_same_connection(rig):
     rig.tick(AgentCore.start)
-    rig.hear(Stale(41))
+    rig.receive(Stale(41))
     assert rig.connects == []
     assert rig.hello.epoch == 42
-    rig.hear(Stale(41))
+    rig.receive(Stale(41))
     assert rig.sent() == []
 
 
 def test_stale_for_ever_is_a_failed_attempt(rig):
     rig.tick(AgentCore.start)
     for highest in (10, 20, 30):
-        rig.hear(Stale(highest))
+        rig.receive(Stale(highest))
         assert rig.connects == []
-    rig.hear(Stale(40))
+    rig.receive(Stale(40))
     assert rig.connects != []
     assert rig.hello.epoch == 41
 
@@ -194,7 +194,7 @@ def test_epoch_is_saved_before_its_hello_and_goes_on_after_a_crash(rig):
 
 def test_other_refusals_back_off(rig):
     rig.attach()
-    rig.hear(Refused("rate", "too many"))
+    rig.receive(Refused("rate", "too many"))
     assert rig.core.status()["state"] == "paused"
     rig.tick(after=SECOND // 2)
     assert rig.connects == [1]
@@ -202,9 +202,9 @@ def test_other_refusals_back_off(rig):
 
 def test_no_session_ends_a_session_and_an_attempt(rig):
     rig.attach()
-    rig.hear(NoSession(), after=10 * SECOND)
+    rig.receive(NoSession(), after=10 * SECOND)
     assert rig.connects == [1]
-    rig.hear(NoSession())
+    rig.receive(NoSession())
     assert rig.connects[0] in (2, 3)
 
 
@@ -247,7 +247,7 @@ def test_leave_is_repeated_until_it_is_answered(rig):
     rig.tick(after=10 * SECOND)
     rig.attach()
     assert rig.sent(Leave) == [Leave(rig.epoch)]
-    rig.hear(Left())
+    rig.receive(Left())
     assert rig.take() == Ended("left", "the host has left")
 
 
@@ -255,7 +255,7 @@ def test_leave_that_was_done_already_is_no_error(rig):
     rig.attach()
     rig.tick(AgentCore.leave)
     rig.tick(lambda core: core.link_lost("cut"), after=SECOND)
-    rig.hear(Refused("gone", "left"))
+    rig.receive(Refused("gone", "left"))
     assert rig.take().code == "left"
 
 

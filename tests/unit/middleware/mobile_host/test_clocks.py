@@ -15,7 +15,7 @@ def run(rig, until: int) -> list:
         for frame in rig.sent():
             sent.append(((rig.now - start) // SECOND, frame))
             if isinstance(frame, Ping):
-                rig.hear(Pong(rig.core._session.inbox.position))
+                rig.receive(Pong(rig.core._session.inbox.position))
     rig.now = start + until
     return sent
 
@@ -48,7 +48,7 @@ def test_data_without_progress_ends_the_session(rig):
     rig.attach()
     rig.submit()
     rig.tick(after=5 * SECOND)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     rig.tick(after=5 * SECOND)
     assert rig.connects == [1]
 
@@ -57,10 +57,10 @@ def test_progress_extends_the_timeout(rig):
     rig.attach()
     rig.submit()
     rig.submit()
-    rig.hear(Uack(1, 1, 1, 1), after=9 * SECOND)
-    rig.hear(Pong(0), after=2 * SECOND)
+    rig.receive(Uack(1, 1, 1, 1), after=9 * SECOND)
+    rig.receive(Pong(0), after=2 * SECOND)
     assert rig.connects == []
-    rig.hear(Uack(1, 2, 1, 2))
+    rig.receive(Uack(1, 2, 1, 2))
     run(rig, 60 * SECOND)
     assert rig.core.status()["state"] == "open"
 
@@ -68,7 +68,7 @@ def test_progress_extends_the_timeout(rig):
 def test_repeated_uack_is_no_progress(rig):
     rig.attach()
     rig.submit()
-    rig.hear(Uack(1, 0, 0, 0), Pong(0), after=9 * SECOND)
+    rig.receive(Uack(1, 0, 0, 0), Pong(0), after=9 * SECOND)
     rig.tick(after=SECOND)
     assert rig.connects == [1]
 
@@ -78,7 +78,7 @@ def test_wait_holds_every_timeout_back(rig):
     rig.submit()
     rig.tick(after=5 * SECOND)
     for _ in range(10):
-        rig.hear(Wait("the disk is full", 0, 0), after=5 * SECOND)
+        rig.receive(Wait("the disk is full", 0, 0), after=5 * SECOND)
         assert rig.connects == []
     assert rig.core.status()["waiting"]["reason"] == "the disk is full"
     rig.tick(after=15 * SECOND)
@@ -88,8 +88,8 @@ def test_wait_holds_every_timeout_back(rig):
 def test_progress_ends_the_waiting(rig):
     rig.attach()
     rig.submit()
-    rig.hear(Wait("the disk is full", 0, 0))
-    rig.hear(Uack(1, 1, 1, 1))
+    rig.receive(Wait("the disk is full", 0, 0))
+    rig.receive(Uack(1, 1, 1, 1))
     assert rig.core.status()["waiting"] is None
 
 
@@ -98,7 +98,7 @@ def test_leave_without_an_answer_ends_the_session(rig):
     rig.tick(AgentCore.leave)
     assert rig.sent(Leave)
     rig.tick(after=5 * SECOND)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     rig.tick(after=5 * SECOND)
     assert rig.connects == [1]
 
@@ -117,7 +117,7 @@ def test_thawed_agent_pings_and_waits_2_seconds_for_the_answer(rig):
 def test_thawed_agent_on_a_living_link_goes_on(rig):
     rig.attach()
     rig.tick(after=3600 * SECOND)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     assert [time for time, _ in run(rig, 600 * SECOND)] == [240, 480]
 
 
@@ -146,16 +146,16 @@ def test_short_delay_is_no_freeze(rig):
 def test_drained_after_two_quiet_answers(rig, make_item):
     rig.attach()
     rig.tick(AgentCore.probe)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     assert not rig.core.drained
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.tick(AgentCore.probe)
-    rig.hear(Pong(1))
-    rig.hear(Pong(1))
+    rig.receive(Pong(1))
+    rig.receive(Pong(1))
     assert not rig.core.drained
     rig.ack(rig.take())
-    rig.hear(Pong(1))
-    rig.hear(Pong(1))
+    rig.receive(Pong(1))
+    rig.receive(Pong(1))
     assert rig.core.drained
     rig.submit()
     assert not rig.core.drained

@@ -153,16 +153,16 @@ class Run:
             low = self.rig.disk.incarnation & 0xFFFFFFFF
             model.log.append(Item(1, len(model.log) + 1, "me", low, number, kind, what, topic))
 
-    def take(self, given: Delivered) -> None:
-        what: int | tuple[int, int] = given.id[1]
-        if given.retained:
-            e, position = given.place
-            what = (self.model.origin[e] + position - self.model.at[e] - 1, given.id[1])
+    def take(self, delivered: Delivered) -> None:
+        what: int | tuple[int, int] = delivered.id[1]
+        if delivered.retained:
+            e, position = delivered.place
+            what = (self.model.origin[e] + position - self.model.at[e] - 1, delivered.id[1])
             assert what not in self.values, "already delivered to this process"
             self.values.add(what)
-        self.held.append((given.token, what))
+        self.held.append((delivered.token, what))
 
-    def hear(self, frame) -> None:
+    def receive(self, frame) -> None:
         if self.quiet or self.rng.random() < 0.95:
             self.step(lambda core: core.receive(frame))
 
@@ -181,24 +181,24 @@ class Run:
             self.step(lambda core: core.submit(b"", topic, Kind.SUB), [(self.accepted.append, topic.encode())])
         elif not self.quiet and dice < 0.31 and model.log:
             model.value = rng.choice((0, *[rng.randint(1, len(model.log))] * 3))
-        elif dice < 0.5 and isinstance(given := core.take(), Delivered):
-            self.take(given)
+        elif dice < 0.5 and isinstance(delivered := core.take(), Delivered):
+            self.take(delivered)
         elif dice < 0.6 and self.held:
             count = rng.randint(1, len(self.held))
             token, numbers = self.held[count - 1][0], [number for _, number in self.held[:count]]
             del self.held[:count]
             self.step(lambda core: core.ack(token), [(self.acknowledged.extend, numbers)])
         elif not self.quiet and dice < 0.65:
-            self.hear(Ask(self.rig.epoch))
+            self.receive(Ask(self.rig.epoch))
         elif self.answers:
             answer = self.answers.pop(0)
             if answer != "welcome":
-                self.hear(answer)
+                self.receive(answer)
             elif self.rig.epoch == model.session:
                 stands = ((1, model.base),)
-                self.hear(self.rig.welcome(at=model.at[model.session], last_number=model.last_number, passed=stands))
+                self.receive(self.rig.welcome(at=model.at[model.session], last_number=model.last_number, passed=stands))
         elif core.status()["state"] == "open" and self.rig.epoch == model.session:
-            self.hear(model.next_msg())
+            self.receive(model.next_msg())
         else:
             self.step(None)
 
@@ -215,9 +215,9 @@ def test_exactly_once_in_order(make_rig, seed):
     messages = [number for number in run.acknowledged if isinstance(number, int)]
     assert messages == list(range(1, len(messages) + 1))
     assert len(messages) > 50
-    owed = {(i, value) for i, value in model.offered.items() if value and i < model.base}
-    assert owed <= set(run.acknowledged)
-    assert len(owed) > 1
+    expected = {(i, value) for i, value in model.offered.items() if value and i < model.base}
+    assert expected <= set(run.acknowledged)
+    assert len(expected) > 1
     assert len(set(run.reported)) > 10
     assert run.model.stored == [body for body in run.accepted if body in stored]
     assert rig.core.status()["outbox"] == len(run.accepted) - len(run.model.stored)

@@ -22,7 +22,7 @@ def test_reset_starts_a_new_incarnation_and_reports_it(rig):
     rig.submit(b"on a link")
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.submit(b"never on a link")
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     assert rig.effects[0].facts[-3:-1] == (
         NewIncarnation(rig.disk.incarnation, 1, True),
         Queued(1, None, b"never on a link", sent=False),
@@ -47,7 +47,7 @@ def test_the_highest_sent_number_survives_a_restart(rig):
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     rig.submit(b"never")
     rig.crash()
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     assert rig.receipts == [(1, "unknown"), (2, "renumbered")]
     assert rig.disk.outbox == {1: (None, b"never", 0)}
 
@@ -55,7 +55,7 @@ def test_the_highest_sent_number_survives_a_restart(rig):
 def test_state_lost_is_reported_again_until_it_is_acknowledged(rig):
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     assert isinstance(rig.take(), StateLost)
     rig.crash()
     notice = rig.take()
@@ -67,15 +67,15 @@ def test_state_lost_is_reported_again_until_it_is_acknowledged(rig):
 
 def test_reset_of_another_attempt_is_ignored(rig):
     rig.tick(AgentCore.start)
-    assert rig.hear(Reset(rig.epoch - 1)) == []
+    assert rig.receive(Reset(rig.epoch - 1)) == []
 
 
 def test_reset_again_and_again_backs_off(rig):
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     assert rig.connects == [1]
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     assert rig.connects == []
     assert rig.core.status()["state"] == "paused"
 
@@ -83,7 +83,7 @@ def test_reset_again_and_again_backs_off(rig):
 def test_a_stored_number_above_the_assigned_ones_means_a_rollback(rig):
     rig.tick(AgentCore.start)
     before = rig.core.status()["incarnation"]
-    rig.hear(rig.welcome(last_number=20))
+    rig.receive(rig.welcome(last_number=20))
     assert "state-lost" in rig.reports
     assert rig.core.status()["incarnation"] != before
     assert (rig.hello.last_epoch, rig.connects) == (0, [1])
@@ -94,15 +94,15 @@ def test_a_stored_number_that_was_never_sent_means_a_rollback(rig):
     rig.submit(b"1")
     rig.crash()
     rig.submit(b"2")
-    rig.hear(rig.welcome(last_number=2))
+    rig.receive(rig.welcome(last_number=2))
     assert rig.receipts == [(1, "renumbered"), (2, "renumbered")]
     rig.attach()
     assert [frame.body for frame in rig.sent(Data)] == [b"1", b"2"]
 
 
-def test_takeover_by_another_holder_is_an_alarm_and_a_long_pause(rig):
+def test_replacement_by_another_process_is_an_alarm_and_a_long_pause(rig):
     rig.attach()
-    rig.hear(Replaced(rig.epoch), after=SECOND)
+    rig.receive(Replaced(rig.epoch), after=SECOND)
     assert "replaced" in rig.reports
     pause = rig.core.next_deadline() - rig.now
     assert 15 * SECOND <= pause <= 30 * SECOND
@@ -112,10 +112,10 @@ def test_takeover_by_another_holder_is_an_alarm_and_a_long_pause(rig):
     assert rig.connects == [1]
 
 
-def test_takeover_of_an_older_session_is_ignored(rig):
+def test_replacement_of_an_older_session_is_ignored(rig):
     rig.attach()
     rig.reattach()
-    assert rig.hear(Replaced(rig.epoch - 1)) == []
+    assert rig.receive(Replaced(rig.epoch - 1)) == []
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_takeover_of_an_older_session_is_ignored(rig):
 )
 def test_final_answers_end_the_agent(rig, frame, code):
     rig.tick(AgentCore.start)
-    rig.hear(frame)
+    rig.receive(frame)
     assert isinstance(rig.effects[0], Disconnect)
     assert "ended" in rig.reports
     assert rig.core.next_deadline() is None
@@ -137,7 +137,7 @@ def test_final_answers_end_the_agent(rig, frame, code):
 
 def test_welcome_of_another_major_version_ends_the_agent(rig):
     rig.tick(AgentCore.start)
-    rig.hear(Welcome((2, 0), 1, 0, False, 0, 1, 1))
+    rig.receive(Welcome((2, 0), 1, 0, False, 0, 1, 1))
     assert rig.take().code == "version"
 
 
@@ -158,7 +158,7 @@ def test_state_lost_is_delivered_when_the_stations_know_an_older_incarnation(rig
 def test_a_reset_that_ends_in_a_join_is_reported_once(rig):
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     rig.ack(rig.take())
     rig.attach(at=JOINED_AT)
     assert rig.take() is None

@@ -23,19 +23,19 @@ def live(last: int, body: bytes = b"x", left: int = 100 * MS, at: int = STATION)
 def test_it_keeps_its_place_among_durable_messages(rig, make_item):
     rig.attach()
     rig.msg(0, 3, (1, make_item(2, 1)), (3, make_item(2, 2)))
-    rig.hear(live(3))
+    rig.receive(live(3))
     rig.msg(3, 5, (5, make_item(2, 3)))
-    assert [given.body for given in rig.take_all()] == [b"2.1", b"2.2", b"x", b"2.3"]
+    assert [delivered.body for delivered in rig.take_all()] == [b"2.1", b"2.2", b"x", b"2.3"]
 
 
 def test_it_needs_no_acknowledgement_and_its_token_is_that_of_the_message_before(rig, make_item):
     rig.attach()
-    rig.hear(live(0))
+    rig.receive(live(0))
     first = rig.take()
     rig.ack(first)
     assert (first.token, rig.disk.cursor) == (0, 0)
     rig.msg(0, 1, (1, make_item(2, 1)))
-    rig.hear(live(1))
+    rig.receive(live(1))
     message, second = rig.take_all()
     assert isinstance(message, Delivered) and isinstance(second, LiveDelivered)
     rig.ack(second)
@@ -47,9 +47,9 @@ def test_it_needs_no_acknowledgement_and_its_token_is_that_of_the_message_before
 
 def test_it_is_dropped_if_it_expires_before_its_turn(rig):
     rig.attach()
-    rig.hear(live(0, b"old", 100 * MS), live(0, b"young", 101 * MS))
+    rig.receive(live(0, b"old", 100 * MS), live(0, b"young", 101 * MS))
     rig.tick(after=101 * MS)
-    assert [given.body for given in rig.take_all()] == [b"young"]
+    assert [delivered.body for delivered in rig.take_all()] == [b"young"]
     assert rig.core.status()["live"] == {"sent": 0, "given": 1, "dropped": 0, "expired": 1}
 
 
@@ -61,61 +61,61 @@ def sent_ago(rig, body: bytes, age: int = 0, left: int = 100 * MS) -> LiveMsg:
 def test_messages_that_waited_in_buffers_during_sleep_expire(rig):
     """They are read together after the sleep, but each keeps its age."""
     rig.attach()
-    rig.hear(sent_ago(rig, b"before"))
+    rig.receive(sent_ago(rig, b"before"))
     rig.now += 5 * SECOND
-    rig.hear(sent_ago(rig, b"stale", 4 * SECOND), sent_ago(rig, b"late", 101 * MS), sent_ago(rig, b"fresh", 99 * MS))
-    assert [given.body for given in rig.take_all()] == [b"fresh"]
+    rig.receive(sent_ago(rig, b"stale", 4 * SECOND), sent_ago(rig, b"late", 101 * MS), sent_ago(rig, b"fresh", 99 * MS))
+    assert [delivered.body for delivered in rig.take_all()] == [b"fresh"]
     assert rig.core.status()["live"]["expired"] == 3, "including the one buffered before the sleep"
 
 
 def test_after_a_long_sleep_age_is_measured_against_earlier_frames(rig):
     rig.attach()
-    rig.hear(sent_ago(rig, b"before"))
+    rig.receive(sent_ago(rig, b"before"))
     rig.take_all()
     rig.now += 400 * SECOND
-    rig.hear(*[sent_ago(rig, b"%d" % age, age * SECOND) for age in (390, 200, 1)], sent_ago(rig, b"fresh"))
-    assert [given.body for given in rig.take_all()] == [b"fresh"]
+    rig.receive(*[sent_ago(rig, b"%d" % age, age * SECOND) for age in (390, 200, 1)], sent_ago(rig, b"fresh"))
+    assert [delivered.body for delivered in rig.take_all()] == [b"fresh"]
 
 
 def test_without_a_clock_in_the_welcome_age_is_measured_against_the_newest_frame(rig):
     rig.attach()
-    rig.hear(sent_ago(rig, b"stale", 4 * SECOND), sent_ago(rig, b"newest", 3 * SECOND))
-    assert [given.body for given in rig.take_all()] == [b"newest"], (
+    rig.receive(sent_ago(rig, b"stale", 4 * SECOND), sent_ago(rig, b"newest", 3 * SECOND))
+    assert [delivered.body for delivered in rig.take_all()] == [b"newest"], (
         "taken as fresh: there is nothing to compare it with"
     )
     rig.reattach()
-    rig.hear(sent_ago(rig, b"stale", 4 * SECOND))
-    assert [given.body for given in rig.take_all()] == [b"stale"], "a new session starts a new measurement"
+    rig.receive(sent_ago(rig, b"stale", 4 * SECOND))
+    assert [delivered.body for delivered in rig.take_all()] == [b"stale"], "a new session starts a new measurement"
 
 
 def test_the_welcome_dates_the_first_frames_of_a_session(rig):
     rig.attach(reading=STATION + rig.now)
-    rig.hear(sent_ago(rig, b"stale", 3 * SECOND), sent_ago(rig, b"fresh"), after=3 * SECOND)
-    assert [given.body for given in rig.take_all()] == []
-    rig.hear(sent_ago(rig, b"stale", 3 * SECOND), sent_ago(rig, b"fresh"))
-    assert [given.body for given in rig.take_all()] == [b"fresh"]
+    rig.receive(sent_ago(rig, b"stale", 3 * SECOND), sent_ago(rig, b"fresh"), after=3 * SECOND)
+    assert [delivered.body for delivered in rig.take_all()] == []
+    rig.receive(sent_ago(rig, b"stale", 3 * SECOND), sent_ago(rig, b"fresh"))
+    assert [delivered.body for delivered in rig.take_all()] == [b"fresh"]
 
 
 def test_unread_live_messages_do_not_pile_up(make_rig):
     rig = make_rig(live_in_hand=3)
     rig.attach()
-    rig.hear(*[sent_ago(rig, b"%d" % i) for i in range(5)])
-    assert [given.body for given in rig.take_all()] == [b"2", b"3", b"4"]
-    rig.hear(sent_ago(rig, b"old"))
-    rig.hear(sent_ago(rig, b"young", -SECOND), after=SECOND)
+    rig.receive(*[sent_ago(rig, b"%d" % i) for i in range(5)])
+    assert [delivered.body for delivered in rig.take_all()] == [b"2", b"3", b"4"]
+    rig.receive(sent_ago(rig, b"old"))
+    rig.receive(sent_ago(rig, b"young", -SECOND), after=SECOND)
     assert rig.core.status()["live"]["expired"] == 3, "expired ones are dropped when the next arrives"
 
 
 def test_buffered_live_messages_end_with_the_session(rig):
     rig.attach()
-    rig.hear(live(0))
+    rig.receive(live(0))
     rig.reattach()
     assert rig.take_all() == []
 
 
 def test_a_frame_that_was_lost_before_it_ends_the_session(rig):
     rig.attach()
-    rig.hear(live(3))
+    rig.receive(live(3))
     assert rig.take_all() == [] and "session-ended" in rig.reports
 
 
@@ -124,9 +124,7 @@ def test_it_is_sent_at_once_with_the_number_that_it_follows(rig):
     rig.attach()
     rig.submit()
     rig.tick(lambda core: core.send_live(b"x", 100.5 * MS), lambda core: core.send_live(b"y", 0.1, "t", Kind.TOPIC))
-    assert rig.sent() == [
-        LiveData(1, 1, None, False, 100_500, b"x", 2), LiveData(1, 1, "t", True, 1, b"y", 3)
-    ]  # fmt: skip
+    assert rig.sent() == [LiveData(1, 1, None, False, 100_500, b"x", 2), LiveData(1, 1, "t", True, 1, b"y", 3)]
     assert not rig.of(Save), "nothing is kept"
     assert rig.core.send_live(b"x", MS, room=False) == Receipt(-4, "dropped", reason="congested")
     rig.tick(AgentCore.suspend)
@@ -153,10 +151,10 @@ def test_invalid_arguments_raise_at_once(rig):
 
 def test_a_refusal_is_reported_and_the_session_goes_on(rig):
     rig.attach()
-    rig.hear(LiveRefused("clock", "its clock is wrong"))
+    rig.receive(LiveRefused("clock", "its clock is wrong"))
     (report,) = rig.of(Report)
     assert (report.event, report.fields["code"]) == ("live-refused", "clock")
-    rig.hear(LiveRefused("expired", "it was over", 5))
+    rig.receive(LiveRefused("expired", "it was over", 5))
     assert rig.of(Receipt) == [Receipt(-5, "dropped", reason="expired")]
     assert rig.core.status()["state"] == "open"
 
@@ -165,8 +163,8 @@ def test_notices_keep_their_place_among_live_messages(rig, make_item):
     """A subscription that has ended between two of them."""
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    rig.hear(live(1, b"before"))
-    rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
-    rig.hear(live(1, b"after"))
-    words = [given.body if hasattr(given, "body") else given.topic for given in rig.take_all()]
+    rig.receive(live(1, b"before"))
+    rig.receive(Unsubscribed(1, ((1, 5, "t"),)))
+    rig.receive(live(1, b"after"))
+    words = [delivered.body if hasattr(delivered, "body") else delivered.topic for delivered in rig.take_all()]
     assert words == [b"2.1", b"before", "t", b"after"]

@@ -95,7 +95,7 @@ def test_move_attaches_elsewhere_at_once_and_loses_nothing(rig, make_item):
     rig.attach()
     rig.submit(b"queued")
     rig.msg(0, 1, (1, make_item(2, 1)))
-    rig.hear(Move(()), after=10 * SECOND)
+    rig.receive(Move(()), after=10 * SECOND)
     assert rig.connects in ([2], [3])
     assert (rig.hello.last, rig.hello.last_epoch, rig.hello.cursor) == (1, 1, 0)
     assert "other" in rig.core.status()["problem"]
@@ -107,13 +107,13 @@ def test_move_attaches_elsewhere_at_once_and_loses_nothing(rig, make_item):
 
 def test_move_answers_a_hello_as_well(rig):
     rig.tick(AgentCore.start)
-    rig.hear(Move(()))
+    rig.receive(Move(()))
     assert rig.connects in ([2], [3])
 
 
 def test_the_station_that_sent_move_comes_last(rig):
     rig.attach()
-    rig.hear(Move(()), after=10 * SECOND)
+    rig.receive(Move(()), after=10 * SECOND)
     called = [*rig.connects, *calls_of_a_round(rig)]
     assert sorted(called[:2]) == [2, 3]
     assert called[2:] == [1]
@@ -121,9 +121,9 @@ def test_the_station_that_sent_move_comes_last(rig):
 
 def test_the_only_station_is_retried_with_back_off(rig, make_station):
     rig.attach(stations=(make_station(1),))
-    rig.hear(Move(()), after=10 * SECOND)
+    rig.receive(Move(()), after=10 * SECOND)
     assert rig.connects == [1]
-    rig.hear(Move(()))
+    rig.receive(Move(()))
     assert rig.core.status()["state"] == "paused"
 
 
@@ -131,7 +131,7 @@ def test_stations_that_all_redirect_are_retried_at_the_pace_of_failed_ones(rig):
     rig.tick(AgentCore.start)
     calls = len(rig.connects)
     for _ in range(50):
-        rig.hear(Move(()))
+        rig.receive(Move(()))
         calls += len(rig.connects)
         if rig.core.status()["state"] == "paused":
             break
@@ -144,27 +144,27 @@ def test_redirects_after_the_welcome_do_not_loop(rig):
         if rig.core.status()["state"] == "paused":
             break
         rig.attach()
-        rig.hear(Move(()))
+        rig.receive(Move(()))
     assert rig.core.status()["state"] == "paused"
 
 
 def test_move_updates_the_list_of_stations(rig, make_station):
     rig.tick(AgentCore.start)
-    rig.hear(Move((make_station(1), make_station(7))))
+    rig.receive(Move((make_station(1), make_station(7))))
     assert rig.connects == [7]
     assert rig.disk.stations == (make_station(1), make_station(7))
 
 
 def test_the_application_may_go_back_to_it(rig):
     rig.attach()
-    rig.hear(Move(()), after=10 * SECOND)
+    rig.receive(Move(()), after=10 * SECOND)
     rig.tick(lambda core: core.move(1))
     assert rig.connects == [1]
 
 
 def test_a_settled_session_clears_the_redirects(rig):
     rig.attach()
-    rig.hear(Move(()), after=10 * SECOND)
+    rig.receive(Move(()), after=10 * SECOND)
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     here = rig.connects
@@ -178,12 +178,12 @@ def test_a_settled_session_clears_the_redirects(rig):
 def test_move_means_nothing_where_there_is_no_connection(rig):
     rig.attach()
     rig.tick(AgentCore.suspend)
-    assert rig.hear(Move(())) == []
+    assert rig.receive(Move(())) == []
 
 
 def test_frames_after_move_are_ignored(rig):
     rig.attach()
     rig.submit()
-    rig.hear(Move(()), Uack(1, 1, 1, 1), after=10 * SECOND)
+    rig.receive(Move(()), Uack(1, 1, 1, 1), after=10 * SECOND)
     assert rig.receipts == []
     assert not rig.of(Disconnect)

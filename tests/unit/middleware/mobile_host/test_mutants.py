@@ -42,11 +42,11 @@ def c_late(rig, make_item) -> bool:
     """A crash does not undo a position that was acknowledged to the station."""
     rig.attach(window=4)
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
-    rig.tick(lambda core: core.ack(given.token), crash_at=1)
-    said = [frame.cursor for frame in left(rig, Ack)]
+    delivered = rig.take()
+    rig.tick(lambda core: core.ack(delivered.token), crash_at=1)
+    reported = [frame.cursor for frame in left(rig, Ack)]
     rig.crash()
-    return not said or rig.hello.cursor >= said[-1]
+    return not reported or rig.hello.cursor >= reported[-1]
 
 
 def own_not_dropped(rig, make_item) -> bool:
@@ -61,15 +61,15 @@ def own_not_dropped(rig, make_item) -> bool:
 def live_last(rig, make_item) -> bool:
     """A live message is not delivered before an earlier message that was lost and is replayed."""
     rig.attach()
-    rig.hear(LiveMsg(1, (7, 2), "other", 7, Kind.BROADCAST, "", SECOND, 1, b"x"))
+    rig.receive(LiveMsg(1, (7, 2), "other", 7, Kind.BROADCAST, "", SECOND, 1, b"x"))
     return rig.take() is None
 
 
 def live_age(rig, make_item) -> bool:
     """Time in buffers counts towards the deadline."""
     rig.attach()
-    rig.hear(LiveMsg(0, (7, 2), "other", 7, Kind.BROADCAST, "", SECOND, 1, b"x"))
-    rig.hear(LiveMsg(0, (8, 2), "other", 7, Kind.BROADCAST, "", SECOND, 2, b"y"), after=2 * SECOND)
+    rig.receive(LiveMsg(0, (7, 2), "other", 7, Kind.BROADCAST, "", SECOND, 1, b"x"))
+    rig.receive(LiveMsg(0, (8, 2), "other", 7, Kind.BROADCAST, "", SECOND, 2, b"y"), after=2 * SECOND)
     return rig.take() is None
 
 
@@ -84,7 +84,7 @@ def msg_before_welcome(rig, make_item) -> bool:
     """A frame of a session whose WELCOME was lost moves nothing."""
     rig.attach()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.hear(Msg(9, 12, ()))
+    rig.receive(Msg(9, 12, ()))
     rig.tick(after=2 * SECOND)
     return rig.hello.cursor == 0
 
@@ -98,7 +98,7 @@ def hand_kept(rig, make_item) -> bool:
     return rig.bodies() == [b"2.1"]
 
 
-def given_forgotten(rig, make_item) -> bool:
+def delivered_forgotten(rig, make_item) -> bool:
     """A delivered but unacknowledged message is not delivered again."""
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -112,9 +112,9 @@ def late_ack_lost(rig, make_item) -> bool:
     """An acknowledgement without a session survives the process."""
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
+    delivered = rig.take()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.ack(given)
+    rig.ack(delivered)
     rig.crash()
     rig.attach(at=5)
     rig.msg(5, 6, (6, make_item(2, 1)))
@@ -135,11 +135,11 @@ def seen_not_saved(rig, make_item) -> bool:
     rig.attach(passed=((2, 0),))
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
-    rig.hear(Ask(rig.epoch))
-    said = left(rig, Seen)[-1].seen
+    rig.receive(Ask(rig.epoch))
+    reported = left(rig, Seen)[-1].seen
     rig.crash()
-    rig.hear(Ask(rig.epoch))
-    return left(rig, Seen)[-1].seen == said
+    rig.receive(Ask(rig.epoch))
+    return left(rig, Seen)[-1].seen == reported
 
 
 def value_unheld(rig, make_item) -> bool:
@@ -162,10 +162,22 @@ def end_not_saved(rig, make_item) -> bool:
 
 
 SCENARIOS = (
-    number_late, welcome_late, c_late, own_not_dropped, prev_ignored, msg_before_welcome, hand_kept, given_forgotten,
-    late_ack_lost, epoch_late, seen_not_saved, value_unheld, end_not_saved, live_last,
+    number_late,
+    welcome_late,
+    c_late,
+    own_not_dropped,
+    prev_ignored,
+    msg_before_welcome,
+    hand_kept,
+    delivered_forgotten,
+    late_ack_lost,
+    epoch_late,
+    seen_not_saved,
+    value_unheld,
+    end_not_saved,
+    live_last,
     live_age,
-)  # fmt: skip
+)
 
 
 def test_every_mutant_has_a_scenario():

@@ -18,17 +18,25 @@ def seen(rig, n, attempt, kind, sender="bob") -> Item:
 
 def test_presence_is_delivered_with_attempt_and_never_backwards(subscribed):
     rig = subscribed
-    said = [
-        (1, 3, Kind.ONLINE), (2, 2, Kind.OFFLINE), (3, 3, Kind.OFFLINE), (4, 3, Kind.ONLINE), (5, 2, Kind.ONLINE),
-        (6, 3, Kind.OFFLINE), (7, 4, Kind.ONLINE),
-    ]  # fmt: skip
-    rig.msg(0, 9, *[(n, seen(rig, n, attempt, kind)) for n, attempt, kind in said])
-    given = rig.take_all()
-    assert [(g.number, g.kind) for g in given] == [
-        (3, Kind.ONLINE), (3, Kind.OFFLINE), (3, Kind.OFFLINE), (4, Kind.ONLINE),
-    ]  # fmt: skip
-    assert {g.sender for g in given} == {"bob"}
-    rig.ack(given[-1])
+    published = [
+        (1, 3, Kind.ONLINE),
+        (2, 2, Kind.OFFLINE),
+        (3, 3, Kind.OFFLINE),
+        (4, 3, Kind.ONLINE),
+        (5, 2, Kind.ONLINE),
+        (6, 3, Kind.OFFLINE),
+        (7, 4, Kind.ONLINE),
+    ]
+    rig.msg(0, 9, *[(n, seen(rig, n, attempt, kind)) for n, attempt, kind in published])
+    delivered = rig.take_all()
+    assert [(g.number, g.kind) for g in delivered] == [
+        (3, Kind.ONLINE),
+        (3, Kind.OFFLINE),
+        (3, Kind.OFFLINE),
+        (4, Kind.ONLINE),
+    ]
+    assert {g.sender for g in delivered} == {"bob"}
+    rig.ack(delivered[-1])
     assert rig.disk.cursor == 9
 
 
@@ -73,9 +81,9 @@ def test_a_presence_value_older_than_what_was_delivered_is_not_delivered_and_hol
 # ---- subscriptions that ended ----
 
 
-def ended(given) -> tuple:
-    assert isinstance(given, SubscriptionEnded)
-    return given.sub, given.topic
+def ended(delivered) -> tuple:
+    assert isinstance(delivered, SubscriptionEnded)
+    return delivered.sub, delivered.topic
 
 
 def test_ends_in_a_welcome_are_durable_before_it_is_acknowledged(rig):
@@ -89,7 +97,7 @@ def test_ends_in_a_welcome_are_durable_before_it_is_acknowledged(rig):
 def test_an_end_is_reported_once_whatever_is_repeated(rig):
     rig.attach(ended=((1, 5, "t"),))
     assert ended(rig.take()) == ((1, 5), "t")
-    rig.hear(Unsubscribed(1, ((1, 5, "t"), (1, 6, "u"))))
+    rig.receive(Unsubscribed(1, ((1, 5, "t"), (1, 6, "u"))))
     assert ended(rig.take()) == ((1, 6), "u")
     rig.reattach(ended=((1, 5, "t"), (1, 6, "u")))
     assert rig.take() is None
@@ -112,9 +120,9 @@ def test_the_end_of_a_former_subscription_is_not_reported_once_the_present_one_w
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
     assert rig.take().id == (1, 5)
-    rig.hear(Unsubscribed(1, ((1, 3, "t"),)))
+    rig.receive(Unsubscribed(1, ((1, 3, "t"),)))
     assert rig.take() is None
-    rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
+    rig.receive(Unsubscribed(1, ((1, 5, "t"),)))
     assert ended(rig.take()) == ((1, 5), "t")
     assert rig.disk.ended == {(1, 3): None, (1, 5): "t"}
 
@@ -132,7 +140,7 @@ def test_an_end_that_no_station_repeats_is_forgotten(rig):
 def test_the_end_of_all_is_reported_once_a_session(rig):
     everything = ((0, 0, ""),)
     rig.attach(ended=everything)
-    rig.hear(Unsubscribed(1, everything))
+    rig.receive(Unsubscribed(1, everything))
     (notice,) = rig.take_all()
     assert ended(notice) == ((0, 0), "")
     rig.reattach(ended=everything)
@@ -149,24 +157,27 @@ def test_the_end_of_all_is_reported_once_a_session(rig):
 def test_an_end_comes_after_what_was_received_before_it(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (1, rig.sub()), (2, rig.on(2, 1, Kind.TOPIC)))
-    rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
+    rig.receive(Unsubscribed(1, ((1, 5, "t"),)))
     rig.msg(2, 3, (3, rig.on(2, 2, Kind.BROADCAST)))
     assert shape(rig.take_all()) == [
-        (Kind.SUB, (1, 5), False), (Kind.TOPIC, (2, 1), False), SubscriptionEnded, (Kind.BROADCAST, (2, 2), False),
-    ]  # fmt: skip
+        (Kind.SUB, (1, 5), False),
+        (Kind.TOPIC, (2, 1), False),
+        SubscriptionEnded,
+        (Kind.BROADCAST, (2, 2), False),
+    ]
 
 
 def test_an_end_outlives_the_buffer_before_it(subscribed, shape):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
-    rig.hear(Unsubscribed(1, ((1, 5, "t"),)))
+    rig.receive(Unsubscribed(1, ((1, 5, "t"),)))
     rig.reattach(at=5, last_number=1)
     assert shape(rig.take_all()) == [SubscriptionEnded]
 
 
 def test_an_end_of_another_session_is_ignored(rig):
     rig.attach()
-    rig.hear(Unsubscribed(7, ((1, 5, "t"),)))
+    rig.receive(Unsubscribed(7, ((1, 5, "t"),)))
     assert rig.take() is None
 
 
@@ -183,11 +194,11 @@ def test_gap_and_ends_are_delivered_and_acknowledged_separately(rig):
 def test_a_new_incarnation_gets_only_state_lost(rig):
     rig.attach(ended=((1, 5, "t"),))
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.hear(Reset(rig.epoch))
-    assert [type(given) for given in rig.take_all()] == [StateLost]
+    rig.receive(Reset(rig.epoch))
+    assert [type(delivered) for delivered in rig.take_all()] == [StateLost]
     assert rig.disk.ended == {}
     rig.crash()
-    assert [type(given) for given in rig.take_all()] == [StateLost]
+    assert [type(delivered) for delivered in rig.take_all()] == [StateLost]
 
 
 # ---- the process dies at any effect ----
@@ -196,16 +207,16 @@ def test_a_new_incarnation_gets_only_state_lost(rig):
 def test_crash_at_every_effect_loses_no_change_no_value_and_doubles_no_number(make_rig, shape):
     """Crash at each effect of each tick in turn. The station repeats whatever is unacknowledged."""
 
-    def life(tick_cut: int, effect_cut: int) -> tuple[bool, list[tuple], list]:
+    def run_with_crash(tick_cut: int, effect_cut: int) -> tuple[bool, list[tuple], list]:
         rig = make_rig()
         rig.attach(passed=((9, 0),))
-        given: list = []
+        delivered: list = []
         acked: list[tuple] = []
         frames: list = []
 
         def take_and_ack(core: AgentCore) -> None:
-            given.append(core.take())
-            core.ack(given[-1].token)
+            delivered.append(core.take())
+            core.ack(delivered[-1].token)
 
         steps = [
             lambda core: core.submit(b"", "t", Kind.SUB),
@@ -216,37 +227,37 @@ def test_crash_at_every_effect_loses_no_change_no_value_and_doubles_no_number(ma
             take_and_ack,
         ]
         for at, step in enumerate(steps):
-            before, asked = len(given), rig.core
+            before, asked = len(delivered), rig.core
             rig.tick(step, crash_at=effect_cut if at == tick_cut else None)
             frames += rig.sent(TopicData)
             cut = at == tick_cut and not any(isinstance(effect, Save) for effect in rig.effects)
-            acked += [] if cut else shape(given[before:])
+            acked += [] if cut else shape(delivered[before:])
             if at == tick_cut:
                 assert asked is rig.core
                 break
         else:
             return True, acked, frames
         rig.crash()
-        said = rig.hello
+        hello = rig.hello
         stored = bool(frames)
         rig.attach(at=10, last_number=int(stored), ended=((1, 5, "t"),) if tick_cut > 2 else ())
         frames += rig.sent(TopicData)
         if not rig.disk.highest:
             assert rig.submit_on(Kind.SUB) == 1
-        if said.cursor < 2:
+        if hello.cursor < 2:
             rig.msg(10, 12, (12, rig.sub()), (12, rig.on(3, 1, Kind.RETAINED)))
         for one in rig.take_all():
             rig.ack(one)
             acked += shape([one])
         if tick_cut <= 2:
-            rig.hear(Unsubscribed(rig.epoch, ((1, 5, "t"),)))
+            rig.receive(Unsubscribed(rig.epoch, ((1, 5, "t"),)))
             acked += shape(rig.take_all())
         return False, acked, frames
 
     whole = [(Kind.SUB, (1, 5), False), (Kind.RETAINED, (3, 1), True), SubscriptionEnded]
     for tick_cut in range(7):
         for effect_cut in range(3):
-            uncut, acked, frames = life(tick_cut, effect_cut)
+            uncut, acked, frames = run_with_crash(tick_cut, effect_cut)
             assert {frame.number for frame in frames} <= {1}
             assert acked.count(whole[0]) == 1, (tick_cut, effect_cut)
             assert set(map(str, acked)) == set(map(str, whole)), (tick_cut, effect_cut)

@@ -41,7 +41,7 @@ def status(rig, key):
 
 def attach_extended(rig, window_bytes=MIB, **welcome):
     rig.tick(AgentCore.start)
-    rig.hear(LinkOptions(window_bytes), rig.welcome(**welcome))
+    rig.receive(LinkOptions(window_bytes), rig.welcome(**welcome))
 
 
 # ---- handshakes ----
@@ -53,7 +53,7 @@ def test_a_slow_handshake_continues_while_the_next_station_is_tried(rig):
     assert second.slot != first.slot and first.connection in second.keep
     report(rig, first, "established", after=SECOND)
     assert rig.of(Connect)[-1].connection == first.connection and rig.hello.epoch == 3
-    rig.hear(rig.welcome())
+    rig.receive(rig.welcome())
     assert status(rig, "station") == "s1" and status(rig, "round_trip") == 0.6
     assert rig.of(Connect)[-1].keep == ()
 
@@ -72,7 +72,7 @@ def test_a_move_to_a_distant_station_completes_after_a_fallback(rig, withdrawn):
     rig.attach()
     far = dial(rig, lambda core: core.move("s2"))
     report(rig, dial(rig, after=2 * SECOND), "established")
-    rig.hear(rig.welcome())
+    rig.receive(rig.welcome())
     assert status(rig, "station") == "s1"
     if withdrawn:
         rig.tick(lambda core: core.move("s1"))
@@ -119,7 +119,7 @@ def test_a_refusal_that_arrives_late_stays_the_reported_problem(rig, make_statio
 @pytest.mark.parametrize(("round_trip", "timeout"), [(0, 10 * SECOND), (3 * SECOND, 19 * SECOND)])
 def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
     report(rig, dial(rig, AgentCore.start), "established", after=5 * round_trip)
-    rig.hear(rig.welcome())
+    rig.receive(rig.welcome())
     rig.submit()
     sent_at = rig.now
     while status(rig, "state") == "open":
@@ -131,10 +131,10 @@ def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
 def test_a_long_transfer_keeps_the_session_alive_at_both_ends(rig, frame_of_progress):
     attach_extended(rig)
     rig.submit()
-    rig.hear(frame_of_progress, after=6 * SECOND)
+    rig.receive(frame_of_progress, after=6 * SECOND)
     assert rig.sent(Ping)
     for _ in range(50):
-        rig.hear(frame_of_progress, after=6 * SECOND)
+        rig.receive(frame_of_progress, after=6 * SECOND)
         assert rig.sent() == ([Ack(1, 0)] if isinstance(frame_of_progress, Fragment) else []), (
             "an upload already shows that the host is alive"
         )
@@ -154,7 +154,7 @@ def test_timeouts_back_off_until_an_interrupted_transfer_completes(rig):
         assert seconds_until_the_session_ends() == expected
     rig.attach(last_number=1)
     next_timer(rig)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     rig.submit()
     assert seconds_until_the_session_ends() == 10
 
@@ -163,7 +163,7 @@ def test_occasional_messages_do_not_hide_a_dead_uplink(rig, make_item):
     rig.attach()
     rig.submit()
     for n in range(1, 16):
-        rig.hear(Msg(n - 1, n, ((n, make_item(2, n)),)), after=SECOND)
+        rig.receive(Msg(n - 1, n, ((n, make_item(2, n)),)), after=SECOND)
     assert status(rig, "state") == "attaching"
 
 
@@ -174,9 +174,9 @@ def test_the_status_reports_a_stall_and_its_end(rig):
     rig.tick(after=3 * SECOND)
     assert status(rig, "state") == "open" and "stalled" in status(rig, "problem")
     assert rig.core.send_live(b"x", SECOND).reason == "congested"
-    rig.hear(Wait("the disk is full", 1, 0))
+    rig.receive(Wait("the disk is full", 1, 0))
     assert "the disk is full" in status(rig, "problem")
-    rig.hear(Uack(rig.epoch, 1, 1, 1))
+    rig.receive(Uack(rig.epoch, 1, 1, 1))
     assert status(rig, "problem") is None
 
 
@@ -193,7 +193,7 @@ def idle_behind_nat(rig, nat_timeout, duration):
             rig.attach()
             last_traffic = rig.now
         elif rig.sent(Ping) and rig.now - last_traffic < nat_timeout:
-            rig.hear(Pong(0))
+            rig.receive(Pong(0))
             last_traffic = rig.now
     return drops
 
@@ -217,7 +217,7 @@ def test_the_idle_ping_has_a_floor_and_is_reset_on_another_network(rig):
 def test_an_outage_does_not_shorten_the_idle_ping(rig):
     rig.attach()
     next_timer(rig)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     while rig.epoch < 3 or rig.connects != [1]:
         next_timer(rig)
     rig.attach()
@@ -233,12 +233,12 @@ def live(n, at, body=b"x"):
 
 def test_live_delivery_pauses_until_the_queue_on_the_link_is_empty(rig):
     attach_extended(rig, reading=SECOND)
-    rig.hear(live(1, SECOND), after=3 * SECOND)
+    rig.receive(live(1, SECOND), after=3 * SECOND)
     assert rig.sent() == [LiveFlow(paused=True), Ping(1, 0)]
     for n in range(2, 60):
-        rig.hear(live(n, SECOND, bytes(1_000)), after=SECOND)
+        rig.receive(live(n, SECOND, bytes(1_000)), after=SECOND)
         assert not rig.sent(LiveFlow)
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     assert rig.sent(LiveFlow) == [LiveFlow(paused=False)] and rig.epoch == 1
 
 
@@ -263,19 +263,19 @@ def test_live_messages_build_no_growing_queue_on_the_uplink(rig, size, delay_max
 def test_a_waiting_attempt_does_not_show_the_failure_of_an_earlier_one(rig):
     rig.tick(AgentCore.start)
     next_timer(rig)
-    rig.hear(Wait("the former station is down", 1, 0))
+    rig.receive(Wait("the former station is down", 1, 0))
     assert status(rig, "problem") is None and status(rig, "waiting")["station"] == "s1"
 
 
 def test_a_station_of_version_1_1_is_not_asked_to_pause(rig):
     rig.attach(reading=SECOND)
-    rig.hear(live(1, SECOND), after=3 * SECOND)
+    rig.receive(live(1, SECOND), after=3 * SECOND)
     assert not rig.sent()
 
 
 def test_unread_live_messages_are_bounded_in_bytes(rig):
     rig.attach(reading=SECOND)
-    rig.hear(*[live(n, SECOND, bytes(64 << 10)) for n in range(100)])
+    rig.receive(*[live(n, SECOND, bytes(64 << 10)) for n in range(100)])
     assert [one.id[0] for one in rig.take_all()] == list(range(68, 100))
 
 
@@ -290,7 +290,7 @@ def test_a_refused_message_is_never_reported_as_stored(rig):
     attach_extended(rig)
     rig.submit(to="nobody")
     rig.submit()
-    rig.hear(Rejected(rig.epoch, 1, 1, 1, "no member host"))
+    rig.receive(Rejected(rig.epoch, 1, 1, 1, "no member host"))
     assert rig.receipts == []
-    rig.hear(Uack(rig.epoch, 2, 1, 2))
+    rig.receive(Uack(rig.epoch, 2, 1, 2))
     assert rig.receipts == [(1, "refused"), (2, "stored")]

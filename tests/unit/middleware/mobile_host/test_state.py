@@ -20,7 +20,7 @@ from roamcast.middleware.mobile_host.state import (
     Welcomed,
     from_plain,
     to_plain,
-)  # fmt: skip
+)
 
 
 def image_of(*facts) -> AgentImage:
@@ -122,9 +122,14 @@ def test_acknowledging_clears_both_notices():
 
 
 LATER = (
-    Welcomed(5, 4, -3, True, 1), LateAck(2, 9), LateAck(2, 8), Acked(4, -1, (), ((2, 7),)),
-    Stations((("hill", 3, "tcp://hill:1", b"k" * 40),)), SubsEnded(((1, 5, "t"), (0, 0, ""))), SubsEnded((), ((1, 5),)),
-)  # fmt: skip
+    Welcomed(5, 4, -3, True, 1),
+    LateAck(2, 9),
+    LateAck(2, 8),
+    Acked(4, -1, (), ((2, 7),)),
+    Stations((("hill", 3, "tcp://hill:1", b"k" * 40),)),
+    SubsEnded(((1, 5, "t"), (0, 0, ""))),
+    SubsEnded((), ((1, 5),)),
+)
 
 
 @pytest.mark.parametrize("more", [(), LATER])

@@ -55,7 +55,7 @@ def test_a_frame_that_goes_backwards_ends_the_session(rig):
 def test_a_bad_frame_stays_the_problem_until_a_valid_one_and_is_reported_once(rig, make_item):
     for again in range(3):
         rig.attach()
-        rig.hear(Msg(0, 0, ((1, make_item(2, 1)),)), after=rig.settings.settled)
+        rig.receive(Msg(0, 0, ((1, make_item(2, 1)),)), after=rig.settings.settled)
         assert ("bad-frame" in rig.reports) == (again == 0)
         assert rig.core.status()["problem"] == "bad frame"
     rig.attach()
@@ -71,9 +71,9 @@ def test_an_attempts_failure_takes_precedence_over_a_bad_frame(rig):
     rig.tick(lambda core: core.link_lost("bad frame: too long"))
     rig.tick(lambda core: core.link_lost("unreachable"))
     assert rig.core.status()["problem"] == "unreachable"
-    rig.hear(rig.welcome())
+    rig.receive(rig.welcome())
     assert rig.core.status()["problem"] == "bad frame: too long"
-    rig.hear(Pong(0))
+    rig.receive(Pong(0))
     assert rig.core.status()["problem"] is None
 
 
@@ -86,8 +86,8 @@ def test_another_end_of_a_session_is_no_problem(rig):
 
 def test_pong_shows_a_lost_frame_at_the_end(rig):
     rig.attach(at=3)
-    assert rig.hear(Pong(3)) == []
-    rig.hear(Pong(4))
+    assert rig.receive(Pong(3)) == []
+    rig.receive(Pong(4))
     assert rig.connects == [1]
 
 
@@ -126,10 +126,10 @@ def test_ack_after_a_second(rig, make_item):
 def test_ack_after_a_quarter_of_the_window(rig, make_item):
     rig.attach(window=16)
     rig.msg(0, 4, *[(n, make_item(2, n)) for n in range(1, 5)])
-    given = rig.take_all()
-    rig.ack(given[2])
+    delivered = rig.take_all()
+    rig.ack(delivered[2])
     assert rig.sent() == []
-    rig.ack(given[3])
+    rig.ack(delivered[3])
     assert rig.sent() == [Ack(1, 4)]
 
 
@@ -197,9 +197,9 @@ def test_delivered_but_not_acknowledged_is_not_delivered_again(rig, make_item):
 def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
+    delivered = rig.take()
     rig.tick(AgentCore.suspend)
-    rig.ack(given)
+    rig.ack(delivered)
     assert rig.disk.cursor == 1
     rig.tick(AgentCore.resume)
     assert rig.hello.cursor == 1
@@ -208,10 +208,10 @@ def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
 def test_acknowledgement_after_the_hello_is_late_and_leaves_cursor_alone(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
+    delivered = rig.take()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     assert rig.hello.cursor == 0
-    rig.ack(given)
+    rig.ack(delivered)
     assert saved(rig, LateAck) == [LateAck(2, 1)]
     rig.tick(after=2 * SECOND)
     assert (rig.hello.last_epoch, rig.hello.cursor, rig.disk.cursor) == (1, 0, 0)
@@ -220,9 +220,9 @@ def test_acknowledgement_after_the_hello_is_late_and_leaves_cursor_alone(rig, ma
 def test_late_acknowledgement_survives_a_crash_and_counts_when_the_message_comes_back(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
+    delivered = rig.take()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.ack(given)
+    rig.ack(delivered)
     rig.crash()
     rig.attach(at=50)
     rig.msg(50, 53, (51, make_item(2, 1)), (53, make_item(2, 2)))
@@ -236,9 +236,9 @@ def test_late_acknowledgement_survives_a_crash_and_counts_when_the_message_comes
 def test_acknowledgement_between_welcome_and_replay_is_late_too(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
+    delivered = rig.take()
     rig.reattach(at=50)
-    rig.ack(given)
+    rig.ack(delivered)
     assert rig.disk.late == {(2, 1): None}
     assert rig.disk.cursor == 50
     rig.msg(50, 51, (51, make_item(2, 1)))
@@ -249,9 +249,9 @@ def test_acknowledgement_between_welcome_and_replay_is_late_too(rig, make_item):
 def test_late_acknowledgement_stays_until_the_new_cursor_is_durable(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
-    given = rig.take()
+    delivered = rig.take()
     rig.reattach(at=50)
-    rig.ack(given)
+    rig.ack(delivered)
     rig.msg(50, 51, (51, make_item(2, 1)))
     rig.crash()
     rig.attach(at=60)
@@ -278,9 +278,9 @@ def test_late_acknowledgements_are_bounded(make_rig, make_item):
     rig = make_rig(late_max=3)
     rig.attach()
     rig.msg(0, 5, *[(n, make_item(2, n)) for n in range(1, 6)])
-    given = rig.take_all()
+    delivered = rig.take_all()
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.ack(given[-1])
+    rig.ack(delivered[-1])
     rig.attach(at=9, gap=True)
     rig.msg(9, 10, (10, make_item(3, 1)))
     rig.ack(rig.take_all()[-1])
@@ -318,4 +318,4 @@ def test_a_gap_after_one_that_was_delivered_is_not_lost(rig):
 def test_two_gaps_not_delivered_yet_are_reported_as_one(rig):
     rig.attach(gap=True)
     rig.reattach(gap=True)
-    assert [type(given) for given in rig.take_all()] == [Discontinuity]
+    assert [type(delivered) for delivered in rig.take_all()] == [Discontinuity]

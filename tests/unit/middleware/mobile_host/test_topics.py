@@ -46,7 +46,7 @@ def test_a_renumbered_message_keeps_its_topic(rig):
     rig.tick(AgentCore.suspend)
     rig.submit_on(Kind.SUB, "t")
     rig.tick(AgentCore.resume)
-    rig.hear(Reset(rig.epoch))
+    rig.receive(Reset(rig.epoch))
     assert rig.disk.outbox == {1: ("t", b"", int(Kind.SUB))}
     rig.attach()
     assert rig.sent(TopicData) == [TopicData(rig.epoch, 1, 0, Kind.SUB, "t", b"")]
@@ -92,7 +92,7 @@ def test_messages_in_a_former_releases_state_keep_their_kind(rig):
 def test_uack_covers_what_was_sent_on_topics(subscribed):
     rig = subscribed
     rig.submit_on(Kind.TOPIC)
-    rig.hear(Uack(1, 2, 1, 6))
+    rig.receive(Uack(1, 2, 1, 6))
     assert rig.receipts == [(1, "stored"), (2, "stored")]
     assert rig.core.status()["outbox"] == 0
 
@@ -174,11 +174,17 @@ def test_an_older_retained_message_drops_no_remembered_id(subscribed, shape):
     rig.msg(0, 2, (1, rig.on(3, 4, Kind.TOPIC)), (2, rig.on(3, 5, Kind.TOPIC)))
     rig.take_all()
     rig.reattach(at=10, last_number=1)
-    rig.msg(10, 13, (11, rig.sub()), (11, rig.on(3, 9, Kind.RETAINED)), (12, rig.on(3, 4, Kind.TOPIC)),
-            (13, rig.on(3, 5, Kind.TOPIC)))  # fmt: skip
-    given = rig.take_all()
-    assert shape(given) == [(Kind.SUB, (1, 5), False), (Kind.RETAINED, (3, 9), True)]
-    rig.ack(given[-1])
+    rig.msg(
+        10,
+        13,
+        (11, rig.sub()),
+        (11, rig.on(3, 9, Kind.RETAINED)),
+        (12, rig.on(3, 4, Kind.TOPIC)),
+        (13, rig.on(3, 5, Kind.TOPIC)),
+    )
+    delivered = rig.take_all()
+    assert shape(delivered) == [(Kind.SUB, (1, 5), False), (Kind.RETAINED, (3, 9), True)]
+    rig.ack(delivered[-1])
     assert rig.disk.cursor == 13
     assert rig.disk.seen[3] == 5
 
@@ -213,12 +219,12 @@ def test_a_retained_message_that_follows_in_the_stream_this_time_holds_nothing_u
     """At the former station it preceded the subscription; here it follows, and is delivered once."""
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
-    given = rig.take_all()
+    delivered = rig.take_all()
     rig.reattach(at=10, last_number=1)
     rig.msg(10, 12, (11, rig.sub()), (12, rig.on(3, 1, Kind.RETAINED)))
     (news,) = rig.take_all()
     assert shape([news]) == [(Kind.RETAINED, (3, 1), False)]
-    rig.ack(given[0])
+    rig.ack(delivered[0])
     assert rig.disk.cursor == 11
     rig.ack(news)
     assert rig.disk.cursor == 12
@@ -289,10 +295,15 @@ def test_own_retained_message_trims_nothing(subscribed):
 @pytest.mark.parametrize(
     "second",
     [
-        (Kind.TOPIC, "t"), (Kind.CLEAR, "t"), (Kind.BROADCAST, "t"), (Kind.SUB, "t"), (Kind.NOSUB, "t"),
-        (Kind.RETAINED, "u"), (Kind.ONLINE, "$presence/bob"),
+        (Kind.TOPIC, "t"),
+        (Kind.CLEAR, "t"),
+        (Kind.BROADCAST, "t"),
+        (Kind.SUB, "t"),
+        (Kind.NOSUB, "t"),
+        (Kind.RETAINED, "u"),
+        (Kind.ONLINE, "$presence/bob"),
     ],
-)  # fmt: skip
+)
 def test_only_its_retained_message_may_share_a_subscriptions_position(subscribed, second):
     rig = subscribed
     kind, topic = second

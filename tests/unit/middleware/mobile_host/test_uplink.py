@@ -54,7 +54,7 @@ def test_uack_removes_the_message_and_emits_its_receipt(rig):
     rig.attach()
     rig.submit()
     rig.submit()
-    rig.hear(Uack(1, 2, 3, 44))
+    rig.receive(Uack(1, 2, 3, 44))
     assert rig.of(Receipt) == [Receipt(1, "stored"), Receipt(2, "stored", (3, 44))]
     assert rig.core.status()["outbox"] == 0
     assert list(rig.disk.outbox) == [1, 2]
@@ -67,13 +67,13 @@ def test_uack_of_another_session_is_ignored(rig):
     rig.attach()
     rig.reattach()
     rig.submit()
-    rig.hear(Uack(1, 1, 1, 1))
+    rig.receive(Uack(1, 1, 1, 1))
     assert rig.receipts == []
 
 
 def test_uack_above_the_own_numbers_ends_the_session(rig):
     rig.attach()
-    rig.hear(Uack(1, 1, 1, 1), after=10 * SECOND)
+    rig.receive(Uack(1, 1, 1, 1), after=10 * SECOND)
     assert rig.connects == [1]
 
 
@@ -84,9 +84,9 @@ def test_own_message_coming_back_is_delivered_and_leaves_the_outbox(rig, make_it
     rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1)))
     assert rig.of(Receipt) == [Receipt(1, "stored", (1, 5))]
     assert rig.core.status()["outbox"] == 1
-    given = rig.take()
-    assert given.own
-    rig.ack(given)
+    delivered = rig.take()
+    assert delivered.own
+    rig.ack(delivered)
     assert rig.effects[0].facts == (OutboxTrimmed(1), Acked(1, 1, (), ((1, 5),)))
 
 
@@ -108,7 +108,7 @@ def test_same_name_and_number_of_another_incarnation_is_not_own(rig, make_item):
     assert rig.core.status()["outbox"] == 1
 
 
-def test_refused_mail_fails_its_receipt_and_is_delivered_to_nobody(rig, make_item):
+def test_refused_mail_fails_its_receipt_and_is_delivered_to_no_host(rig, make_item):
     rig.attach()
     rig.submit(b"x", "nobody")
     rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)))
@@ -122,7 +122,7 @@ def test_refused_mail_fails_its_receipt_and_is_delivered_to_nobody(rig, make_ite
 def test_refusal_after_the_uack_is_reported_as_well(rig, make_item):
     rig.attach()
     rig.submit(b"x", "nobody")
-    rig.hear(Uack(1, 1, 1, 5), Msg(0, 1, ((1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)),)))
+    rig.receive(Uack(1, 1, 1, 5), Msg(0, 1, ((1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)),)))
     assert rig.receipts == [(1, "stored"), (1, "refused")]
 
 
@@ -156,7 +156,7 @@ def test_full_outbox_takes_no_number(make_rig):
     rig.submit()
     with pytest.raises(OutboxFull):
         rig.core.submit(b"x")
-    rig.hear(Uack(1, 1, 1, 1))
+    rig.receive(Uack(1, 1, 1, 1))
     assert rig.submit() == 2
 
 

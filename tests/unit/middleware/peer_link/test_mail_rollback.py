@@ -133,7 +133,7 @@ def test_a_rolled_back_receiver_is_notified_and_stops() -> None:
     assert "its mail 3 was acknowledged, but this store has 2" in text
 
 
-def test_a_link_overtaken_by_mail_is_repeated_and_stops_nobody() -> None:
+def test_a_link_overtaken_by_mail_is_repeated_and_stops_no_station() -> None:
     a, b = Station(1), Station(2)
     handshake(a, b)
     a.start(a.image)
