@@ -18,6 +18,8 @@ theme:
   font: false
   features: [content.code.copy, navigation.tabs, navigation.footer]
 
+extra_css: [tables.css]
+
 markdown_extensions:
   - tables
   - toc:
@@ -42,10 +44,10 @@ plugins:
             filters: ["!^_"]
             heading_level: 3
             inherited_members: true
+            line_length: 88
             members_order: source
-            merge_init_into_class: true
             separate_signature: true
-            show_bases: true
+            show_bases: false
             show_root_full_path: false
             show_root_heading: true
             show_signature_annotations: true
@@ -82,7 +84,7 @@ nav:
       - reference/api.md
       - reference/commands.md
       - reference/settings.md
-      - reference/station-toml.md
+      - station.toml: reference/station-toml.md
       - reference/host-link.md
       - reference/station-link.md
       - reference/delivery-log.md

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from docs.generate_reference import escape, pages
+from docs.generate_reference import REFERENCE, escape, pages
+from roamcast import mh_agent, mss_station
 
 PAGES = pages()
 
@@ -21,3 +22,9 @@ def test_no_table_cell_is_empty(path):
 
 def test_help_text_is_not_read_as_markup():
     assert escape("a|b <host> *\n `x<y>`") == r"a\|b &lt;host&gt; \* `x<y>`"
+
+
+@pytest.mark.parametrize("package", [mh_agent, mss_station], ids=lambda package: package.__name__)
+def test_the_api_page_lists_every_public_name(package):
+    page = (REFERENCE / "api.md").read_text("utf-8")
+    assert not [name for name in package.__all__ if f"::: {package.__name__}.{name}\n" not in page]

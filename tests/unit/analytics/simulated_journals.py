@@ -49,7 +49,7 @@ def journaled(
     """Play one seed. Returns the simulation, its journals, and the promise that its own judge found broken, if any."""
     folders = Folders()
     simulation = Simulation(seed, draw(scenario, seed, overrides))
-    cores: list[journal.WitnessedCore] = []
+    cores: list[journal.JournalingCore] = []
 
     class Folder:
         """In place of a `SegmentFolder`."""
@@ -67,7 +67,7 @@ def journaled(
         def close(self, _wall: int, whole: bool) -> None:
             folders.whole |= {key for key in folders.rows if key[2] == self._life and whole}
 
-    class Core(journal.WitnessedCore):
+    class Core(journal.JournalingCore):
         """Writes at the end of each tick."""
 
         def __init__(self, **arguments: Any) -> None:

@@ -67,7 +67,10 @@ class HostSocket:
 
 
 @pytest.fixture
-def host_socket() -> Iterator[HostSocket]:
+def host_socket(monkeypatch: pytest.MonkeyPatch) -> Iterator[HostSocket]:
+    # On a busy machine libzmq's I/O thread can miss the real delay. Two clients then keep the same id, and the ROUTER
+    # ignores the second one.
+    monkeypatch.setattr("roamcast.transport.sockets.zap.REPLY_DELAY_S", 0.05)
     context = new_context()
     yield HostSocket(context)
     context.destroy(0)
