@@ -117,7 +117,7 @@ class Driver:
             name=self.name,
             stations=tuple((known.id, known.slot, known.endpoint, known.key.encode()) for known in credential.stations),
             enrolled_at=credential.last,
-            image=self._state.image,
+            image=self._state.initial_image,
             settings=settings,
             rng=random.SystemRandom(),
             ephemeral=self._ephemeral,

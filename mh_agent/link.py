@@ -15,7 +15,7 @@ from roamcast.mh_agent.connection import Connection, Monitored
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.model.host_frames import (
-    EXTENDED_VERSION,
+    VERSION_1_2,
     Data,
     DownFrame,
     Hello,
@@ -135,7 +135,7 @@ class Link:
             return self._send_live(frame)
         if isinstance(frame, Hello):
             # The core offers 1.1. Version 1.2 needs fragments, which the driver implements, so the driver offers it.
-            frame = replace(frame, version=EXTENDED_VERSION)
+            frame = replace(frame, version=VERSION_1_2)
         data = encode_up(frame)
         if len(data) > FRAGMENT_BYTES and self._station_accepts_fragments and isinstance(frame, Data | TopicData):
             self._out.extend(map(encode_up, split(data)))

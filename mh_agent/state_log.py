@@ -101,7 +101,7 @@ class StateLog:
         self.truncated_bytes = 0
         """The size of an unfinished last record that was removed at open."""
         try:
-            self.image = AgentImage() if store is None else self._open(store.load())
+            self.initial_image = AgentImage() if store is None else self._open(store.load())
             """The stored state as it was read at open. The log does not update it."""
         except BaseException:
             if self._close is not None:

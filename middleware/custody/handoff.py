@@ -393,7 +393,7 @@ class Handoff:
 
     # ---- timers ----
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Repeat the requests of pending attempts, and the WAITs to their hosts, that are due."""
         station = self.station
         settings = station.settings
@@ -426,5 +426,5 @@ class Handoff:
                 self.sessions.pending_due = self.station.now
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         return self.sessions.pending_due if self.sessions.pending else None

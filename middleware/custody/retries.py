@@ -50,7 +50,7 @@ class Retries:
         heapq.heappush(self._heap, (record.retry_at, self._count, record))
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         while self._heap and not self._valid(self._heap[0]):
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
@@ -60,7 +60,7 @@ class Retries:
         known = due == record.retry_at and self.station.get(record.host_id, record.arrival_epoch) is record
         return known and bool(self.requests(record))
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Send the requests that are due, and double their intervals."""
         station = self.station
         settings = station.settings

@@ -32,9 +32,9 @@ from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.delivery_log import ACK
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import (
-    EXTENDED_VERSION,
     JOINED_AT,
     VERSION_1_1,
+    VERSION_1_2,
     Hello,
     LinkOptions,
     Move,
@@ -371,7 +371,7 @@ class Sessions:
         record.channel = channel
         record.last_received_at = station.now
         record.ping_us = frame.ping_s * SECOND
-        record.extended = frame.version >= EXTENDED_VERSION
+        record.extended = frame.version >= VERSION_1_2
         record.served_bytes = 0
         record.away_since = 0
         station.channels[channel] = record
@@ -381,7 +381,7 @@ class Sessions:
         settings = station.settings
         unreplicated = station.unreplicated().get(record.host_id)
         welcome = Welcome(
-            EXTENDED_VERSION if record.extended else VERSION_1_1,
+            VERSION_1_2 if record.extended else VERSION_1_1,
             frame.epoch,
             record.last_number if unreplicated is None else unreplicated.number - 1,
             record.gap,

@@ -153,10 +153,10 @@ class Bodies:
     # ---- requests ----
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         return self._due if self._wanted else None
 
-    def expire(self, *, declare_lost: bool = True) -> None:
+    def run_timers(self, *, declare_lost: bool = True) -> None:
         """Send the PULLs that are due, and declare the bodies that no station has as lost.
 
         A loss changes the hosts' streams, so the caller passes `declare_lost=False` while it emits their frames.

@@ -57,10 +57,10 @@ class Presence:
                 self.reconcile(record)
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         return min([*self._ended.values(), *(due for due, _, _ in self._heap[:1])], default=None)
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Run the checks that are due: hosts whose grace period is over, and hosts of removed stations."""
         station = self.station
         left, station.detached = station.detached, []

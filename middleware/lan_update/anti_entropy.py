@@ -336,7 +336,7 @@ class Sessions:
         for key in keys:
             self.enqueue(session, key)
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Abandon the packets that have timed out."""
         for peer, session in list(self.sessions.items()):
             if session.flight is not None and session.flight.due <= self._replica.now:

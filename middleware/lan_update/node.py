@@ -242,7 +242,7 @@ class LanNode:
     def expire(self) -> None:
         """Run the timers that are due."""
         replica = self._replica
-        self._sessions.expire()
+        self._sessions.run_timers()
         if self._repeat_at is not None and self._repeat_at <= replica.now:
             self._repeat_at = replica.now + self._settings.exchange_interval
             self._repeat()

@@ -393,7 +393,7 @@ class Live:
 
     # ---- time ----
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Drop expired messages, and deliver those whose wait is over."""
         self._perform(self.core.expire(self.station.wall))
         self.pump()
@@ -401,7 +401,7 @@ class Live:
             self.counts["behind"] += behind
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         if not self.station.wall:
             return None  # no tick yet
         own = self._own[0].expires_at if self._own else None

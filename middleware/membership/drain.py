@@ -116,10 +116,10 @@ class Drain:
         self._driver_obstacles = obstacles
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         return self._due if self.station.view.retiring else None
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Run one round of draining or handing over, if it is due."""
         station = self.station
         if not station.view.retiring or station.now < self._due:

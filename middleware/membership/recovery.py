@@ -361,7 +361,7 @@ class Recovery:
 
     # ---- time ----
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Send ASK to the attached hosts that have not answered, and correct outdated claims."""
         station = self.station
         if self._arrived and (self._correct_at is None or self._correct_at <= station.now):
@@ -407,6 +407,6 @@ class Recovery:
             self._ask_at = self.station.now if self._ask_at is None else min(self._ask_at, self.station.now)
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         tell_at = self._correct_at if self._arrived else None
         return min((at for at in (self._ask_at, tell_at) if at is not None), default=None)

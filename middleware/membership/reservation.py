@@ -59,7 +59,7 @@ class Reservation:
         if len(self._open) >= OPEN_MAX:
             self._open.pop(next(iter(self._open)))
         self._open[generation] = _Proposal(id, slot or self._highest(0) + 1, due=self.station.now)
-        self.expire()
+        self.run_timers()
 
     def waits_for(self, generation: int) -> list[int]:
         """Return the slots of the stations that have not yet confirmed the proposal for `generation`."""
@@ -72,7 +72,7 @@ class Reservation:
         proposed = (proposal.slot for proposal in self._open.values())
         return max(above, 0, *self.station.view.members, *self.reserved, *proposed)
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Repeat RESERVE to the stations that have not confirmed, and emit `SlotGiven` for complete proposals."""
         station = self.station
         for generation, proposal in list(self._open.items()):
@@ -95,7 +95,7 @@ class Reservation:
             self.station.out.append(SlotGiven(proposal.id, generation, proposal.slot))
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `expire` must run, or None."""
+        """Return the monotonic time at which `run_timers` must run, or None."""
         return min((proposal.due for proposal in self._open.values()), default=None)
 
     def reserve(self, sender: int, frame: Reserve) -> None:

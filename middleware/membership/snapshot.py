@@ -120,10 +120,10 @@ class JoiningStation:
         self._topic = 0
 
     def next_deadline(self) -> int:
-        """Return the monotonic time at which `expire` must run."""
+        """Return the monotonic time at which `run_timers` must run."""
         return self._due
 
-    def expire(self) -> None:
+    def run_timers(self) -> None:
         """Request the next part if that is due, from another station if the sponsor has been removed."""
         station = self.station
         if station.view.sponsor in self.ended:

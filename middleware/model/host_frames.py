@@ -19,7 +19,7 @@ from roamcast.middleware.model.rows import Item, Kind
 VERSION_1_1 = (1, 1)
 """(major, minor) of the basic host link. `transport.wire` explains how versions are negotiated and added."""
 
-EXTENDED_VERSION = (1, 2)
+VERSION_1_2 = (1, 2)
 """The version of a host link with FRAGMENT, PROGRESS, LINK_OPTIONS, LIVE_FLOW and REJECTED. An agent offers it in
 HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends these frames."""
 

@@ -237,7 +237,7 @@ class Links:
         return answered == len(self._peers) or (answered > 0 and settled)
 
     def next_deadline(self) -> int | None:
-        """Return when `expire` must be called next; None without peers."""
+        """Return when `run_timers` must be called next; None without peers."""
         return min((peer.due for peer in self._peers.values()), default=None)
 
     def is_unresponsive(self, slot: int) -> bool:
@@ -273,7 +273,7 @@ class Links:
 
     # ---- inputs ----
 
-    def expire(self, now: int, wall: int) -> list[LinkEffect]:
+    def run_timers(self, now: int, wall: int) -> list[LinkEffect]:
         """Send the `Link` frames that are due."""
         for slot, peer in self._peers.items():
             if peer.take_due_link(now):
@@ -292,7 +292,7 @@ class Links:
         """Schedule a retry, because the DEALER to `slot` has no connection or a full queue."""
         self._peers[slot].unsent(now)
 
-    def heard(self, slot: int, now: int) -> None:
+    def frame_received(self, slot: int, now: int) -> None:
         """Record the arrival of a frame that `slot` has published."""
         self._peers[slot].received_at = now
 

@@ -141,7 +141,7 @@ class Reception:
     _confirmed: tuple[int, ...] = ()
     _confirmed_at: int = 0
 
-    def heard(self, number: int, now: int) -> bool:
+    def frame_received(self, number: int, now: int) -> bool:
         """Record a frame or heartbeat for the audience `number`. Return whether that audience was offered."""
         if number not in self.offer.audiences:
             return False

@@ -109,7 +109,7 @@ class StationState:
         self.channels: dict[Channel, Record] = {}
         """The records that have a session, by channel."""
         self.detached: list[Record] = []
-        """The records that have lost their channel since `Presence.expire` last ran."""
+        """The records that have lost their channel since `Presence.run_timers` last ran."""
         self.topics = Topics()
         self.configured = False
         """True once the topics have been configured. Until then no subscription counts as denied."""

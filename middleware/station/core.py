@@ -154,7 +154,7 @@ class StationCore:
             station.out += self.live.tagged(station.fifo.pump(station.now))
             self.uplink.flush()
             self.live.flush()
-            self.bodies.expire(declare_lost=False)
+            self.bodies.run_timers(declare_lost=False)
             station.out += station.fifo.tick(station.now, station.hlc)
         out, station.out = station.out, []
         return out
@@ -327,7 +327,7 @@ class StationCore:
         self.group.add(slot)
 
     def retire(self, heir: int) -> None:
-        """Start retiring this station. Attached hosts move; the successor in slot `heir` adopts absent ones."""
+        """Start retiring this station. `heir` is the successor's slot: it adopts absent hosts; attached ones move."""
         self.drain.retire(heir)
 
     def set_external_obstacles(self, obstacles: tuple[str, ...]) -> None:
@@ -367,9 +367,9 @@ class StationCore:
 
     def _ended(self, slot: int) -> None:
         """Apply the end of a station to the hosts that this station holds or is waiting for."""
-        if heir := self.station.view.successor_of(slot):
-            self.drain.apply_succession(slot, heir)
-            if heir == self.station.own:
+        if successor := self.station.view.successor_of(slot):
+            self.drain.apply_succession(slot, successor)
+            if successor == self.station.own:
                 self.live.pause()
         else:
             self.drain.discard_held(slot)
@@ -416,17 +416,17 @@ class StationCore:
         """Run every timer that is due."""
         station = self.station
         if self.joining_station is not None:
-            self.joining_station.expire()
+            self.joining_station.run_timers()
             return
-        self.reservation.expire()
-        self.live.expire()
-        self.drain.expire()
-        self.recovery.expire()
+        self.reservation.run_timers()
+        self.live.run_timers()
+        self.drain.run_timers()
+        self.recovery.run_timers()
         if not station.view.handing_over:
-            self.retries.expire()
-            self.handoff.expire()
-            self.presence.expire()
-            self.bodies.expire()
+            self.retries.run_timers()
+            self.handoff.run_timers()
+            self.presence.run_timers()
+            self.bodies.run_timers()
         due = self.retention.due()
         if due is not None and due <= station.now and not station.view.handing_over:
             self.retention.collect()
@@ -471,7 +471,7 @@ class StationCore:
     @property
     def peer_views(self) -> Mapping[int, GroupView]:
         """The latest view received from each peer, by slot."""
-        return self.station.fifo.words.views
+        return self.station.fifo.view_exchange.views
 
     @property
     def advertised_stations(self) -> tuple[tuple[str, int, str, bytes], ...]:

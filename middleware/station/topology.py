@@ -17,7 +17,7 @@ class Topology:
         """This station's slot."""
         self.layout = fifo.layout
         """The configured clusters."""
-        self.living = fifo.words.view.living
+        self.living = fifo.view_exchange.view.living
         """The slots of the members that have not ended."""
 
     def is_live(self, slot: int) -> bool:

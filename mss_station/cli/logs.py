@@ -12,7 +12,7 @@ from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.heads import read_heads
-from roamcast.mss_station.log.public_keys import known_keys
+from roamcast.mss_station.log.public_keys import keys_json_text
 from roamcast.mss_station.log.upload import COPIED, NOT_CLOSED, upload
 from roamcast.mss_station.log.verify import verify_log
 from roamcast.mss_station.store import STORE_NAME, read_tail
@@ -88,7 +88,7 @@ def _required_end(path: Path) -> tuple[int, int]:
 def upload_segments(options: argparse.Namespace) -> str:
     """Copy the closed segments that the destination lacks."""
     config, _, registry = read_configuration(options.dir)
-    keys = known_keys(config.info, registry, Clock().wall())
+    keys = keys_json_text(config.info, registry, Clock().wall())
     segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress))
     if options.json:
         return json.dumps([asdict(segment) for segment in segments], indent=1)
@@ -102,7 +102,7 @@ def upload_segments(options: argparse.Namespace) -> str:
 def show_keys(options: argparse.Namespace) -> str:
     """Return the public signing keys, or write them to a file."""
     config, _, registry = read_configuration(options.dir)
-    text = known_keys(config.info, registry, Clock().wall())
+    text = keys_json_text(config.info, registry, Clock().wall())
     if options.out is None:
         return text.rstrip()
     write_new(options.out, text)

@@ -7,7 +7,7 @@ from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 
 
-def known_keys(info: StationInfo, registry: ConfigRegistry, wall: int) -> str:
+def keys_json_text(info: StationInfo, registry: ConfigRegistry, wall: int) -> str:
     """Return the text of keys.json, dated `wall` (UTC microseconds), with every signing key.
 
     Former stations and replaced keys are included, so that old segments can still be verified.

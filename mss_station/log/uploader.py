@@ -15,7 +15,7 @@ from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.files import segments
-from roamcast.mss_station.log.public_keys import known_keys
+from roamcast.mss_station.log.public_keys import keys_json_text
 from roamcast.mss_station.log.upload import NOT_CLOSED, upload
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import LogUpload
@@ -128,7 +128,7 @@ class Uploader:
 
     def _upload(self) -> None:
         config, _, registry = read_configuration(self._path)
-        keys = known_keys(config.info, registry, self._clock.wall())
+        keys = keys_json_text(config.info, registry, self._clock.wall())
         for result in upload(self._path, config.info, self._settings.destination, keys, self._note_progress):
             if result.state != NOT_CLOSED:
                 self._uploaded = self._uploaded | {result.seq}

@@ -24,8 +24,8 @@ import zmq
 
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, split
 from roamcast.middleware.model.host_frames import (
-    EXTENDED_VERSION,
     PROTOCOL_VERSION,
+    VERSION_1_2,
     Ack,
     Data,
     Detach,
@@ -220,7 +220,7 @@ class HostPort:
             case Hello():
                 if not self._may_attach(channel, owner, frame, now):
                     return None
-                if frame.version >= EXTENDED_VERSION:
+                if frame.version >= VERSION_1_2:
                     streams.open(channel, owner.number)
             case Fragment():
                 return self._reassemble(channel, owner, frame, now)
@@ -492,7 +492,7 @@ class HostPort:
                 failure.prev = prev
 
     def close(self, channel: bytes, *, answer: bool) -> None:
-        """Ignore the channel from now on; queued output is still sent. With `answer`, its next frame gets NOSESSION."""
+        """Ignore the channel from now on; queued output is still sent. With `answer`, its next frame gets NO_SESSION."""
         owner = self._known.pop(channel, None)
         if owner is not None:
             self._live.drop(owner.number, channel)

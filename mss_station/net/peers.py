@@ -325,9 +325,9 @@ class PeerPort:
             self.reasons[slot] = reason
             self._metrics.notice(Notice("warning", "no_connection", {"slot": slot, "reason": reason}))
 
-    def expire(self, now: int, wall: int) -> None:
+    def run_timers(self, now: int, wall: int) -> None:
         """Send the Link frames that are due."""
-        self._perform(self.links.expire(now, wall), now)
+        self._perform(self.links.run_timers(now, wall), now)
 
     # ---- sending ----
 
@@ -352,7 +352,7 @@ class PeerPort:
                 self._flush_at[slot] = due
 
     def next_deadline(self) -> int | None:
-        """Return when `expire` or `flush` has something to do next."""
+        """Return when `run_timers` or `flush` has something to do next."""
         due = self.links.next_deadline()
         return due if due is None or not self._flush_at else min(due, *self._flush_at.values())
 

@@ -267,10 +267,10 @@ class PublishPort:
     def _receive_published(self, slot: int, state: Reception, data: bytes, feed: Feed) -> None:
         now = self._now()
         read = read_prefix(data)  # (token, audience number)
-        if read is None or read[0] != state.offer.token or not state.heard(read[1], now):
+        if read is None or read[0] != state.offer.token or not state.frame_received(read[1], now):
             self._metrics.count("reject.peer.prefix")
             return
-        self._links.heard(slot, now)
+        self._links.frame_received(slot, now)
         if len(data) == PREFIX_BYTES:  # a heartbeat
             return
         frame = self._decode(slot, data[PREFIX_BYTES:])

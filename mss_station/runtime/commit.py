@@ -146,7 +146,7 @@ class WaitingHosts:
                 self._send_wait(channel, now)
 
     def release(self) -> None:
-        """Send NOSESSION to every waiting host, which makes it attach again."""
+        """Send NO_SESSION to every waiting host, which makes it attach again."""
         for channel in self._notified_at:
             self._hosts.send(channel, NoSession())
         self._notified_at.clear()

@@ -240,7 +240,7 @@ class Engine:
 
     def _advance(self, now: int) -> bool:
         """Handle link events and deadlines after a poll. Return whether the open tick must close."""
-        self.peers.expire(now, self.clock.wall())
+        self.peers.run_timers(now, self.clock.wall())
         if self.committer.state == CLOSED:
             self.hosts.feed_live(now, self._ask_to_wait)
             self._waiting_hosts.repeat(now, self.settings.wait_interval)

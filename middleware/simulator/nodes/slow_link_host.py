@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect
-from roamcast.middleware.model.host_frames import EXTENDED_VERSION, Hello, UpFrame
+from roamcast.middleware.model.host_frames import VERSION_1_2, Hello, UpFrame
 from roamcast.middleware.simulator.engine.links import Connection
 from roamcast.middleware.simulator.nodes.host import HostNode
 
@@ -47,7 +47,7 @@ class RacingHost(HostNode):
 
     def _send(self, frame: UpFrame) -> None:
         if isinstance(frame, Hello) and self._extended:
-            frame = replace(frame, version=EXTENDED_VERSION)
+            frame = replace(frame, version=VERSION_1_2)
         if self.connection in self._established:
             super()._send(frame)
         else:

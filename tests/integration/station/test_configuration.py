@@ -30,7 +30,7 @@ Until = Callable[..., Any]
 WINDOW = "settings/window-entries"
 
 
-def told(capsys: pytest.CaptureFixture[str], group: Any, name: str, command: str, *arguments: str) -> str:
+def output_of(capsys: pytest.CaptureFixture[str], group: Any, name: str, command: str, *arguments: str) -> str:
     capsys.readouterr()
     assert main([*command.split(), str(group.path(name)), *arguments]) == 0, capsys.readouterr().err
     return capsys.readouterr().out
@@ -73,14 +73,14 @@ def test_a_setting_holds_at_every_station_at_once(
         group.start(name)
     until(lambda: all(group.knows(name, "ann") for name in group.names))
     assert group.host(ann, 3).attach().window_entries == 512
-    text = told(capsys, group, "s1", "config set", WINDOW, "7")
+    text = output_of(capsys, group, "s1", "config set", WINDOW, "7")
     assert text.splitlines()[0] == f"{WINDOW} is 7"
     until(lambda: equal(group))
     assert group.host(ann, 3).attach(2).window_entries == 7
-    told(capsys, group, "s2", "config delete", WINDOW)
+    output_of(capsys, group, "s2", "config delete", WINDOW)
     until(lambda: equal(group))
     assert group.host(ann, 3).attach(3).window_entries == 512
-    assert told(capsys, group, "s3", "config get", WINDOW) == "512 (default)\n"
+    assert output_of(capsys, group, "s3", "config get", WINDOW) == "512 (default)\n"
 
 
 def test_a_wrong_value_changes_nothing_at_a_running_station(
@@ -122,8 +122,8 @@ def test_a_host_with_a_new_key_loses_the_sessions_under_the_old_one(
     host = group.host(ann, 1)
     host.send(Ack(1, host.attach().at))
     until(lambda: first.status()["attached"] == ["ann"] and group.knows("s2", "ann"))
-    card = json.loads(told(capsys, group, "s2", "config get", "hosts/ann", "--json"))["value"]
-    told(capsys, group, "s2", "config set", "hosts/ann", json.dumps({**card, "key": generate().public}))
+    card = json.loads(output_of(capsys, group, "s2", "config get", "hosts/ann", "--json"))["value"]
+    output_of(capsys, group, "s2", "config set", "hosts/ann", json.dumps({**card, "key": generate().public}))
     until(lambda: first.status()["attached"] == [])
 
 
@@ -141,9 +141,9 @@ def test_the_log_level_follows_the_setting(
     group = make_group(1)
     group.start("s1", log_level=True)
     assert package_log.level == logging.NOTSET
-    told(capsys, group, "s1", "config set", "settings/log-level", "error")
+    output_of(capsys, group, "s1", "config set", "settings/log-level", "error")
     until(lambda: package_log.level == logging.ERROR)
-    told(capsys, group, "s1", "config delete", "settings/log-level")
+    output_of(capsys, group, "s1", "config delete", "settings/log-level")
     until(lambda: package_log.level == logging.NOTSET)
 
 
@@ -153,7 +153,7 @@ def test_settings_for_the_next_start_apply_after_a_restart(
     group = make_group(1)
     running = group.start("s1")
     assert running.execute("PRAGMA synchronous") == 2
-    told(capsys, group, "s1", "config set", "settings/durability", "process")
+    output_of(capsys, group, "s1", "config set", "settings/durability", "process")
     assert running.execute("PRAGMA synchronous") == 2
     running.stop()
     again = group.start("s1")
@@ -169,14 +169,14 @@ def test_changes_made_while_a_station_was_down_reach_it(
 ) -> None:
     """This includes deletions, and changes made at stopped as well as at running stations."""
     group = make_group(2)
-    told(capsys, group, "s1", "config set", WINDOW, "7")
-    told(capsys, group, "s2", "config set", "settings/attach-burst", "9")
+    output_of(capsys, group, "s1", "config set", WINDOW, "7")
+    output_of(capsys, group, "s2", "config set", "settings/attach-burst", "9")
     group.start("s1")
     group.start("s2")
     until(lambda: equal(group))
     group.running["s2"].stop()
-    told(capsys, group, "s1", "config delete", WINDOW)
-    told(capsys, group, "s2", "config set", "settings/attach-burst", "11")
+    output_of(capsys, group, "s1", "config delete", WINDOW)
+    output_of(capsys, group, "s2", "config set", "settings/attach-burst", "11")
     group.start("s2")
     until(lambda: equal(group))
     assert read_configuration(group.path("s1"))[2].settings().attach_burst == 11
@@ -187,17 +187,17 @@ def test_two_writes_at_once_have_one_winner_and_the_loser_is_shown(
     make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(2)
-    told(capsys, group, "s1", "config set", WINDOW, "7")
-    told(capsys, group, "s2", "config set", WINDOW, "9")
+    output_of(capsys, group, "s1", "config set", WINDOW, "7")
+    output_of(capsys, group, "s2", "config set", WINDOW, "9")
     group.start("s1")
     group.start("s2")
     until(lambda: equal(group))
-    assert told(capsys, group, "s1", "config get", WINDOW).startswith(
+    assert output_of(capsys, group, "s1", "config get", WINDOW).startswith(
         "9\nwhich overrode the concurrent write 7, written at s1"
     )
-    lines = json.loads(told(capsys, group, "s1", "config history", WINDOW, "--json"))
+    lines = json.loads(output_of(capsys, group, "s1", "config history", WINDOW, "--json"))
     assert [(line["value"], line["by"], line["state"]) for line in lines] == [(9, "s2", "holds"), (7, "s1", "lost")]
-    text = told(capsys, group, "s1", "config set", WINDOW, "11")
+    text = output_of(capsys, group, "s1", "config set", WINDOW, "11")
     assert "it replaces 9, written at s2" in text and "which overrode the concurrent write 7, written at s1" in text
 
 
@@ -249,9 +249,9 @@ def retire(group: Any, name: str, author: str) -> None:
     later = before.version._replace(count=before.version.count + 1, node=author)
     entry = Entry(before.key, later, value, before.version)
     signer = Signer(read_signing_key(group.path(author)), config.info.group)
-    told = replace(entry, signature=signer.sign(entry))
+    signed = replace(entry, signature=signer.sign(entry))
     with open_store(group.path(author), config) as opened:
-        opened.store.commit((PutEntry(told), PutHistory(told, 1)))
+        opened.store.commit((PutEntry(signed), PutHistory(signed, 1)))
 
 
 def test_a_station_retired_in_its_absence_is_informed_and_stops(make_group: MakeGroup, until: Until) -> None:

@@ -52,42 +52,42 @@ def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: Make
     host.send(Ack(1, host.attach().at))
     host.broadcast(1, b"before")
     assert host.receive(Uack).last_number == 1
-    newcomer = JoiningStation(group, "s2").join(invite(group))
-    assert newcomer.done().info.slot == 2
-    assert newcomer.progress == ["connected to s1, asking to join"]
+    joiner = JoiningStation(group, "s2").join(invite(group))
+    assert joiner.done().info.slot == 2
+    assert joiner.progress == ["connected to s1, asking to join"]
     second = group.start("s2")
     until(lambda: serving(second))
     assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
-    there = group.host(bob, 2, newcomer.done().info)
+    there = group.host(bob, 2, joiner.done().info)
     there.send(Ack(2, there.attach(2, last_epoch=1, c=at).at))
     assert [item.body for _, item in there.next_entries()] == [b"before"]
     there.broadcast(1, b"after", e=2)
     assert [item.body for _, item in [*host.next_entries(), *host.next_entries()]] == [b"before", b"after"]
     second.stop()
-    logs = [read_segment(file.read_bytes()) for file in sorted((newcomer.path / "logs").glob("*.rclog"))]
+    logs = [read_segment(file.read_bytes()) for file in sorted((joiner.path / "logs").glob("*.rclog"))]
     orders = [log.columns("order") for log in logs]
     kinds = [(slot, kind) for order in orders for slot, kind in zip(order["slot"], order["kind"], strict=True)]
-    told = [slot for slot, kind in kinds if kind == Kind.BROADCAST]
-    assert told == [1, 2], "its log begins with the contents of the snapshot"
+    origins = [slot for slot, kind in kinds if kind == Kind.BROADCAST]
+    assert origins == [1, 2], "its log begins with the contents of the snapshot"
 
 
 def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     for name in group.names:
         group.start(name)
-    newcomer = JoiningStation(group, "s3").join(invite(group))
-    assert newcomer.done().info.slot == 3
+    joiner = JoiningStation(group, "s3").join(invite(group))
+    assert joiner.done().info.slot == 3
     out = group.path("ann.toml")
-    assert main(["hosts", "enrol", str(newcomer.path), "ann", "--out", str(out)]) == 3, "it has not started yet"
+    assert main(["hosts", "enrol", str(joiner.path), "ann", "--out", str(out)]) == 3, "it has not started yet"
     group.running["s2"].stop()
     third = group.start("s3")
     until(lambda: third.status()["group"]["joining"] is None)
     assert not serving(third)
-    assert main(["hosts", "enrol", str(newcomer.path), "ann", "--out", str(out)]) == 3
-    assert main(["invite", str(newcomer.path)]) == 3
+    assert main(["hosts", "enrol", str(joiner.path), "ann", "--out", str(out)]) == 3
+    assert main(["invite", str(joiner.path)]) == 3
     group.start("s2")
     until(lambda: serving(third))
-    assert main(["hosts", "enrol", str(newcomer.path), "ann", "--out", str(out)]) == 0
+    assert main(["hosts", "enrol", str(joiner.path), "ann", "--out", str(out)]) == 0
     assert members(group, "s2") == {"s1": 1, "s2": 2, "s3": 3}
     JoiningStation(group, "s4").join(invite(group, "s3")).done()
 
@@ -98,13 +98,13 @@ def test_a_join_waits_for_a_member_that_is_down_names_it_and_ends_when_it_is_bac
     group = make_group(3)
     group.start("s1")
     group.start("s2")
-    newcomer = JoiningStation(group, "s4").begin(invite(group))
-    until(lambda: any("s3 (not linked)" in text for text in newcomer.progress))
-    assert "stations retire DIR ID --lost" in newcomer.progress[-1]
+    joiner = JoiningStation(group, "s4").begin(invite(group))
+    until(lambda: any("s3 (not linked)" in text for text in joiner.progress))
+    assert "stations retire DIR ID --lost" in joiner.progress[-1]
     until(lambda: group.running["s1"].status()["newcomers"] == [{"id": "s4", "waits_for": ["s3"]}])
     assert members(group, "s1").keys() == {"s1", "s2", "s3"}
     group.start("s3")
-    assert newcomer.done().info.slot == 4
+    assert joiner.done().info.slot == 4
     fourth = group.start("s4")
     until(lambda: serving(fourth))
 
@@ -115,11 +115,11 @@ def test_two_that_join_at_once_at_two_stations_get_two_slots(make_group: MakeGro
         group.start(name)
     until(lambda: all(link["linked"] for running in group.running.values() for link in running.status()["links"]))
     tokens = {name: invite(group, at) for name, at in (("s3", "s1"), ("s4", "s2"))}
-    newcomers = [JoiningStation(group, name).begin(token) for name, token in tokens.items()]
-    for _ in newcomers:  # the station admitted first must confirm the slot of the other
-        ready = until(lambda: [one for one in newcomers if one.config and one.name not in group.running])
+    joiners = [JoiningStation(group, name).begin(token) for name, token in tokens.items()]
+    for _ in joiners:  # the station admitted first must confirm the slot of the other
+        ready = until(lambda: [one for one in joiners if one.config and one.name not in group.running])
         group.start(ready[0].name)
-    slots = [newcomer.done().info.slot for newcomer in newcomers]
+    slots = [joiner.done().info.slot for joiner in joiners]
     assert len(set(slots)) == 2 and min(slots) >= 3
     until(lambda: all(serving(running) for running in group.running.values()))
     until(lambda: all(len(members(group, name)) == 4 for name in group.running))
@@ -133,14 +133,14 @@ def test_a_station_that_never_starts_is_named_and_can_be_declared_lost(make_grou
     gone = JoiningStation(group, "s3").join(invite(group))
     gone.done()
     shutil.rmtree(gone.path)
-    newcomer = JoiningStation(group, "s4").begin(invite(group))
-    until(lambda: any("s3 (not linked)" in text for text in newcomer.progress))
+    joiner = JoiningStation(group, "s4").begin(invite(group))
+    until(lambda: any("s3 (not linked)" in text for text in joiner.progress))
     assert main(["stations", "retire", str(group.path("s1")), "s3", "--lost"]) == 0
-    assert newcomer.done().info.slot == 4
+    assert joiner.done().info.slot == 4
     third = group.start("s4")
     until(lambda: serving(third))
-    anew = JoiningStation(group, "s3", "anew").join(invite(group))
-    assert anew.error is not None and "s3 is lost in this group, and no id is used twice" in str(anew.error)
+    again = JoiningStation(group, "s3", "again").join(invite(group))
+    assert again.error is not None and "s3 is lost in this group, and no id is used twice" in str(again.error)
 
 
 # ---- interrupted ----
@@ -152,26 +152,26 @@ def test_the_command_resumes_after_being_killed_at_any_stage(make_group: MakeGro
     for name in group.names:
         group.start(name)
     token = invite(group)
-    newcomer = JoiningStation(group, "s3")
-    newcomer.die(token, stage)
-    config = newcomer.join(token).done()
+    joiner = JoiningStation(group, "s3")
+    joiner.die(token, stage)
+    config = joiner.join(token).done()
     assert config.info.slot == 3 and members(group, "s1") == {"s1": 1, "s2": 2, "s3": 3}
     third = group.start("s3")
     until(lambda: serving(third))
-    assert read_configuration(newcomer.path)[2].faults == []
+    assert read_configuration(joiner.path)[2].faults == []
 
 
 def test_the_sponsor_may_be_down_in_between(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     group.start("s1")
     group.start("s2")
-    newcomer = JoiningStation(group, "s4").begin(invite(group))
-    until(lambda: any("s3" in text for text in newcomer.progress))
+    joiner = JoiningStation(group, "s4").begin(invite(group))
+    until(lambda: any("s3" in text for text in joiner.progress))
     group.running["s1"].stop()
-    until(lambda: "s1 at" in newcomer.progress[-1])
+    until(lambda: "s1 at" in joiner.progress[-1])
     group.start("s3")
     group.start("s1")
-    assert newcomer.done().info.slot == 4
+    assert joiner.done().info.slot == 4
 
 
 def test_a_sponsor_with_a_failing_store_admits_once_it_recovers(make_group: MakeGroup, until: Until) -> None:
@@ -181,11 +181,11 @@ def test_a_sponsor_with_a_failing_store_admits_once_it_recovers(make_group: Make
     token = invite(group)
     other = sqlite3.connect(group.path("s1") / STORE_NAME, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
-    newcomer = JoiningStation(group, "s2").begin(token)
-    until(lambda: any("s1 cannot write its store" in text for text in newcomer.progress))
+    joiner = JoiningStation(group, "s2").begin(token)
+    until(lambda: any("s1 cannot write its store" in text for text in joiner.progress))
     assert [one["used"] for one in running.status()["invitations"]] == [False]
     other.execute("ROLLBACK")
-    assert newcomer.done().info.slot == 2
+    assert joiner.done().info.slot == 2
     assert members(group, "s1") == {"s1": 1, "s2": 2}
     other.close()
 
@@ -217,11 +217,11 @@ def test_the_commands_report_their_progress(
     assert len(running.status()["invitations"]) == 2
     table = text(capsys, ["status", path])[1]
     assert table.count("invitation open, until ") == 2
-    newcomer = JoiningStation(group, "s2")
-    code, out, err = text(capsys, ["join", str(newcomer.path), token, *newcomer.options()])
+    joiner = JoiningStation(group, "s2")
+    code, out, err = text(capsys, ["join", str(joiner.path), token, *joiner.options()])
     assert (code, err) == (0, "connected to s1, asking to join\n") and "joined group g in slot 2" in out
-    for arguments in (["--rejoin", "--hosts", newcomer.hosts], ["--id", "s3"], []):
-        assert text(capsys, ["join", str(newcomer.path), token, *arguments])[0] == 2
+    for arguments in (["--rejoin", "--hosts", joiner.hosts], ["--id", "s3"], []):
+        assert text(capsys, ["join", str(joiner.path), token, *arguments])[0] == 2
 
 
 def test_a_token_is_valid_once_unexpired_and_unaltered(
@@ -314,8 +314,8 @@ def test_a_wiped_station_is_a_new_one_and_the_old_directory_stays_out(make_group
     former = group.path("former")
     group.path("s2").rename(former)
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
-    newcomer = JoiningStation(group, "s3").join(invite(group))
-    newcomer.done()
+    joiner = JoiningStation(group, "s3").join(invite(group))
+    joiner.done()
     third = group.start("s3")
     until(lambda: serving(third))
     until(lambda: third.status()["position"] == group.running["s1"].status()["position"])

@@ -207,8 +207,8 @@ def test_a_new_station_receives_and_sends_mail(make_group: MakeGroup, until: Unt
     group = make_group(1)
     a = group.start("s1").station
     a.send("s1", b"before")
-    newcomer = JoiningStation(group, "s2")
-    assert main(["join", str(newcomer.path), invite(group), *newcomer.options()]) == 0
+    joiner = JoiningStation(group, "s2")
+    assert main(["join", str(joiner.path), invite(group), *joiner.options()]) == 0
     running = group.start("s2")
     until(lambda: running.status()["group"]["serving"])
     a.send("s2", b"welcome")

@@ -69,10 +69,10 @@ def test_repeating_a_finished_join_reports_that_it_is_done(
     """This holds before and while the station runs, and after the token has expired. Nothing changes."""
     group = make_group(1)
     group.start("s1")
-    newcomer = JoiningStation(group, "s2")
+    joiner = JoiningStation(group, "s2")
     token = invite(group, valid_us=MINUTE_US)
-    command = ["join", str(newcomer.path), token, *newcomer.options()]
-    done = f"station s2 joined group g in slot 2; start it with: mss-station run {newcomer.path}\n"
+    command = ["join", str(joiner.path), token, *joiner.options()]
+    done = f"station s2 joined group g in slot 2; start it with: mss-station run {joiner.path}\n"
     code, told = text(capsys, command)
     assert code == 0 and told.startswith(done)
     assert text(capsys, command) == (0, done)
@@ -84,7 +84,7 @@ def test_repeating_a_finished_join_reports_that_it_is_done(
     other = [*command[:-1], "tcp://127.0.0.1:9"]
     assert text(capsys, other)[0] == 2
     monkeypatch.undo()
-    code, told = text(capsys, ["join", str(newcomer.path), invite(group), *other[3:]])
+    code, told = text(capsys, ["join", str(joiner.path), invite(group), *other[3:]])
     assert code == 3 and "in use" in told
 
 

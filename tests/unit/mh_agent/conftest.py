@@ -135,7 +135,7 @@ def saved_state(credential: Path) -> Callable[[], AgentImage]:
     def read() -> AgentImage:
         content = credential.with_suffix(".state").read_bytes().removeprefix(MAGIC)
         store = SimpleNamespace(load=lambda: content, replace=lambda data: None)
-        return StateLog(store, cbor2.dumps, cbor2.loads, zlib.crc32).image
+        return StateLog(store, cbor2.dumps, cbor2.loads, zlib.crc32).initial_image
 
     return read
 

@@ -31,7 +31,7 @@ def test_what_was_saved_is_there_after_a_restart(path):
     log.save(FACTS)
     log.save((Queued(2, "bob", b"b"),))
     log.close()
-    assert open_log(path).image.outbox == {1: (None, b"a", 0), 2: ("bob", b"b", 0)}
+    assert open_log(path).initial_image.outbox == {1: (None, b"a", 0), 2: ("bob", b"b", 0)}
 
 
 def test_a_save_is_visible_in_the_file_at_once(path):
@@ -50,11 +50,11 @@ def test_a_torn_record_is_cut_and_the_file_goes_on(path, bytes_lost):
     os.truncate(path, path.stat().st_size - bytes_lost)
     log = open_log(path)
     assert log.truncated_bytes > 0
-    assert list(log.image.outbox) == [1]
+    assert list(log.initial_image.outbox) == [1]
     log.save((Queued(2, None, b"again"),))
     log.close()
     log = open_log(path)
-    assert (log.truncated_bytes, log.image.outbox[2]) == (0, (None, b"again", 0))
+    assert (log.truncated_bytes, log.initial_image.outbox[2]) == (0, (None, b"again", 0))
     log.close()
 
 

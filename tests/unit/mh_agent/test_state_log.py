@@ -77,14 +77,14 @@ EVERY_FACT = (
 @pytest.mark.parametrize("store", [Appended(), Replaced()])
 def test_every_fact_round_trips(store):
     log = open_log(store)
-    image = log.image
+    image = log.initial_image
     for fact in EVERY_FACT:
         image.apply(fact)
     log.save(EVERY_FACT[:4])
     for fact in EVERY_FACT[4:]:
         log.save((fact,))
-    assert open_log(store).image == image
-    assert open_log(store).image == image
+    assert open_log(store).initial_image == image
+    assert open_log(store).initial_image == image
 
 
 def test_lone_acknowledgements_have_a_short_form():
@@ -96,7 +96,7 @@ def test_lone_acknowledgements_have_a_short_form():
     assert len(store.content) == before + 24
     log.save((Acked(1, 5, (), ((1023, (1 << 40) - 1),)),))
     assert len(store.content) == before + 24 + 34
-    image = open_log(store).image
+    image = open_log(store).initial_image
     assert (image.cursor, image.seen) == (5, {1023: (1 << 40) - 1})
 
 
@@ -105,7 +105,7 @@ def test_nothing_is_kept_without_a_store():
     log.save(EVERY_FACT)
     log.sync()
     log.close()
-    assert log.image.incarnation == 0
+    assert log.initial_image.incarnation == 0
 
 
 def test_compaction_keeps_it_small():
@@ -116,7 +116,7 @@ def test_compaction_keeps_it_small():
         log.save((Queued(number, None, b"x" * 10_000), OutboxTrimmed(number)))
     log.save((Queued(200, None, b"kept"),))
     assert len(store.content) < COMPACT_BYTES + 30_000
-    assert open_log(store).image.outbox == {200: (None, b"kept", 0)}
+    assert open_log(store).initial_image.outbox == {200: (None, b"kept", 0)}
     assert len(store.content) < 200
 
 
@@ -145,7 +145,7 @@ def test_damage_at_the_end_is_cut_where_it_can_be():
     log.save((Epoch(8),))
     damaged = store.content[:-1] + bytes([store.content[-1] ^ 1])
     log = open_log(Replaced(damaged))
-    assert log.image.epoch == 7
+    assert log.initial_image.epoch == 7
     assert log.truncated_bytes > 0
     with pytest.raises(StateError, match="damaged"):
         open_log(Appended(damaged))
@@ -154,7 +154,7 @@ def test_damage_at_the_end_is_cut_where_it_can_be():
 def test_zeros_after_the_end_are_cut():
     log = open_log(store := Replaced())
     log.save((Epoch(7),))
-    assert open_log(Replaced(store.content + bytes(100))).image.epoch == 7
+    assert open_log(Replaced(store.content + bytes(100))).initial_image.epoch == 7
 
 
 def test_damage_from_the_beginning_is_an_error():

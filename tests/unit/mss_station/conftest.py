@@ -93,8 +93,8 @@ class Monitor:
         self.socket = object()
 
     def changes(self) -> list[str]:
-        told, self.events = self.events, []
-        return told
+        events, self.events = self.events, []
+        return events
 
     def close(self) -> None:
         self.closed = True

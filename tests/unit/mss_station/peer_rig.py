@@ -149,7 +149,7 @@ class Rig:
         for polled, read in list(self._read.items()):
             if polled in ready:
                 read()
-        self.port.expire(self.clock.now(), self.clock.wall())
+        self.port.run_timers(self.clock.now(), self.clock.wall())
         self.port.flush(self.clock.now())
         if time.monotonic() - self._maintained_at >= MAINTAIN_S:
             self._maintained_at = time.monotonic()

@@ -62,7 +62,7 @@ class Station:
 
 def next_link(station: Station, now: int = 0) -> Link:
     """Return the `Link` that `station` sends to its first peer at `now`."""
-    return next(effect.frame for effect in station.links.expire(now, WALL) if isinstance(effect, SayLink))
+    return next(effect.frame for effect in station.links.run_timers(now, WALL) if isinstance(effect, SayLink))
 
 
 def answer(effects: list[LinkEffect]) -> LinkFrame:
@@ -93,7 +93,7 @@ def test_a_linked_peer_is_probed_and_answers_on_the_same_channel() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     for i in range(1, 2 * PROBES_MAX_ACTIVE):
-        assert a.links.expire(i * PROBE - 1, WALL) == []
+        assert a.links.run_timers(i * PROBE - 1, WALL) == []
         responses = b.links.introduced("ab", 1, next_link(a, i * PROBE), i * PROBE, WALL)
         assert kinds(responses) == ["Answer"]
         assert a.links.answered(2, answer(responses), i * PROBE, WALL) == []
@@ -107,13 +107,13 @@ def test_a_peer_that_ignores_probes_becomes_unresponsive(is_active: bool, most: 
     link_pair(a, b)
     for i in range(1, most + 1):
         if is_active:
-            a.links.heard(2, i * PROBE - 1)
-        assert kinds(a.links.expire(i * PROBE, WALL)) == ["SayLink"]
+            a.links.frame_received(2, i * PROBE - 1)
+        assert kinds(a.links.run_timers(i * PROBE, WALL)) == ["SayLink"]
         a.links.unsent(2, i * PROBE)
         assert not a.links.is_unresponsive(2) and a.links.is_linked(2)
     if is_active:
-        a.links.heard(2, (most + 1) * PROBE - 1)
-    assert a.links.expire((most + 1) * PROBE, WALL) == []
+        a.links.frame_received(2, (most + 1) * PROBE - 1)
+    assert a.links.run_timers((most + 1) * PROBE, WALL) == []
     assert a.links.is_unresponsive(2) and a.links.next_deadline() == (most + 2) * PROBE
     a.links.disconnected(2)
     a.links.connected(2, (most + 1) * PROBE)
@@ -125,7 +125,7 @@ def test_a_peer_that_ignores_probes_becomes_unresponsive(is_active: bool, most: 
 def test_a_local_pause_does_not_end_a_link() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
-    assert kinds(a.links.expire(1_000 * PROBE, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(1_000 * PROBE, WALL)) == ["SayLink"]
     assert not a.links.is_unresponsive(2)
 
 
@@ -133,10 +133,10 @@ def test_a_link_is_repeated_with_doubling_until_answered() -> None:
     a = Station(1)
     times, now = [], 0
     for _ in range(8):
-        assert kinds(a.links.expire(now, WALL)) == ["SayLink"]
+        assert kinds(a.links.run_timers(now, WALL)) == ["SayLink"]
         times.append(now)
         now = a.links.next_deadline() or 0
-        assert a.links.expire(now - 1, WALL) == []
+        assert a.links.run_timers(now - 1, WALL) == []
     gaps = [later - earlier for earlier, later in itertools.pairwise(times)]
     assert gaps == [RETRY_MIN * factor for factor in (1, 2, 4, 8, 16)] + [RETRY_MAX, RETRY_MAX]
 
@@ -145,7 +145,7 @@ def test_an_unsent_link_is_retried_soon_without_backoff() -> None:
     a = Station(1)
     for attempt in range(5):
         now = attempt * UNSENT_RETRY
-        assert kinds(a.links.expire(now, WALL)) == ["SayLink"]
+        assert kinds(a.links.run_timers(now, WALL)) == ["SayLink"]
         a.links.unsent(2, now)
         assert a.links.next_deadline() == now + UNSENT_RETRY
 
@@ -177,11 +177,11 @@ def test_a_burst_of_nolinks_makes_one_link() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     a.links.answered(2, NoLink(), SECOND, WALL)
-    assert kinds(a.links.expire(SECOND, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(SECOND, WALL)) == ["SayLink"]
     a.links.answered(2, NoLink(), SECOND + 1, WALL)
-    assert a.links.expire(SECOND + 1, WALL) == []
+    assert a.links.run_timers(SECOND + 1, WALL) == []
     a.links.answered(2, NoLink(), SECOND + NOLINK_INTERVAL, WALL)
-    assert kinds(a.links.expire(SECOND + NOLINK_INTERVAL, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(SECOND + NOLINK_INTERVAL, WALL)) == ["SayLink"]
 
 
 def test_the_newest_two_channels_of_a_peer_stay_bound() -> None:
@@ -206,7 +206,7 @@ def test_a_peer_restart_causes_a_new_handshake() -> None:
     effects = a.keep(a.links.introduced("ba", 2, next_link(b), SECOND, WALL))
     assert Remember(2, Seen(2, 8)) in effects
     assert not a.links.is_linked(2)
-    assert kinds(a.links.expire(SECOND, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(SECOND, WALL)) == ["SayLink"]
 
 
 @pytest.mark.parametrize("user", [None, 3])
@@ -338,7 +338,7 @@ def test_a_late_link_from_the_current_boot_is_not_checked() -> None:
 def test_new_numbers_wait_for_all_answers_or_for_one_and_a_pause() -> None:
     a, b = Station(1, (1, 2, 3)), Station(2, (1, 2, 3))
     assert not a.links.may_number(0)
-    a.links.expire(0, WALL)
+    a.links.run_timers(0, WALL)
     assert not a.links.may_number(100 * SECOND), "never without an answer"
     a.links.answered(2, next_link(b), 10, WALL)
     assert not a.links.may_number(SETTLE - 1)

@@ -49,7 +49,7 @@ class Station:
         return effects
 
     def next_link(self, now: int = 0) -> Link:
-        return next(effect.frame for effect in self.links.expire(now, WALL) if isinstance(effect, SayLink))
+        return next(effect.frame for effect in self.links.run_timers(now, WALL) if isinstance(effect, SayLink))
 
     def send(self, count: int) -> list[Mail]:
         """Send `count` mails to the other station, without delivering them."""

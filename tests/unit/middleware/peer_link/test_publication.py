@@ -105,12 +105,12 @@ def test_the_oldest_audience_is_evicted_and_its_number_not_reused() -> None:
 def test_reception_is_confirmed_at_once_and_periodically_and_withdrawn_on_silence() -> None:
     state = Reception(Publish(TOKEN, 7_000, ALL), 0, 0)
     assert state.due_confirmation(0) is None
-    assert state.heard(EVERYBODY, 1)
+    assert state.frame_received(EVERYBODY, 1)
     frame = state.due_confirmation(1)
     assert frame == Hearing(TOKEN, ALL) and state.due_confirmation(2) == frame, "until it was sent"
     state.confirmation_sent(frame, 2)
     assert state.due_confirmation(3) is None
-    state.heard(EVERYBODY, 2 + CONFIRM_INTERVAL)
+    state.frame_received(EVERYBODY, 2 + CONFIRM_INTERVAL)
     assert state.due_confirmation(2 + CONFIRM_INTERVAL) == frame
     state.confirmation_sent(frame, 2 + CONFIRM_INTERVAL)
     assert state.due_confirmation(2 + CONFIRM_INTERVAL + SILENCE) == Hearing(TOKEN, ())
@@ -120,14 +120,14 @@ def test_reception_is_confirmed_at_once_and_periodically_and_withdrawn_on_silenc
 
 def test_an_audience_that_was_not_offered_is_not_confirmed() -> None:
     state = Reception(Publish(TOKEN, 7_000, ALL), 0, 0)
-    assert not state.heard(1, 1) and state.hearing(1) == ()
+    assert not state.frame_received(1, 1) and state.hearing(1) == ()
 
 
 def test_a_subscription_is_reopened_for_another_socket_or_after_silence() -> None:
     offer = Publish(TOKEN, 7_000, ALL)
     state = Reception(offer, 0, 0)
     assert state.renew_offer(offer, RESUBSCRIBE_AFTER - 1) and not state.renew_offer(offer, RESUBSCRIBE_AFTER)
-    state.heard(EVERYBODY, RESUBSCRIBE_AFTER)
+    state.frame_received(EVERYBODY, RESUBSCRIBE_AFTER)
     assert state.renew_offer(Publish(TOKEN, 7_000, (0, 1)), RESUBSCRIBE_AFTER)
     assert not state.renew_offer(Publish(TOKEN + 1, 7_000, ALL), RESUBSCRIBE_AFTER)
     assert not state.renew_offer(Publish(TOKEN, 7_001, ALL), RESUBSCRIBE_AFTER)
@@ -135,7 +135,7 @@ def test_a_subscription_is_reopened_for_another_socket_or_after_silence() -> Non
 
 def test_a_subscription_without_frames_or_offers_expires() -> None:
     state = Reception(Publish(TOKEN, 7_000, ALL), 0, 0)
-    state.heard(EVERYBODY, SECOND)
+    state.frame_received(EVERYBODY, SECOND)
     assert not state.is_expired(GIVE_UP) and state.is_expired(GIVE_UP + SECOND)
 
 

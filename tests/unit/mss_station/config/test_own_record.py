@@ -59,10 +59,10 @@ def home(tmp_path: Path) -> Home:
 
 def test_the_first_record_matches_the_files(home: Home) -> None:
     home.own.publish()
-    record, card = home.record(), home.config.info
-    assert (record.id, record.slot, record.generation, record.state) == ("hill", 3, card.generation, "active")
+    record, info = home.record(), home.config.info
+    assert (record.id, record.slot, record.generation, record.state) == ("hill", 3, info.generation, "active")
     assert (record.hosts, record.stations) == (HOSTS, STATIONS)
-    assert (record.keys, record.signing, record.host_key) == ((card.key,), (card.signing_key,), card.key)
+    assert (record.keys, record.signing, record.host_key) == ((info.key,), (info.signing_key,), info.key)
 
 
 def test_a_current_record_is_not_rewritten(home: Home) -> None:
@@ -102,7 +102,7 @@ def test_the_keys_of_a_rotation_are_announced_newest_first(home: Home) -> None:
 
 
 @pytest.mark.parametrize(
-    ("changed", "said"),
+    ("changed", "message"),
     [
         ({"state": "retired"}, "it is retired"),
         ({"state": "lost"}, "it is lost"),
@@ -111,29 +111,29 @@ def test_the_keys_of_a_rotation_are_announced_newest_first(home: Home) -> None:
     ],
     ids=str,
 )
-def test_a_station_whose_membership_is_over_must_not_run(home: Home, changed: dict[str, str], said: str) -> None:
+def test_a_station_whose_membership_is_over_must_not_run(home: Home, changed: dict[str, str], message: str) -> None:
     home.own.publish()
     check_membership(home.config.info, home.record())
     check_membership(home.config.info, None)
     check_membership(home.config.info, replace(home.record(), state="retiring", heir="dale"))
-    with pytest.raises(StationRetired, match=said):
+    with pytest.raises(StationRetired, match=message):
         check_membership(home.config.info, replace(home.record(), **changed))  # type: ignore[arg-type]
 
 
 def test_a_station_that_has_handed_over_runs_until_a_peer_confirms(home: Home) -> None:
     home.own.publish()
-    card, record = home.config.info, replace(home.record(), state="retired", heir="dale")
+    info, record = home.config.info, replace(home.record(), state="retired", heir="dale")
     handed = View((3, 4), retiring=4, handing_over=True)
-    check_membership(card, record, handed)
+    check_membership(info, record, handed)
     with pytest.raises(StationRetired, match="it is retired"):
-        check_membership(card, record, View((3, 4)))
+        check_membership(info, record, View((3, 4)))
     with pytest.raises(StationRetired, match="it is lost"):
-        check_membership(card, replace(record, state="lost"), handed)
+        check_membership(info, replace(record, state="lost"), handed)
 
 
-@pytest.mark.parametrize(("state", "said"), [("retired", "it is retired"), ("active", "it is no longer a member")])
-def test_a_station_that_has_stored_its_end_must_not_run(home: Home, state: str, said: str) -> None:
+@pytest.mark.parametrize(("state", "message"), [("retired", "it is retired"), ("active", "it is no longer a member")])
+def test_a_station_that_has_stored_its_end_must_not_run(home: Home, state: str, message: str) -> None:
     home.own.publish()
-    told = View((3, 4), {3: (4, ())}, retiring=4, handing_over=True)
-    with pytest.raises(StationRetired, match=said):
-        check_membership(home.config.info, replace(home.record(), state=state), told)
+    view = View((3, 4), {3: (4, ())}, retiring=4, handing_over=True)
+    with pytest.raises(StationRetired, match=message):
+        check_membership(home.config.info, replace(home.record(), state=state), view)

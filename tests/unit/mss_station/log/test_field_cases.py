@@ -73,8 +73,8 @@ def test_the_last_entries_of_a_killed_station_are_missed(rig: LogRig, gone: int,
     else:
         path.write_bytes(without_last(path.read_bytes(), gone))
     if not goes_on:
-        told = {1: "the file is missing"} if gone == 20 else {1: f"events {20 - gone} to 19 are missing"}
-        assert problems(rig) == told
+        expected = {1: "the file is missing"} if gone == 20 else {1: f"events {20 - gone} to 19 are missing"}
+        assert problems(rig) == expected
         return
     rig.start()
     assert rig.metrics.counters["notice.log_incomplete"] == 1
@@ -127,11 +127,13 @@ def test_a_log_that_is_written_killed_or_started_again_is_never_called_damaged(r
     (tmp_path / "to").mkdir()
 
     def fine() -> list[str]:
-        told = verdicts(rig)
-        assert not [one for one in told if one.problem], told
+        results = verdicts(rig)
+        assert not [one for one in results if one.problem], results
         states = [one.state for one in upload(rig.directory, CARD, str(tmp_path / "to"), "{}", lambda _: None)]
-        assert all((one.status == "closed") == (state != "not closed") for one, state in zip(told, states, strict=True))
-        return [one.status for one in told]
+        assert all(
+            (one.status == "closed") == (state != "not closed") for one, state in zip(results, states, strict=True)
+        )
+        return [one.status for one in results]
 
     blocks(rig, 1, 2)
     assert fine() == ["open"] and verdicts(rig)[0].note.startswith("incomplete: intact up to byte ")

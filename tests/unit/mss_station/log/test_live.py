@@ -24,7 +24,7 @@ HOST_NUMBER = 3 << 32 | 1
 class LiveLogRig(LogRig):
     """A log whose ticks contain live events."""
 
-    def told(self, *events: Logged, commits: bool = False, committed: bool = True) -> None:
+    def record(self, *events: Logged, commits: bool = False, committed: bool = True) -> None:
         writes = self.log.stage(events, commits, lambda number: "ann")
         if committed:
             self._commit(writes)
@@ -61,7 +61,7 @@ def syncs(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 def test_live_events_follow_durable_ones_and_bypass_the_tail(rig: LiveLogRig) -> None:
-    rig.told(taken(50), handed(49), Logged(CLOSED, (1, 0, 0)), commits=True)
+    rig.record(taken(50), handed(49), Logged(CLOSED, (1, 0, 0)), commits=True)
     assert [event[0].event for part in rig.tail for event in decode_tail(part.events).events] == [CLOSED]
     rig.time += SECOND
     rig.log.maintain()
@@ -80,7 +80,7 @@ def test_live_events_cause_no_sync_or_commit(rig: LiveLogRig, syncs: list[int]) 
     rig.log.maintain()
     before, tail = len(syncs), list(rig.tail)
     for stamp in range(1, 4):
-        rig.told(taken(stamp), handed(stamp))
+        rig.record(taken(stamp), handed(stamp))
         assert rig.log.next_deadline() == rig.time + SECOND
         rig.time += SECOND
         rig.log.maintain()
@@ -106,7 +106,7 @@ def test_losing_unsynced_blocks_loses_no_durable_event(
     path = segment_path(rig.directory, 1)
     synced = path.stat().st_size
     rig.tick()  # synced events leave the tail
-    rig.told(taken(5), handed(4))
+    rig.record(taken(5), handed(4))
     rig.time += SECOND
     rig.log.maintain()
     assert path.stat().st_size > synced
@@ -130,7 +130,7 @@ def test_a_log_truncated_below_its_synced_part_is_reported(rig: LiveLogRig, capl
     rig.tick(1)
     rig.time += SECOND
     rig.log.maintain()
-    rig.told(handed(4))
+    rig.record(handed(4))
     rig.time += SECOND
     rig.log.maintain()
     rig.tick(2)
@@ -149,7 +149,7 @@ def scanned(path: Path) -> Sequence[tuple[int, int, int]]:
 
 def test_a_flood_is_counted(rig: LiveLogRig) -> None:
     for stamp in range(3 * PER_SECOND):
-        rig.told(handed(stamp), Logged(MISSED, (6, 2, 1)), Logged(MISSED, (11, 0, 2)))
+        rig.record(handed(stamp), Logged(MISSED, (6, 2, 1)), Logged(MISSED, (11, 0, 2)))
     rig.time += SECOND
     rig.log.maintain()
     assert rig.columns(HANDED)["stamp"] == list(range(PER_SECOND))
@@ -157,15 +157,15 @@ def test_a_flood_is_counted(rig: LiveLogRig) -> None:
     assert rig.columns(MISSED)["cause"] == [6, 11]
     assert rig.columns(MISSED)["count"] == [3 * PER_SECOND, 6 * PER_SECOND]
     assert segment_path(rig.directory, 1).stat().st_size < 60 * PER_SECOND
-    rig.told(handed(1))
+    rig.record(handed(1))
     rig.log.close()
     assert rig.columns(HANDED)["stamp"] == [*range(PER_SECOND), 1]
     assert rig.columns(UNTOLD)["handed"] == [2 * PER_SECOND]
 
 
 def test_live_events_of_a_rolled_back_tick_are_discarded(rig: LiveLogRig) -> None:
-    rig.told(handed(1), Logged(CLOSED, (1, 0, 0)), commits=True, committed=False)
-    rig.told(handed(2))
+    rig.record(handed(1), Logged(CLOSED, (1, 0, 0)), commits=True, committed=False)
+    rig.record(handed(2))
     rig.log.close()
     assert rig.columns(HANDED)["stamp"] == [2]
 
@@ -179,7 +179,7 @@ def test_an_unwritable_disk_stops_nothing(rig: LiveLogRig, monkeypatch: pytest.M
     monkeypatch.setattr(os, "write", full)
     for second in range(10):
         for stamp in range(PER_SECOND + 100):
-            rig.told(handed(second * 10_000 + stamp))
+            rig.record(handed(second * 10_000 + stamp))
         rig.time += SECOND
         rig.log.maintain()
     assert rig.log.problem and rig.log.stall_reason is None

@@ -112,9 +112,11 @@ def test_a_failure_is_logged_once_and_counted(watched: Watched, to: Path) -> Non
     watched.uploader.start()
     watched.ran()
     watched.again()
-    counters, told = watched.metrics.counters, watched.uploader.status()
+    counters, status = watched.metrics.counters, watched.uploader.status()
     assert (counters["notice.upload_failed"], counters["uploads_failed"]) == (1, 2)
-    assert (told["failures"], told["waiting"], told["last"]) == (2, 3, None) and "cannot be written" in told["problem"]
+    assert (status["failures"], status["waiting"], status["last"]) == (2, 3, None) and "cannot be written" in status[
+        "problem"
+    ]
     to.unlink()
     watched.again()
     assert watched.metrics.counters["notice.upload_works_again"] == 1

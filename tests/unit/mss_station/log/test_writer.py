@@ -213,7 +213,7 @@ def test_random_crashes_and_rollbacks(tmp_path: Path, monkeypatch: pytest.Monkey
         (tmp_path / str(round_)).mkdir()
         rig = LogRig(tmp_path / str(round_))
         committed: list[int] = []
-        told: list[int] = []
+        staged: list[int] = []
         number = 0
         for _ in range(60):
             rig.time += rng.randint(0, 2 * SECOND)
@@ -221,9 +221,9 @@ def test_random_crashes_and_rollbacks(tmp_path: Path, monkeypatch: pytest.Monkey
             number += len(numbers)
             commits, done = rng.random() < 0.7, rng.random() < 0.9
             rig.tick(*numbers, commits=commits, committed=done or not commits)
-            told += numbers if done or not commits else []
+            staged += numbers if done or not commits else []
             if commits and done:
-                committed = list(told)
+                committed = list(staged)
             doomed[:] = [rng] if rng.random() < 0.1 else []
             try:
                 rig.log.maintain()
@@ -234,12 +234,12 @@ def test_random_crashes_and_rollbacks(tmp_path: Path, monkeypatch: pytest.Monkey
                 doomed.clear()
                 rig.start()
                 kept = set(committed)
-                told = [each for each in told if each in kept or each in rig.logged()]
+                staged = [each for each in staged if each in kept or each in rig.logged()]
         doomed.clear()
         rig.log.close()
         logged = rig.logged()
         assert logged == sorted(set(logged)), f"seed {seed + round_}"
-        assert set(committed) <= set(logged) <= set(told), f"seed {seed + round_}"
+        assert set(committed) <= set(logged) <= set(staged), f"seed {seed + round_}"
 
 
 def test_a_segment_is_signed_by_the_key_that_it_names(rig: LogRig) -> None:

@@ -155,13 +155,15 @@ def test_a_linked_peer_that_stops_answering_is_redialled(make_wires: Callable[..
     wires = make_wires()
     wires.dialer.set_peers([DALE])
     wires.report(4, UP)
-    (text,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).expire(0, 0)
+    (text,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).run_timers(
+        0, 0
+    )
     assert isinstance(text, SayLink)
     wires.peers.links.answered(4, text.frame, 0, 0)
     for i in range(1, PROBES_MAX + 2):
         wires.dialer.retry()
         assert len(wires.made) == 1 and wires.peers.links.is_linked(4)
-        wires.peers.expire(i * PROBE, 0)
+        wires.peers.run_timers(i * PROBE, 0)
     wires.dialer.retry()
     assert wires.where() == [("tcp://127.0.0.4:2", "key-1")] * 2 and wires.closed() == [True, False]
     wires.dialer.retry()

@@ -3,7 +3,7 @@
 import pytest
 
 from roamcast.middleware.model.fragments import Fragment, split
-from roamcast.middleware.model.host_frames import EXTENDED_VERSION, Ack, Data, LiveFlow, NoSession
+from roamcast.middleware.model.host_frames import VERSION_1_2, Ack, Data, LiveFlow, NoSession
 from roamcast.mss_station.net.host_streams import BACKLOG_FRAMES_MAX, CHANNELS_PER_HOST, PROGRESS_INTERVAL
 from roamcast.mss_station.net.hosts import Failure
 from roamcast.transport.wire.host import encode_down, encode_up
@@ -17,7 +17,7 @@ FRAGMENTS = [(A, encode_down(fragment)) for fragment in split(LARGE)]
 def port(router):
     """Ann on channel A speaks 1.2; Bob on channel B speaks 1.1."""
     port = Port(router)
-    router.arrive(A, "host:ann", hello("ann", version=EXTENDED_VERSION))
+    router.arrive(A, "host:ann", hello("ann", version=VERSION_1_2))
     router.arrive(B, "host:bob", hello("bob", version=(1, 1)))
     port.drain()
     return port
@@ -88,7 +88,7 @@ def test_bad_fragments_do_not_reach_the_core(port, fragments):
 
 def test_old_connections_of_a_host_are_forgotten(port):
     for n in range(CHANNELS_PER_HOST):
-        port.router.arrive(b"\0new%d" % n, "host:ann", hello("ann", version=EXTENDED_VERSION))
+        port.router.arrive(b"\0new%d" % n, "host:ann", hello("ann", version=VERSION_1_2))
     port.drain()
     assert port.port.failed.pop(A).gone
     assert from_ann(port, Fragment(0, 10, b"x")) == [] and port.sent_frames() == [(A, NoSession())]

@@ -76,7 +76,7 @@ class Port:
         return [decode_peer(data) for _, data in self.router.sent]
 
     def link(self) -> None:
-        self.port.expire(0, 0)
+        self.port.run_timers(0, 0)
         assert self.answered(their_link()) == []
 
 
@@ -157,7 +157,7 @@ def test_nothing_is_sent_to_a_peer_that_is_not_linked(port: Port) -> None:
 
 def test_an_unsent_link_is_retried_soon(port: Port) -> None:
     port.dealer.full = True
-    port.port.expire(0, 0)
+    port.port.run_timers(0, 0)
     assert port.port.links.next_deadline() == UNSENT_RETRY < RETRY_MIN
 
 
@@ -173,7 +173,7 @@ def test_a_new_reason_for_a_failed_connection_is_logged_once(port: Port) -> None
 
 
 def test_a_report_that_the_store_was_rolled_back_stops_the_station(port: Port) -> None:
-    port.port.expire(0, 0)
+    port.port.run_timers(0, 0)
     assert port.answered(WentBack(8, 0)) == []
     assert port.port.rollback_reason is not None and "newer directory" in port.port.rollback_reason
 

@@ -85,7 +85,7 @@ class Node:
             port.watch_dealer(peer, now)
             port.drain_dealer(peer, now, 0, feed)
         port.drain(1_000, now, 0, feed)
-        port.expire(now, 0)
+        port.run_timers(now, 0)
         while port.transferring:
             slot = port.transferring.pop()
             fifo.hear(slot, now)

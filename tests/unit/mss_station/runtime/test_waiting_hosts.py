@@ -1,4 +1,4 @@
-"""Hosts while the store is closed: WAIT in time and at a limited rate, then NOSESSION."""
+"""Hosts while the store is closed: WAIT in time and at a limited rate, then NO_SESSION."""
 
 from __future__ import annotations
 
