@@ -9,11 +9,14 @@ from typing import Final
 
 import zmq
 
-from roamcast.transport.sockets.monitor import UNREACHABLE, UP, LinkMonitor
+from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, LinkMonitor
 from roamcast.transport.sockets.resolver import Lookup
 
 NEXT_ADDRESS_S: Final = 0.25
 """The head start of each address over the next (RFC 8305, section 5)."""
+
+HOST_KEY_REFUSED: Final = "unknown key: this host's key was revoked, or the station does not know it yet"
+"""The monitor's `UNKNOWN_KEY`, which stations also use, worded for a host."""
 
 Monitored = tuple[zmq.Socket[bytes], LinkMonitor]
 
@@ -96,7 +99,7 @@ class Connection:
                 return
             else:
                 if change != UNREACHABLE:  # a refused key is more informative than another address's silence
-                    self._error = change
+                    self._error = HOST_KEY_REFUSED if change == UNKNOWN_KEY else change
                 self._close_socket(monitored)
                 return
 

@@ -20,11 +20,11 @@ class Drain(Generator[Event, None, None]):
         self._events = self._record_result(events)
 
     def send(self, value: None) -> Event:
-        """Return the next event."""
+        """Return the next event. This is part of Python's generator protocol; applications use a `for` loop."""
         return self._events.send(value)
 
     def throw(self, *error: Any) -> Event:
-        """End the iteration with an exception."""
+        """End the iteration with an exception. This is part of Python's generator protocol, not for direct use."""
         return self._events.throw(*error)
 
     def _record_result(self, events: Generator[Event, None, bool]) -> Generator[Event, None, None]:

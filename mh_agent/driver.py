@@ -37,6 +37,7 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
+from roamcast.transport.plain_text import printable
 
 T = TypeVar("T")
 
@@ -58,8 +59,7 @@ class Driver:
         journal: Path | None,
     ) -> None:
         self.name = credential.name
-        self.watchers: list[Callable[[], None]] = []
-        """Called under the lock whenever something may have changed. They must not block."""
+        self.watchers: list[Callable[[], None]] = []  # documented in `Agent`
         self._ephemeral = state is None
         self._receipts: weakref.WeakValueDictionary[int, Receipt] = weakref.WeakValueDictionary()
         self._mutex = threading.RLock()
@@ -196,7 +196,8 @@ class Driver:
 
     def _report(self, report: do.Report) -> None:
         level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
-        _log.log(level, "%s: %s %s", self.name, report.event, report.fields)
+        fields = "".join(f" {name}={value}" for name, value in report.fields.items())
+        _log.log(level, "%s: %s%s", self.name, report.event, printable(fields))
 
     def _status(self) -> dict[str, Any]:
         status = self._core.status() | {"name": self.name}

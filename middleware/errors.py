@@ -8,7 +8,10 @@ class Error(Exception):
 
 
 class LocalProtocolError(Error):
-    """The caller used a core incorrectly. The core's state is unchanged."""
+    """A call was invalid, such as `Agent.move` with an unknown station. The call has changed nothing.
+
+    The message names the cause. More specific errors, such as `OutboxFull` and `MessageTooLarge`, are subclasses.
+    """
 
 
 class RemoteProtocolError(Error):

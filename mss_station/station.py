@@ -102,7 +102,8 @@ class Station:
         path: The station directory, created by `mss-station init` or `mss-station join`.
         alone: Accept messages even if no peer has answered since the start. By default the station waits for an
             answer, which would reveal a store restored from an old backup.
-        kill_point: A crash test hook of the form `"<name>:<count>"`; see `mss_station/system/failpoints.py`.
+        kill_point: A hook for Roamcast's own crash tests; applications leave it empty. It has the form
+            `"<name>:<count>"` and kills the process at that point (`mss_station/system/failpoints.py`).
         log_level: Let the group setting `log-level`, if present, set the level of the `roamcast` logger.
 
     Raises:

@@ -40,7 +40,7 @@ from roamcast.middleware.model.topics import PRESENCE_PREFIX
 from roamcast.middleware.model.writes import PutLastSeq
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.record import Record
-from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.station import StationState, not_a_member
 from roamcast.middleware.state.stream import passed_vector, vector_pairs
 
 ACKS_PER_PROGRESS = 64
@@ -258,7 +258,7 @@ class Uplink:
         addressee = station.numbers.get(frame.to, 0)
         if station.is_member(addressee):
             return Kind.MAIL, addressee, frame.body  # a direct message
-        return Kind.REFUSED, record.host_id[0], f"no member host {frame.to!r}".encode()
+        return Kind.REFUSED, record.host_id[0], not_a_member(frame.to).encode()
 
     def _on_topic(self, channel: Channel, record: Record, frame: TopicData) -> tuple[Kind, int, bytes]:
         """Return (kind, addressee, body) of the entry for a frame on a topic, which may be a refusal.

@@ -37,7 +37,7 @@ from roamcast.middleware.model.rows import Kind, Row, covers, merged
 from roamcast.middleware.model.settings import MS, Settings
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
 from roamcast.middleware.state.record import EVERYWHERE, Record
-from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.station import StationState, not_a_member
 
 DROP_AT_ONCE = frozenset({DropReason.AHEAD, DropReason.DELTA, DropReason.LATE})
 """The reasons for which a received message is dropped without waiting for its floor."""
@@ -188,7 +188,7 @@ class Live:
             refusal = None if known else ("no-right", f"no topic {frame.to!r}, or no right to send")
             return Kind.TOPIC, number, refusal
         number = station.numbers.get(frame.to, 0)
-        return Kind.MAIL, number, None if station.is_member(number) else ("unknown", f"no member host {frame.to!r}")
+        return Kind.MAIL, number, None if station.is_member(number) else ("unknown", not_a_member(frame.to))
 
     # ---- from another station ----
 

@@ -59,6 +59,11 @@ REPLACED_KEPT = 16
 """The number of replaced incarnations that are remembered for each host name."""
 
 
+def not_a_member(name: str) -> str:
+    """Return the reason for refusing a direct message to `name`, for which `StationState.is_member` is false."""
+    return f"host {name!r} is not enrolled, has left or was revoked"
+
+
 class StationState:
     """The shared state of one station core. Times are in microseconds.
 

@@ -67,7 +67,11 @@ class Retirement:
         if record.slot == self._slot:
             raise UsageError(f"{id} is this station; declare it lost at another station, or retire it without --lost")
         if record.state == RETIRED or (record.state == LOST and (record.released or not release)):
-            more = "; its retention hold is released" if record.released else ""
+            more = ""
+            if record.released:
+                more = "; its retention hold is released"
+            elif record.state == LOST:
+                more = "; to end the retention hold for its hosts before settings/away-max, add --release"
             raise UsageError(f"{id} is already {record.state}{more}")
         if record.state != LOST and self._is_reachable(record) and not force:
             raise UsageError(

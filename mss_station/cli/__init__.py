@@ -37,12 +37,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except BrokenPipeError:  # the reader of standard output has exited
         return int(ExitCode.FAILED)
     except (KeyFileError, UsageError) as error:
-        return _fail(str(error), ExitCode.FAILED if options.action is run.run else ExitCode.USAGE)
+        return _fail(_explain(options, str(error)), ExitCode.FAILED if options.action is run.run else ExitCode.USAGE)
     except Error as error:
-        return _fail(str(error), ExitCode.FAILED)
+        return _fail(_explain(options, str(error)), ExitCode.FAILED)
     except OSError as error:
         prefix = f"{error.filename}: " if error.filename else ""
-        return _fail(f"{prefix}{error.strerror or error}", ExitCode.FAILED)
+        return _fail(_explain(options, f"{prefix}{error.strerror or error}"), ExitCode.FAILED)
 
 
 def parser() -> argparse.ArgumentParser:
@@ -57,6 +57,20 @@ def parser() -> argparse.ArgumentParser:
     for module in (setup, run, status, hosts, stations, mail, topics, config, logs, plan):
         module.add_parsers(commands)
     return top
+
+
+def _explain(options: argparse.Namespace, message: str) -> str:
+    """Return the message for a failed command. If DIR does not exist, name that instead of its consequence."""
+    directory = getattr(options, "dir", None)
+    if directory is None or options.action in setup.CREATE_DIRECTORY:
+        return message
+    try:
+        directory.stat()
+    except FileNotFoundError:
+        return f"{directory} is not a station directory: it does not exist"
+    except OSError:
+        pass
+    return message
 
 
 def _fail(message: str, code: ExitCode) -> int:

@@ -132,7 +132,7 @@ def get(options: argparse.Namespace) -> str:
         return "\n".join([config_text.shown(entry), *(describe_overridden(write.entry) for write in overridden)])
     setting = _setting_of(key)
     if setting is None:
-        raise SchemaError(f"there is no entry {key!r}; keys have the form {config_text.KEY_FORMS}")
+        raise SchemaError(f"there is no entry {key!r}; {config_text.key_hint(key)}")
     if options.json:
         return json.dumps({"key": key, "value": setting.default, "default": True})
     return f"{setting.show(setting.default)} (default)"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import sys
 from functools import partial
 from pathlib import Path
@@ -22,7 +23,7 @@ from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID, VALID_MAX
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.control import Json, ask
+from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.mss_station.system.files import create_station, typed_endpoint
 from roamcast.mss_station.system.units import DURATIONS, format_number, read_number
 from roamcast.transport.limits import SLOT_MAX
@@ -160,7 +161,10 @@ def invite(options: argparse.Namespace) -> str:
     valid = read_number(options.valid, DURATIONS)
     if valid is None or options.valid.isdigit() or not 60 * SECOND <= valid <= VALID_MAX:
         raise UsageError(f"--valid must be a duration from 1min to 7d (90min, 2h), not {options.valid!r}")
-    answer = ask(options.dir, {"command": "invite", "valid": valid})
+    try:
+        answer = ask(options.dir, {"command": "invite", "valid": valid})
+    except NotRunning as error:
+        raise Error(f"{error}; start it with: mss-station run {options.dir}") from None
     if not answer["ok"]:
         raise Error(answer["error"])
     if options.json:
@@ -176,6 +180,10 @@ def join_group(options: argparse.Namespace) -> str:
     if not options.rejoin and not (options.id and options.hosts and options.stations):
         raise UsageError("--id, --hosts and --stations are needed, or --rejoin")
     station = Rejoin(options.id) if options.rejoin else NewStation(options.id, *_addresses(options))
+    if options.token != "-" and os.path.isfile(options.token):
+        raise UsageError(
+            "not an invitation token, but the name of a file; to read the token from it: mss-station join DIR - < FILE"
+        )
     token = sys.stdin.read() if options.token == "-" else options.token
     wall = Clock().wall()
     info = join(
@@ -212,3 +220,7 @@ def rotate(options: argparse.Namespace) -> str:
         return "replaced the key for hosts; a host that knows only the old key needs a new credential to attach here"
     waiting = f"; waiting for {', '.join(waits_for)}" if waits_for else ""
     return f"created new keys; they take effect when every station accepts them{waiting}"
+
+
+CREATE_DIRECTORY = (init, join_group)
+"""The actions for which DIR need not exist."""

@@ -31,7 +31,8 @@ Its hosts resume at other stations and receive each remaining message once. Mess
 Senders get a `lost` receipt; recipients get a `Discontinuity`."""
 
 HOLD_KEPT: Final = """\
-Messages that its hosts may need are kept until they attach elsewhere, or for settings/away-max. To release them now:
+Messages that its hosts may need are kept for settings/away-max, even after those hosts have attached elsewhere.
+To release them sooner, once its hosts are back:
 mss-station stations retire {dir} {id} --lost --release"""
 
 HOLD_RELEASED: Final = "Messages are not kept for its hosts. A host that returns later may get a `Discontinuity`."

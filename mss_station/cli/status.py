@@ -40,13 +40,14 @@ def add_parsers(commands: Commands) -> None:
 def show_status(options: argparse.Namespace) -> str | Result:
     """Return the status of the station, or a notice with exit code 3 if it is stopped."""
     if not options.dir.is_dir():
-        raise UsageError(f"there is no directory {options.dir}")
+        raise UsageError(f"{options.dir} is not a station directory: it is not a directory")
     if not options.json:
         check_station_directory(options.dir)
     try:
         status = ask(options.dir, {"command": "status"})["status"]
     except NotRunning as error:
-        return Result(json.dumps({"running": False}) if options.json else f"{error}: stopped", ExitCode.FAILED)
+        text = f"{error}: stopped; start it with: mss-station run {options.dir}"
+        return Result(json.dumps({"running": False}) if options.json else text, ExitCode.FAILED)
     return json.dumps({"running": True, **status}, indent=1) if options.json else format_status(status)
 
 
@@ -99,9 +100,8 @@ def _station_lines(status: Json) -> Iterator[str]:
 def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
     entries = counted(status["rows"], "entry", "entries")
     line = f"message log: position {status['position']}, {entries} ({_bytes(status['row_bytes'])})"
-    holder = status["collection_held_by"]
-    if status["rows"] and holder:
-        line += f"; garbage collection waits for {names.get(holder, holder)}"
+    if status["rows"] and status["collection_held_by"]:
+        line += f"; garbage collection waits for {_collection_holder(status, names)}"
     yield line
     if status["lean_rows"]:
         yield f"header-only entries: {status['lean_rows']}, bodies requested from peers: {status['bodies_awaited']}"
@@ -114,6 +114,17 @@ def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
     if isinstance(awaited, list | tuple):
         awaited = f"message {awaited[1]} of {names.get(awaited[0], awaited[0])}"
     yield f"the oldest undelivered message is {number} of {names.get(slot, slot)}; it waits for {awaited}"
+
+
+def _collection_holder(status: Json, names: Names) -> str:
+    """Describe the party that keeps the most entries in the message log."""
+    slot = status["collection_held_by"]
+    name = names.get(slot, str(slot))
+    if slot == status["station"]["slot"]:
+        return "this station's own hosts"
+    if any(ended["slot"] == slot and ended["guarded"] for ended in status["group"]["ended"]):
+        return f"the retention hold for the hosts of {name}"
+    return name
 
 
 def _delivery_log_lines(log: Json) -> Iterator[str]:
@@ -296,9 +307,9 @@ def _hosts_table(records: list[Json]) -> str:
         [
             record["host"],
             record["state"],
-            "yes" if record["attached"] else "",
-            record["acknowledged"],
-            record["sent"],
+            "yes" if record["attached"] else "no",
+            _position(record["acknowledged"], record),
+            _position(record["sent"], record),
             f"{record['spooled']} ({_bytes(record['spool_bytes'])})" if record["spooled"] else "",
             format_time(record["away_since"]),
         ]
@@ -306,6 +317,13 @@ def _hosts_table(records: list[Json]) -> str:
     ]
     headings = ["host", "custody", "attached", "acknowledged", "sent", "spooled", "away since (UTC)"]
     return format_table(headings, rows, ROWS_SHOWN)
+
+
+def _position(position: int, record: Json) -> int | str:
+    """Format a host's position. A negative one precedes the session's first log entry: spooled messages come first."""
+    if position >= 0:
+        return position
+    return "in spool" if record["spooled"] else "none"
 
 
 def _rejections_table(status: Json) -> str:

@@ -20,6 +20,8 @@ from roamcast.mss_station.system.metrics import Metrics
 Put = Callable[[str, bytes], Version]
 """A function that writes a configuration entry in a tick, or raises LanRefused."""
 
+REJOIN_REMEDY = "To join under another id, without the stored data, run: mss-station join DIR TOKEN --rejoin"
+
 
 def check_membership(own: StationInfo, record: StationRecord | None, view: View | None = None) -> None:
     """Raise StationRetired if the station's record or its stored view forbids it to run.
@@ -43,10 +45,7 @@ def check_membership(own: StationInfo, record: StationRecord | None, view: View 
 
 
 def _ended_text(own: StationInfo, state: str) -> str:
-    return (
-        f"the group has ended the membership of {own.id}: it is {state}. To join under another id, without the "
-        "stored data, run: mss-station join DIR TOKEN --rejoin"
-    )
+    return f"the group has ended the membership of {own.id}: it is {state}. {REJOIN_REMEDY}"
 
 
 def wanted_record(path: Path, own: StationInfo, record: StationRecord | None) -> StationRecord:

@@ -353,7 +353,11 @@ def check_pairs(values: Mapping[str, Plain], changed: str) -> None:
     """Raise SchemaError if the new value of `changed` contradicts another setting."""
     for low, high in contradictions(values):
         if changed in (low, high):
-            raise SchemaError(f"{low} must not be above {high}")
+            low_value, high_value = (
+                SETTINGS[name].show(values.get(name, SETTINGS[name].default)) for name in (low, high)
+            )
+            remedy = f"lower settings/{low}" if changed == high else f"raise settings/{high}"
+            raise SchemaError(f"{low} must not be above {high}, but {low_value} is above {high_value}; {remedy} first")
 
 
 def core_settings(values: Mapping[str, Plain]) -> Settings:

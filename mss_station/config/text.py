@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import json
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -59,7 +60,16 @@ def read_value(key: str, text: str, before: bytes | None) -> bytes:
         raise SchemaError(f"{key!r}: a revocation is created by `mss-station hosts revoke`")
     if key in SETTINGS:
         raise SchemaError(f"{key!r} is not a key; did you mean settings/{key}?")
-    raise SchemaError(f"{key!r}: this release has no schema for such a key; keys have the form {KEY_FORMS}")
+    raise SchemaError(f"{key!r}: this release has no schema for such a key; {key_hint(key)}")
+
+
+def key_hint(key: str) -> str:
+    """Return the end of an error about the unknown `key`: the setting that it resembles, or the forms of keys."""
+    others = (schema.STATIONS, schema.HOSTS, schema.REVOKED, topic_schema.TOPICS, topic_schema.GROUPS)
+    name = key.rpartition("/")[2].lower().replace("_", "-")
+    if not key.startswith(others) and (similar := difflib.get_close_matches(name, SETTINGS, 1, 0.7)):
+        return f"did you mean {schema.setting_key(similar[0])}?"
+    return f"keys have the form {KEY_FORMS}"
 
 
 def read_topic_map(key: str, text: str, before: bytes | None) -> bytes:

@@ -168,7 +168,9 @@ class Authenticator:
 
     def report(self, domain: str, count: int, key: str, address: str) -> None:
         """Log refused handshakes; ZAP calls this periodically. The public key is no secret and identifies its owner."""
-        text = f"{count} connections to {domain}, the last from {address} with key {key or 'none'}"
+        connections = "1 connection" if count == 1 else f"{count} connections"
+        clients = "subscribers" if domain == PUBLISH else domain
+        text = f"{connections} from {clients}, the last from {address} with key {key or 'none'}"
         self._metrics.line(logging.WARNING, "keys_refused", text, domain)
 
     def _out_of_files(self) -> bool:

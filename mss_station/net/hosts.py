@@ -492,7 +492,7 @@ class HostPort:
                 failure.prev = prev
 
     def close(self, channel: bytes, *, answer: bool) -> None:
-        """Ignore the channel from now on; queued output is still sent. With `answer`, its next frame gets NO_SESSION."""
+        """Ignore the channel; queued output is still sent. With `answer`, its next frame gets NO_SESSION."""
         owner = self._known.pop(channel, None)
         if owner is not None:
             self._live.drop(owner.number, channel)

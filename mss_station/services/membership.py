@@ -18,6 +18,7 @@ from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.effects import Halt, HandedOver, Notice
 from roamcast.middleware.model.writes import PutView
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.own_record import REJOIN_REMEDY
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, ENDED, LOST, RETIRED, RETIRING, StationRecord
 from roamcast.mss_station.errors import RetirementDone, StationRetired
@@ -68,7 +69,7 @@ class MembershipService:
         record = self._registry.own_record()
         if record is not None and record.state == RETIRED:
             return RetirementDone(f"{self._own.id} has been retired; station {record.heir} has taken its place")
-        return StationRetired(text)
+        return StationRetired(f"{text}. {REJOIN_REMEDY}")
 
     # ---- from the configuration to the core ----
 

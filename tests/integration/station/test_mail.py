@@ -71,8 +71,8 @@ def test_the_commands_send_print_and_acknowledge(
     def run(*fields: str) -> tuple[int, str, str]:
         capsys.readouterr()
         code = main([*fields])
-        told = capsys.readouterr()
-        return code, told.out, told.err
+        captured = capsys.readouterr()
+        return code, captured.out, captured.err
 
     code, _, error = run("message", first, "s2", "x")
     assert code == 3 and "no station runs" in error and f"mss-station run {first}" in error
@@ -195,8 +195,8 @@ def test_mail_to_a_lost_station_is_reported_to_its_sender_as_lost(
     )
     capsys.readouterr()
     assert main(["messages", str(group.path("s2"))]) == 0
-    told = capsys.readouterr()
-    assert told.out == "s1\tgo on\n" and "lost 1 message to s3" in told.err
+    captured = capsys.readouterr()
+    assert captured.out == "s1\tgo on\n" and "lost 1 message to s3" in captured.err
     group.running["s1"].stop()
     assert group.start("s1").station.receive(0.1) is None, "the acknowledged report is not repeated"
 

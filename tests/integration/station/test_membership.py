@@ -75,8 +75,8 @@ def test_a_host_learns_of_all_serving_stations(make_group: MakeGroup, until: Unt
     welcome = group.host(ann, 1).attach()
     assert [(id, slot) for id, slot, _, _ in welcome.stations] == [("s1", 1), ("s2", 2), ("s3", 3)]
     for id, _, endpoint, key in welcome.stations:
-        told = record(group, "s1", id)
-        assert (endpoint, key.decode()) == (told.hosts, told.key_for_hosts)
+        stored = record(group, "s1", id)
+        assert (endpoint, key.decode()) == (stored.hosts, stored.key_for_hosts)
     assert retire(group, "s2", "s3", "--lost", "--force") == 0
     until(lambda: record(group, "s1", "s3").state == "lost")
     assert [id for id, *_ in group.host(ann, 1).attach(2).stations] == ["s1", "s2"]
@@ -117,7 +117,10 @@ def test_the_last_station_is_not_retired(make_group: MakeGroup, until: Until, ca
     assert retire(group, "s1", "s2", "--lost", "--json") == 0
     capsys.readouterr()
     assert retire(group, "s1", "s1") == 2 and "s1 is the last station" in capsys.readouterr().err
-    assert retire(group, "s1", "s2", "--lost") == 2 and "s2 is already lost" in capsys.readouterr().err
+    assert (
+        retire(group, "s1", "s2", "--lost") == 2
+        and "s2 is already lost; to end the retention hold" in capsys.readouterr().err
+    )
     assert retire(group, "s1", "s2", "--lost", "--release") == 0
     assert "Messages are not kept for its hosts" in capsys.readouterr().out
     assert retire(group, "s1", "s2", "--lost", "--release") == 2
@@ -134,8 +137,10 @@ def test_a_station_that_is_down_begins_when_it_runs(make_group: MakeGroup, until
     group = make_group(3)
     start(group, until, "s1", "s2")
     assert retire(group, "s1", "s3") == 0
-    told = capsys.readouterr().out
-    assert "its successor is s1" in told and "s3 is not linked, so the retirement starts when it runs again" in told
+    printed = capsys.readouterr().out
+    assert (
+        "its successor is s1" in printed and "s3 is not linked, so the retirement starts when it runs again" in printed
+    )
     assert retire(group, "s1", "s3") == 2 and "s3 is already retiring, successor s1" in capsys.readouterr().err
     assert isinstance(group.start("s3").join(), RetirementDone)
     until(lambda: listed(group, "s2", capsys)["s3"]["end"] == "final")
@@ -160,8 +165,8 @@ def test_list_and_status_show_what_an_orderly_retirement_waits_for(
     assert (one["state"], one["heir"], one["end"]) == ("retiring", "s1", None)
     assert one["obstacles"] == ["ann is not spooled yet"]
     assert main(["stations", "list", str(group.path("s2"))]) == 0
-    told = capsys.readouterr().out
-    assert "retiring, successor s1" in told and "s2 waits: ann is not spooled yet" in told
+    printed = capsys.readouterr().out
+    assert "retiring, successor s1" in printed and "s2 waits: ann is not spooled yet" in printed
     assert main(["status", str(group.path("s2"))]) == 0
     assert "retiring, successor s1: moving hosts to other stations" in capsys.readouterr().out
     assert first.status()["group"]["ended"] == []
@@ -232,7 +237,8 @@ def test_a_lost_successor_is_replaced(make_group: MakeGroup, until: Until) -> No
     assert retire(group, "s2", "s3", "--heir", "s1") == 0
     until(lambda: third.status()["group"]["retiring"])
     assert retire(group, "s2", "s1", "--lost", "--force") == 0
-    assert isinstance(group.running["s1"].join(), StationRetired)
+    error = group.running["s1"].join()
+    assert isinstance(error, StationRetired) and str(error).count("mss-station join DIR TOKEN --rejoin") == 1
     until(lambda: third.status()["group"]["retiring"]["heir"] == "s2")
     until(lambda: record(group, "s2", "s3").heir == "s2")
     assert record(group, "s2", "s3").state == "retiring"

@@ -23,8 +23,8 @@ def text(capsys: pytest.CaptureFixture[str], command: list[str]) -> tuple[int, s
     """Run a command, and return its exit code and all its output."""
     capsys.readouterr()
     code = main(command)
-    told = capsys.readouterr()
-    return code, told.out + told.err
+    captured = capsys.readouterr()
+    return code, captured.out + captured.err
 
 
 def lose(store: Path) -> None:
@@ -57,8 +57,8 @@ def test_a_station_without_its_store_joins_again_as_its_error_says(
     then = "mss-station join DIR TOKEN --rejoin"
     assert str(caught.value).index(first) < str(caught.value).index(then)
     assert text(capsys, ["stations", "retire", str(group.path("s1")), "s2", "--lost"])[0] == 0
-    code, told = text(capsys, ["join", str(group.path("s2")), invite(group), "--rejoin"])
-    assert code == 0 and "station s2.2" in told
+    code, printed = text(capsys, ["join", str(group.path("s2")), invite(group), "--rejoin"])
+    assert code == 0 and "station s2.2" in printed
     again = group.start("s2")
     until(lambda: again.status()["group"]["serving"])
 
@@ -73,8 +73,8 @@ def test_repeating_a_finished_join_reports_that_it_is_done(
     token = invite(group, valid_us=MINUTE_US)
     command = ["join", str(joiner.path), token, *joiner.options()]
     done = f"station s2 joined group g in slot 2; start it with: mss-station run {joiner.path}\n"
-    code, told = text(capsys, command)
-    assert code == 0 and told.startswith(done)
+    code, printed = text(capsys, command)
+    assert code == 0 and printed.startswith(done)
     assert text(capsys, command) == (0, done)
     second = group.start("s2")
     until(lambda: second.status()["group"]["serving"])
@@ -84,8 +84,8 @@ def test_repeating_a_finished_join_reports_that_it_is_done(
     other = [*command[:-1], "tcp://127.0.0.1:9"]
     assert text(capsys, other)[0] == 2
     monkeypatch.undo()
-    code, told = text(capsys, ["join", str(joiner.path), invite(group), *other[3:]])
-    assert code == 3 and "in use" in told
+    code, printed = text(capsys, ["join", str(joiner.path), invite(group), *other[3:]])
+    assert code == 3 and "in use" in printed
 
 
 def test_the_founder_of_another_group_of_that_name_is_not_mistaken_for_a_member(
@@ -95,5 +95,5 @@ def test_the_founder_of_another_group_of_that_name_is_not_mistaken_for_a_member(
     group.start("s1")
     alone = JoiningStation(group, "s2")
     assert main(["init", str(alone.path), "--group", "g", *alone.options()]) == 0
-    code, told = text(capsys, ["join", str(alone.path), invite(group), *alone.options()])
-    assert code == 2 and "already contains a station" in told
+    code, printed = text(capsys, ["join", str(alone.path), invite(group), *alone.options()])
+    assert code == 2 and "already contains a station" in printed

@@ -297,11 +297,11 @@ def test_status_is_available_as_json_and_as_a_table(make_group: MakeGroup, capsy
     group.start("s1", alone=True)
     group.host(ann, 1).attach()
     assert main(["status", str(group.path("s1")), "--json"]) == 0
-    told = capsys.readouterr().out
+    printed = capsys.readouterr().out
     for word in ('"attached": [', '"records": [', '"streams": [', '"oldest_undelivered"', '"collection_held_by"'):
-        assert word in told
+        assert word in printed
     secret = read_station(group.path("s1")).keys.secret
-    assert secret not in told
+    assert secret not in printed
     assert main(["status", str(group.path("s1"))]) == 0
     shown = capsys.readouterr().out
     assert "station s1 (slot 1) of group g" in shown and "ann" in shown and "s2 (2)" in shown

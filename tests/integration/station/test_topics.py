@@ -75,8 +75,8 @@ def test_a_permission_revoked_at_one_station_ends_the_subscription_at_another(
     assert bob.next(Kind.TOPIC).body == b"wind"
     (listed,) = json.loads(command(two, "topics list --json"))
     assert listed["subscribers"] == 1 and listed["receive"] == ["@crew", "ann"]
-    told = group.running["s2"].status()["topics"]
-    assert told == {"topics": 1, "last_values": 1, "subscriptions": 1, "presence": False}
+    topics_status = group.running["s2"].status()["topics"]
+    assert topics_status == {"topics": 1, "last_values": 1, "subscriptions": 1, "presence": False}
     assert "1 retained message, 1 subscription of attached hosts" in command(two, "status")
 
     command(one, "groups drop crew bob")

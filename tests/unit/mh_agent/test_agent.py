@@ -296,6 +296,7 @@ def test_a_bad_frame_is_logged_once_and_stays_in_the_status(make_agent, station,
     assert agent.status["problem"].startswith("bad frame: ")
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     assert len(warnings) == 1 and agent.status["problem"] in warnings[0]
+    assert ": bad-frame station=" in warnings[0] and "{" not in warnings[0]
     station.deliver(0, b"1")
     assert agent.receive(10).body == b"1"
     assert agent.status["problem"] is None

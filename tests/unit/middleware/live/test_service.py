@@ -44,7 +44,9 @@ def test_to_a_host_and_on_a_topic(net, live_trio):
     net.deliver()
     assert b.got == [b"*to b"] and c.got[-1] == b"*on t"
     assert [refused.code for refused in b.live(b"y", "t", topic=True)] == ["no-right"]
-    assert [refused.code for refused in b.live(b"y", "nobody")] == ["unknown"]
+    assert [(refused.code, refused.text) for refused in b.live(b"y", "nobody")] == [
+        ("unknown", "host 'nobody' is not enrolled, has left or was revoked")
+    ]
 
 
 @pytest.mark.rules("live_floor")

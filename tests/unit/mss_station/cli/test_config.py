@@ -121,6 +121,10 @@ def test_all_settings_are_listed_with_their_description(operator: Operator) -> N
         ("config set", (AWAY, "--", "-1d"), "a duration from 1s to 366d (units: us, ms, s, min, h, d), not '-1d'"),
         ("config history", ("\udcff",), "not valid UTF-8"),
         ("config set", (AWAY, "10s"), "ephemeral-away-max must not be above away-max"),
+        ("config set", (AWAY, "10s"), "is above 10s; lower settings/ephemeral-away-max first"),
+        ("config set", ("setting/away-max", "1d"), "did you mean settings/away-max?"),
+        ("config get", ("settings/awaymax",), "did you mean settings/away-max?"),
+        ("config get", ("hosts/copies",), "keys have the form"),
         (
             "config set",
             ("settings/clusters", "a: s1 s2 / b: s1"),
@@ -241,10 +245,39 @@ def test_a_directory_without_a_station_is_an_error(tmp_path: Path, command: str)
     assert main([*command.split(), str(tmp_path / "nowhere"), *arguments]) in (2, 3)
 
 
+@pytest.mark.parametrize(
+    ("command", "arguments", "code"),
+    [
+        ("status", (), 2),
+        ("hosts list", (), 2),
+        ("config set", (AWAY, "1d"), 3),
+        ("topics add", ("news",), 3),
+        ("invite", (), 3),
+        ("run", (), 3),
+    ],
+)
+def test_every_command_reports_a_missing_directory_alike(tmp_path: Path, capsys, command, arguments, code) -> None:
+    missing = tmp_path / "nroth"
+    assert main([*command.split(), str(missing), *arguments]) == code
+    assert capsys.readouterr().err == f"mss-station: {missing} is not a station directory: it does not exist\n"
+
+
+def test_invite_at_a_stopped_station_names_the_remedy(operator: Operator) -> None:
+    code, _, err = operator.run("invite")
+    assert code == 3 and f"start it with: mss-station run {operator.path}" in err
+
+
+def test_join_with_a_file_name_explains_how_to_read_the_file(tmp_path: Path, capsys) -> None:
+    (tmp_path / "token").write_text("rci1.x")
+    ends = ["--id", "s2", "--hosts", "tcp://127.0.0.1:1", "--stations", "tcp://127.0.0.1:2"]
+    assert main(["join", str(tmp_path / "s2"), str(tmp_path / "token"), *ends]) == 2
+    assert "join DIR - < FILE" in capsys.readouterr().err
+
+
 def test_status_rejects_a_directory_without_a_station(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for path, more, text in (
-        (tmp_path / "nowhere", ["--json"], f"there is no directory {tmp_path / 'nowhere'}"),
-        (tmp_path / "nowhere", [], f"there is no directory {tmp_path / 'nowhere'}"),
+        (tmp_path / "nowhere", ["--json"], f"{tmp_path / 'nowhere'} is not a station directory: it does not exist"),
+        (tmp_path / "nowhere", [], f"{tmp_path / 'nowhere'} is not a station directory: it does not exist"),
         (tmp_path, [], f"{tmp_path} is not a station directory"),
     ):
         assert main(["status", str(path), *more]) == 2
@@ -254,10 +287,9 @@ def test_status_rejects_a_directory_without_a_station(tmp_path: Path, capsys: py
 def test_a_directory_may_have_any_name(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     operator = Operator(tmp_path / "\udcff ?%#", capsys)
     assert operator.json("config list")[0]["key"] == "stations/s1"
-    assert operator.run("status")[:2] == (
-        3,
-        "no station runs on " + str(operator.path).replace("\udcff", "\\udcff") + ": stopped\n",
-    )
+    shown = str(operator.path).replace("\udcff", "\\udcff")
+    expected = f"no station runs on {shown}: stopped; start it with: mss-station run {shown}\n"
+    assert operator.run("status")[:2] == (3, expected)
 
 
 @pytest.mark.parametrize("was_stale", [True, False])
@@ -281,3 +313,11 @@ def test_declare_fresh_needs_a_running_station(operator: Operator) -> None:
     code, _, error = operator.run("config declare-fresh")
     assert code == 3 and f"mss-station run {operator.path}" in error
     assert operator.image() == before
+
+
+def test_retire_lost_explains_that_the_hold_outlasts_the_return_of_the_hosts(fake_station, capsys) -> None:
+    done = {"id": "s2", "state": "lost", "slot": 2, "released": False, "parts": False}
+    fake_station.script = lambda request: {"ok": True, "done": done}
+    assert main(["stations", "retire", str(fake_station.path), "s2", "--lost"]) == 0
+    out = capsys.readouterr().out
+    assert "even after those hosts have attached elsewhere" in out and "s2 --lost --release" in out

@@ -113,3 +113,12 @@ def test_a_banned_host_is_refused_until_the_ban_ends(rig: Rig) -> None:
     assert [rig.ask(HOSTS, key) for key in (ANN, BOB)] == [TRY_LATER, "host:bob"]
     rig.now = 5 * SECOND
     assert rig.ask(HOSTS, ANN) == "host:ann"
+
+
+@pytest.mark.parametrize(
+    ("domain", "count", "text"),
+    [(HOSTS, 1, "1 connection from hosts,"), (PUBLISH, 2, "2 connections from subscribers,")],
+)
+def test_refused_keys_are_logged_with_their_count(rig: Rig, caplog, domain: str, count: int, text: str) -> None:
+    rig.access.report(domain, count, ANN, "127.0.0.1")
+    assert "keys_refused" in caplog.text and text in caplog.text

@@ -1,0 +1,33 @@
+"""The text of `mss-station status` for values that would mislead if they were printed as they are."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.mss_station.cli.status import _collection_holder, _hosts_table
+
+
+@pytest.mark.parametrize(
+    ("position", "spooled", "shown"), [(-7, 6, "in spool"), (-1, 0, "none"), (0, 0, "0"), (12, 3, "12")]
+)
+def test_the_host_table_has_no_negative_position_and_no_empty_attached_cell(position, spooled, shown) -> None:
+    record = {
+        "host": "ann",
+        "state": "open",
+        "attached": False,
+        "acknowledged": position,
+        "sent": 40,
+        "spooled": spooled,
+        "spool_bytes": 10,
+        "away_since": 0,
+    }
+    row = " ".join(_hosts_table([record]).splitlines()[-1].split())
+    assert row.startswith(f"ann open no {shown} 40")
+
+
+@pytest.mark.parametrize(
+    ("slot", "text"), [(1, "this station's own hosts"), (2, "south"), (3, "the retention hold for the hosts of east")]
+)
+def test_the_party_that_garbage_collection_waits_for(slot: int, text: str) -> None:
+    status = {"collection_held_by": slot, "station": {"slot": 1}, "group": {"ended": [{"slot": 3, "guarded": True}]}}
+    assert _collection_holder(status, {1: "north", 2: "south", 3: "east"}) == text
