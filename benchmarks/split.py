@@ -52,7 +52,7 @@ PARTS: list[tuple[Any, str, str]] = [
     (Committer, "commit", STORE),
     (PeerPort, "drain", PEERS),
     (PeerPort, "send", PEERS),
-    (PeerPort, "expire", PEERS),
+    (PeerPort, "run_timers", PEERS),
 ]
 """(owner, name, part) of each timed function. Each is looked up per call, so it can be replaced at run time."""
 

@@ -47,7 +47,7 @@ def test_agent_state_is_read_after_each_fact(tmp_path: Path) -> None:
         path.write_bytes(content)
         for form in ("as recorded", "compacted"):
             with closing(StateLog(StateFile(path), encode, cbor2.loads, zlib.crc32)) as log:
-                assert without_additions(plain(log.image), step["state"]) == step["state"], f"{fact}, {form}"
+                assert without_additions(plain(log.initial_image), step["state"]) == step["state"], f"{fact}, {form}"
 
 
 @pytest.mark.parametrize("name", VECTORS)

@@ -15,7 +15,7 @@ from roamcast.mss_station.system import control
 from tests.support.forking import run_forked
 from tests.support.harness import Bench, until
 
-REFUSAL = "this side's key was revoked, or the station does not know it yet"
+REFUSAL = "this host's key was revoked, or the station does not know it yet"
 
 
 def knows(station: Station, host: str) -> bool:
