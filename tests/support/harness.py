@@ -47,6 +47,8 @@ class Bench:
         self.cluster = Cluster(home, stations, self.relay, launch=ForkedProcess)
         self.workers: dict[str, Worker] = {}
         self._worker_of: dict[str, Worker] = {}
+        self._progress: dict[tuple[str, ...], Progress] = {}
+        """One reader for each set of checked hosts, so that the logs are not parsed again and again."""
         self.exempt: set[str] = set()
         """Hosts whose deliveries the checker ignores, because the test examines them itself."""
 
@@ -182,14 +184,14 @@ class Bench:
 
     def progress(self) -> Progress:
         """Return the progress that the application logs show so far."""
-        progress = Progress(self.home / "logs", self._checked_hosts())
+        hosts = self._checked_hosts()
+        progress = self._progress.setdefault(tuple(hosts), Progress(self.home / "logs", hosts))
         progress.read()
         return progress
 
     def wait_progress(self, condition: Callable[[Progress], object], what: str) -> None:
         """Follow the application logs until `condition` holds."""
-        progress = self.progress()
-        until(lambda: progress.read() or condition(progress), what)
+        until(lambda: condition(self.progress()), what)
 
     def wait_delivered(self) -> None:
         """Wait until the recipients have acknowledged every message, including those of earlier calls of `send`."""
