@@ -20,6 +20,8 @@ class Progress:
         """Messages with a receipt other than `stored`, which may never be delivered."""
         self._unacked: dict[str, dict[Path, list[str]]] = {name: {} for name in members}
         self._acked: dict[str, set[str]] = {name: set() for name in members}
+        self._in_doubt: dict[str, list[str]] = {name: [] for name in members}
+        """Messages whose acknowledgement has begun and not returned. They count unless they are delivered again."""
         self.sent = 0
         self.moves = 0
         self.first_at: dict[str, str] = {}
@@ -73,13 +75,20 @@ class Progress:
         elif kind == "receipt":
             if entry["outcome"] != "stored":
                 self._void.add(entry["uid"])
-        elif kind in ("delivered", "acked", "start") and host not in self._acked:
+        elif kind in ("delivered", "acking", "acked", "start") and host not in self._acked:
             return
         elif kind == "delivered":
             self._unacked[host].setdefault(path, []).append(entry["uid"])
+            in_doubt = self._in_doubt[host]
+            if entry["uid"] in in_doubt:  # a kill has undone the acknowledgement
+                self._acked[host].difference_update(in_doubt[in_doubt.index(entry["uid"]) :])
+            in_doubt.clear()
         elif kind == "acked":
+            self._in_doubt[host].clear()
+        elif kind == "acking":
             unacked = self._unacked[host].pop(path, [])
             last = unacked.index(entry["uid"]) + 1 if entry["uid"] in unacked else 0
+            self._in_doubt[host] = unacked[:last]
             self._acked[host].update(unacked[:last])
             self._unacked[host][path] = unacked[last:]
         elif kind == "start":
@@ -92,5 +101,5 @@ class Progress:
             self.changes.setdefault((host, entry["topic"]), []).append(entry["state"])
         elif kind == "presence":
             self.away[entry["of"]] = not entry["online"]
-        elif kind not in ("call", "failed", "acking", "end", "request", "change_acked", "retained"):
+        elif kind not in ("call", "failed", "end", "request", "change_acked", "retained"):
             self.others.append(entry)
