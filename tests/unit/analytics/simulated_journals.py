@@ -83,7 +83,7 @@ def journaled(
     for host in simulation.hosts:
         if isinstance(host.core, Core):
             host.core.begin(simulation.world.now)
-            host.core._release()
+            host.core._close_journal()
     return simulation, folders, rule
 
 
