@@ -70,7 +70,11 @@ COMMANDS = {
         ["ruff check .", "ruff format --check .", "lint-imports --no-cache"],
         ["lint"],
     ),
-    "types": Command("check types with mypy", ["mypy"], ["station", "audit", "types"]),
+    "types": Command(
+        "check types with mypy",
+        ["mypy dev.py docs/generate_reference.py examples benchmarks", "mypy"],
+        ["station", "audit", "bench", "types"],
+    ),
     "docs": Command(
         "regenerate the reference pages and build the manual into site/",
         ["python -m docs.generate_reference", "mkdocs build --strict"],

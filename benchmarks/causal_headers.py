@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from itertools import product
 from random import Random
+from typing import cast
 
 from cbor2 import dumps, loads
 
@@ -143,7 +144,7 @@ class CoreGroup:
         data = encode_peer(frame)
         if isinstance(frame, DataBatch):
             self.count.see(data)
-        read = decode_peer(data)
+        read = cast(PeerFrame, decode_peer(data))
         for peer in peers:
             self._inbox[peer].append((slot, on_the_wire(read, _nothing_left_out)))
 

@@ -166,7 +166,7 @@ class LiveStationHost(StationHost):
             self._live.aged += 1
             return
         sent_ns, station = HEAD.unpack_from(frame.body)
-        self._live.note(sent_ns, station == self._station, frame.id[0], self._age.least)
+        self._live.note(sent_ns, station == self._station, frame.id[0], self._age.base_delay)
 
     def _parse(self, head: bytes, data: bytes) -> Parsed | None:
         if data.startswith(LIVE_REFUSED, 1):

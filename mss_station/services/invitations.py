@@ -101,7 +101,7 @@ class Invitations:
             return JoinRefused("version", text, False)
         if invitation is None or wall >= self._end(invitation):
             return JoinRefused("expired", "the invitation has expired; ask for a new token", False)
-        if invitation.used_by not in (None, _newcomer(join)):
+        if invitation.used_by not in (None, _identity(join)):
             return JoinRefused("used", "another station has used this token; ask for a new one", False)
         return _malformed(join)
 
@@ -113,7 +113,7 @@ class Invitations:
         invitation = self._image.invitations[key]
         if invitation.used_by is not None:
             return ()
-        return (self._apply(PutInvitation(replace(invitation, used_by=_newcomer(join)))),)
+        return (self._apply(PutInvitation(replace(invitation, used_by=_identity(join)))),)
 
     def arrived(self, generations: Container[int]) -> tuple[InvitationWrite, ...]:
         """Drop the invitations of the stations with these generations, which have linked with their own keys."""
@@ -180,7 +180,7 @@ def record_of(join: Join, slot: int) -> StationRecord:
     )
 
 
-def _newcomer(join: Join) -> JoiningIdentity:
+def _identity(join: Join) -> JoiningIdentity:
     return JoiningIdentity(join.generation, join.key)
 
 

@@ -331,7 +331,7 @@ def test_places_that_cannot_be(spark: SparkEngine, tmp_path: Path) -> None:
 
 ALONE = """
 import sys
-from roamcast.analytics.engines.base import EngineError
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
 try:
     with SparkEngine(sys.argv[1], master=sys.argv[3] or None, conf=dict([sys.argv[4].split("=", 1)])) as engine:

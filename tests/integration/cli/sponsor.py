@@ -76,7 +76,7 @@ class Sponsor:
     def _answer(self, key: str, frame: Join) -> Joined | JoinRefused | None:
         self.joins.append(frame)
         records = self.group.records
-        refused = self.invitations.judge(key, frame, self.wall) or refusal(frame, records.values())
+        refused = self.invitations.check(key, frame, self.wall) or refusal(frame, records.values())
         if refused is not None:
             return refused
         self.invitations.use(key, frame)
