@@ -177,7 +177,9 @@ def test_an_expired_token_is_reported_with_its_time(sponsor: Sponsor, joiner: Jo
 
 def test_a_used_id_is_refused_with_the_sponsors_reason(sponsor: Sponsor, joiner: JoiningStation) -> None:
     token = sponsor.invite()
-    with pytest.raises(JoinError, match=r"hill is active in this group, .* take another id; the keys .* are kept: cor"):
+    with pytest.raises(
+        JoinError, match=r"hill is active in this group, .* choose another id; the keys .* are kept: cor"
+    ):
         joiner.join(token, replace(DALE, id="hill"))
     joiner.join(token)
     assert sponsor.joins[0].key == sponsor.joins[1].key
