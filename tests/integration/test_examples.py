@@ -52,7 +52,7 @@ def assert_in_order(patterns: list[str], output: str) -> None:
 
 
 def test_demo_runs_and_its_verdict_is_good(start_example: Callable[..., Example], seed: int, tmp_path: Path) -> None:
-    output = good_output(start_example("demo", "--audit", "local", "--hosts", 6, "--seconds", 10, "--seed", seed))
+    output = good_output(start_example("demo", "--audit", "--hosts", 6, "--seconds", 10, "--seed", seed))
     for row in ("messages", "deliveries", "on topics", "retained", "handoffs", "cuts", "latency p50", "handoff p99"):
         assert re.search(rf"^  {row} +[\d,.]+", output, re.M), f"no row {row!r} in\n{output}"
     assert_in_order(REVOCATION, output)

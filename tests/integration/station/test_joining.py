@@ -196,8 +196,8 @@ def test_a_sponsor_with_a_failing_store_admits_once_it_recovers(make_group: Make
 def text(capsys: pytest.CaptureFixture[str], arguments: list[str]) -> tuple[int, str, str]:
     capsys.readouterr()
     code = main(arguments)
-    told = capsys.readouterr()
-    return code, told.out, told.err
+    output = capsys.readouterr()
+    return code, output.out, output.err
 
 
 def test_the_commands_report_their_progress(
@@ -210,8 +210,8 @@ def test_the_commands_report_their_progress(
     running = group.start("s1")
     code, token, err = text(capsys, ["invite", path, "--valid", "90min"])
     assert (code, err) == (0, "") and token.count("\n") == 1 and token.startswith("rci1.")
-    told = json.loads(text(capsys, ["invite", path, "--json"])[1])
-    assert told["token"].startswith("rci1.") and told["until"].endswith("UTC")
+    output = json.loads(text(capsys, ["invite", path, "--json"])[1])
+    assert output["token"].startswith("rci1.") and output["until"].endswith("UTC")
     for wrong in ("7", "59s", "8d", "soon"):
         assert text(capsys, ["invite", path, "--valid", wrong])[0] == 2
     assert len(running.status()["invitations"]) == 2

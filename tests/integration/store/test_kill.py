@@ -130,7 +130,7 @@ def test_killed_inside_the_last_part_of_a_snapshot(directory: Path, identity: St
             assert sorted(image.rows) == [(2, 8), (2, 9)] and image.streams == {2: Stream(9, 9, 7)}
             assert list(image.last) == [7] and list(image.items) == [(2, 3)]
             assert list(image.hosts) == [7] and image.last_position == 4 and image.hlc == 3
-            assert core_over(image).newcomer is None
+            assert not core_over(image).is_joining
 
 
 def test_a_read_sees_one_whole_commit(directory: Path) -> None:

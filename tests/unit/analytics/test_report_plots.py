@@ -13,7 +13,7 @@ def texts(svg: str, tag: str) -> list[str | None]:
     return [element.text for element in ElementTree.fromstring(svg).iterfind(f".//{{*}}{tag}")]
 
 
-@pytest.mark.filterwarnings("error")
+@pytest.mark.filterwarnings("error::UserWarning")  # matplotlib warns about missing glyphs
 @pytest.mark.parametrize("name", ["$x^2$", r"$\frac{$", r"a\$b", "<b>&amp;", "東京", "שלום"])
 def test_a_name_is_drawn_literally(name: str) -> None:
     svg = plots.named([(name, 5, "5 ms")])

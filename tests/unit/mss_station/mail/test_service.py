@@ -189,18 +189,18 @@ def test_mail_to_a_lost_station_is_reported_as_lost_until_that_is_acknowledged(
 def test_a_joining_station_ignores_mail_and_later_accounts_for_ended_stations(
     make_station: Any,
 ) -> None:
-    newcomer = make_station(1, 3)
-    newcomer.loop.core.is_joining = True
-    newcomer.receive(2, batch(2, mail(2, 1)))
-    newcomer.loop.tick()
+    joining = make_station(1, 3)
+    joining.loop.core.is_joining = True
+    joining.receive(2, batch(2, mail(2, 1)))
+    joining.loop.tick()
     assert (
-        newcomer.loop.peers.sent == [] and newcomer.handler._delay_reason() == "this station is still joining the group"
+        joining.loop.peers.sent == [] and joining.handler._delay_reason() == "this station is still joining the group"
     )
-    newcomer.loop.core.is_joining = False
-    newcomer.close_station(3, final=True)
-    newcomer.receive(2, batch(2, mail(2, 1, s3=7)))
-    newcomer.loop.tick()
-    assert [one.body for one in newcomer.offered()] == [b"x"]
+    joining.loop.core.is_joining = False
+    joining.close_station(3, final=True)
+    joining.receive(2, batch(2, mail(2, 1, s3=7)))
+    joining.loop.tick()
+    assert [one.body for one in joining.offered()] == [b"x"]
 
 
 def test_a_peer_that_knows_of_later_own_mail_stops_the_station(station: Any) -> None:
