@@ -6,7 +6,6 @@ something whole; the next run on the same file system removes it. Whoever holds 
 
 from __future__ import annotations
 
-import fcntl
 import os
 import pickle
 import secrets
@@ -22,6 +21,7 @@ import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.fs as pafs  # type: ignore[import-untyped]
 
 from roamcast.analytics.engines.interface import EngineError
+from roamcast.transport.durable_files import try_lock
 
 PREFIX, LOCK = ".audit-", ".lock"
 """Hidden: who reads what else is in the place does not see it."""
@@ -134,16 +134,16 @@ def remove_stale(where: Path) -> None:
     for path in where.glob(f"{PREFIX}*{LOCK}"):
         try:
             with path.open("rb+") as file:
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                shutil.rmtree(path.with_suffix(""), ignore_errors=True)
-                path.unlink(missing_ok=True)
-        except OSError:  # somebody holds it, or has just removed it
+                if try_lock(file.fileno()):
+                    shutil.rmtree(path.with_suffix(""), ignore_errors=True)
+                    path.unlink(missing_ok=True)
+        except OSError:  # another run has just removed it
             continue
 
 
 def _locked(where: Path, name: str) -> BinaryIO:
     """The lock file of a run: locked before it has the name under which others look for it."""
     file = (where / f".new{name}").open("xb")
-    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    try_lock(file.fileno())  # succeeds, because no other process knows this name
     os.rename(file.name, where / (name + LOCK))
     return file

@@ -8,7 +8,6 @@ runs an audit holds OUT/.lock from before it reads the states until it has publi
 from __future__ import annotations
 
 import errno
-import fcntl
 import json
 import os
 import re
@@ -26,6 +25,7 @@ from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import by_host, moves
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import About, summary
+from roamcast.transport.durable_files import try_lock
 
 LOCK, PART, OLD = ".lock", ".part", ".old"
 JSON, HTML, TABLES = "report.json", "report.html", "tables"
@@ -50,10 +50,8 @@ def locked(out: Path) -> Iterator[None]:
     except OSError as error:
         raise PublishError(f"{out}: reports cannot be written here ({error.strerror})") from None
     with file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise PublishError(f"{out}: another audit is running in this directory") from None
+        if not try_lock(file.fileno()):
+            raise PublishError(f"{out}: another audit is running in this directory")
         try:
             _remove_stale(out)
         except OSError as error:

@@ -93,6 +93,10 @@ class Sessions:
         expiry: Expiry,
         backpressure: Backpressure,
         subscriptions: Subscriptions,
+        *,
+        live: Live,
+        query_host: Callable[[Pending], None],
+        opened: Callable[[Record], None],
     ) -> None:
         self.station = station
         self.backpressure = backpressure
@@ -106,12 +110,11 @@ class Sessions:
         """A lower bound of the timers of all pending attempts."""
         self._attempts: dict[Channel, HostId] = {}
         self.joins = Joins(self)
-        self.query_host: Callable[[Pending], None]
-        """The callback that asks the host of a lost station for its position. `StationCore` sets it."""
-        self.opened: Callable[[Record], None]
-        """The callback for every opened session. `StationCore` sets it."""
-        self.live: Live
-        """The live service. `StationCore` sets it."""
+        self.query_host = query_host
+        """The callback that asks the host of a lost station for its position."""
+        self.opened = opened
+        """The callback for every opened session."""
+        self.live = live
         self.takeovers = expiry.takeovers
         self.held: dict[Channel, tuple[int, Hello, int]] = {}
         """The HELLOs that backpressure has deferred, by channel: (host number, frame, time of the next WAIT)."""

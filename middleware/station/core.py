@@ -91,15 +91,21 @@ class StationCore:
         self.backpressure = Backpressure(self.station)
         shared = self.station, self.downlink, self.retries
         self.expiry = Expiry(*shared, self.backpressure, self.subscriptions)
-        self.sessions = Sessions(*shared, self.expiry, self.backpressure, self.subscriptions)
+        self.sessions = Sessions(
+            *shared,
+            self.expiry,
+            self.backpressure,
+            self.subscriptions,
+            live=self.live,
+            # Sessions and recovery call each other, so these two calls look up `recovery` when they run.
+            query_host=lambda pending: self.recovery.request(pending),
+            opened=lambda record: self.recovery.opened(record),
+        )
         self.presence = Presence(self.station, self.backpressure)
         self.uplink = Uplink(*shared, self.expiry, self.backpressure, self.sessions, self.subscriptions, self.presence)
         self.handoff = Handoff(self.station, self.sessions, self.retries, self.expiry, self.backpressure)
         self.retention = Retention(*shared, self.expiry, self.bodies)
-        self.recovery = Recovery(self.station, self.sessions, self.retries, self.backpressure, self.bodies)
-        self.sessions.query_host = self.recovery.request
-        self.sessions.opened = self.recovery.opened
-        self.sessions.live = self.live
+        self.recovery: Recovery = Recovery(self.station, self.sessions, self.retries, self.backpressure, self.bodies)
         self.drain = Drain(self.station, self.sessions, self.retries, self.retention, self.presence, self.bodies)
         self.group = Group(self.station)
         self._delivery = Delivery(self.station, self.expiry, self.downlink, self.subscriptions, self.live)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+import weakref
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, cast
@@ -37,6 +38,7 @@ def make_peer_port(socket: Any, links: Links, metrics: Metrics, **options: Any) 
             threshold=lambda: 1_000,
             peer_keys=frozenset,
         )
+        weakref.finalize(socket, arguments["pubsub"].close)
     return PeerPort(socket=socket, links=links, metrics=metrics, live=LivePort(links, metrics, Clock()), **arguments)
 
 
