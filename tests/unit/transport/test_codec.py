@@ -374,7 +374,6 @@ def test_any_batch_round_trips(origin: int, numbers: list[int], stamp: Any, kind
     assert decode_peer(encode_peer(sf.DataBatch(origin, rows))) == sf.DataBatch(origin, rows)
 
 
-@pytest.mark.no_cover
 def test_an_agent_reads_a_message_in_30_microseconds() -> None:
     """The budget is ten times the measured 3 us, and holds with pure-Python cbor2 too."""
     frame = encode_msg(0, 300, [(position, encode_item(BROADCAST)) for position in range(1, 301)])
