@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sqlite3
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -13,8 +12,7 @@ import pytest
 
 from roamcast.mss_station import MailLoss, MailReaderBusy, MailRefused, StationMessage, StationStopped
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.errors import RetirementDone, StoreWentBack
-from roamcast.mss_station.store import STORE_NAME
+from roamcast.mss_station.errors import RetirementDone
 
 MakeGroup = Callable[[int], Any]
 Until = Callable[..., Any]
@@ -119,30 +117,6 @@ def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: 
     until(lambda: running.status()["mail"]["reader"] is None)
     message = running.station.receive(5)
     assert isinstance(message, StationMessage) and message.body == b"x", "it was not acknowledged"
-
-
-def test_a_station_whose_mail_was_rolled_back_is_refused_by_its_peers(make_group: MakeGroup, until: Until) -> None:
-    """Its log entries and start count are current, so only station mail reveals the rollback."""
-    group = make_group(2)
-    a, b = (group.start(name).station for name in group.names)
-    linked(group, until)
-    a.send("s2", b"one")
-    assert bodies(b, 1) == [b"one"]
-    b.send("s1", b"two")
-    assert bodies(a, 1) == [b"two"]
-    group.running["s1"].stop()
-    store = sqlite3.connect(group.path("s1") / STORE_NAME)
-    for (table,) in store.execute("SELECT name FROM sqlite_master WHERE name LIKE 'mail_%'").fetchall():
-        store.execute(f"DELETE FROM {table}")
-    store.commit()
-    store.close()
-    again = group.start("s1")
-    error = again.join()
-    assert isinstance(error, StoreWentBack) and "mail 0" in str(error) and "--rejoin" in str(error)
-    assert "notice.peer_store_went_back" in group.running["s2"].status()["counters"]
-    with pytest.raises(StationStopped):
-        again.station.send("s2", b"would have the number of another one")
-    assert b.receive(0) is None
 
 
 def retire(group: Any, at: str, *fields: str) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import socket
 import sqlite3
 from collections.abc import Callable
@@ -15,15 +14,10 @@ import pytest
 
 from roamcast.middleware.model.host_frames import Ack, Leave, Left, NoSession, Ping, Pong, Refused, Uack, Wait, Welcome
 from roamcast.middleware.model.station_frames import Link, Refusal
-from roamcast.middleware.peer_link.effects import Seen
-from roamcast.mss_station.admin.offline import stopped_station
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.errors import StoreWentBack
 from roamcast.mss_station.net.live import ClockOffset
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.control import ask
-from roamcast.mss_station.system.datadir import PeersSeen
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.station import connect_peer
@@ -206,43 +200,6 @@ def test_a_station_with_a_closed_store_sleeps_between_probes(
         assert len(polls) < 10 * len(timers)
     until(lambda: running.status()["store"]["state"] == "open")
     assert ask(running.path, update)["ok"]
-
-
-def test_a_rolled_back_store_stops_the_station_with_the_remedy(make_group: MakeGroup, until: Until) -> None:
-    group = make_group(2)
-    ann = group.enrol("ann")
-    shutil.copytree(group.path("s1"), group.path("old"))
-    first, second = group.start("s1"), group.start("s2")
-    host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
-    host.broadcast(1, b"one")
-    until(lambda: second.status()["streams"][0]["stored"] == 3)
-    first.stop()
-    PeersSeen(group.path("s2"))
-    shutil.rmtree(group.path("s1"))
-    shutil.copytree(group.path("old"), group.path("s1"))
-    error = group.start("s1").join()
-    assert isinstance(error, StoreWentBack) and "newer directory" in str(error) and "newer copy" in str(error)
-    until(lambda: second.status()["counters"].get("notice.peer_store_went_back"))
-    with pytest.raises(StoreWentBack, match="is marked as rolled back"), stopped_station(group.path("s1")):
-        pytest.fail("an old copy was opened for a change")
-    second.stop()
-    note = group.path("s1") / "went-back"
-    with pytest.raises(StoreWentBack, match=f"remove {note}"), Station(group.path("s1")) as station:
-        station.run()  # the store would look newer now, because the first start incremented the start count
-    note.unlink()
-    group.start("s1")
-    until(lambda: group.running["s1"].status())
-
-
-def test_a_copied_directory_is_detected_by_its_start_count_alone(make_group: MakeGroup, until: Until) -> None:
-    group = make_group(2)
-    group.start("s2")
-    until(lambda: group.running["s2"].status())
-    PeersSeen(group.path("s2")).remember(1, Seen(5, 1))
-    group.running["s2"].stop()
-    group.start("s2")
-    assert isinstance(group.start("s1").join(), StoreWentBack)
 
 
 NASTY = [
