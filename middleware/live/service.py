@@ -8,6 +8,7 @@ A live message follows the log entries that its sender may have seen (its *floor
   arrived are delivered before the entry; those that arrive later are dropped.
 - Tags are kept in memory until they expire. A station that has lost a tag sends a conservative bound.
 - A handoff carries the live messages that the host may have received.
+- A station whose clock was set or is wrong cannot tell when a tag expires, and times it by the monotonic clock.
 
 So no host receives a live message twice or after one of its successors, wherever it moves.
 docs/internals/delta-causal.md has the proof.
@@ -29,7 +30,7 @@ from roamcast.middleware.delta_causal.station import LiveStation
 from roamcast.middleware.live.log import LiveLog
 from roamcast.middleware.live.pending import DROPPED, FloorQueue, OwnMessage, OwnQueue
 from roamcast.middleware.live.skew import SkewCheck
-from roamcast.middleware.live.tags import TagTable, newest_of, pack, unpack
+from roamcast.middleware.live.tags import HeldHorizon, TagTable, newest_of, pack, unpack
 from roamcast.middleware.model.effects import Broadcast, Channel, Deliver, Effect, Reject, SendLive, SendPeer
 from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX, LiveData, LiveMsg, LiveRefused
 from roamcast.middleware.model.live_past import NOTHING, Id, Lists
@@ -72,6 +73,7 @@ class Live:
         self._downlink = downlink
         self._subscriptions = subscriptions
         self._tags: TagTable
+        self._held = HeldHorizon(station)
         self._peers: tuple[int, ...] = ()
         self._clock_offset: int | None = None
         """The wall clock minus the monotonic clock in the previous tick."""
@@ -89,7 +91,7 @@ class Live:
         station = self.station
         settings = _settings(station.settings)
         self.core = LiveStation(station.own, station.fifo.peers, settings, station.wall)
-        self._tags = TagTable(self.core, station.table.vector("stored"))
+        self._tags = TagTable(self.core, station.table.vector("stored"), self._held)
         station.on_own_row = self._tag_own_entry
         station.causal.before = self._deliver_predecessors
 
@@ -102,14 +104,18 @@ class Live:
         """Follow changes of the membership and of the clock at the start of a tick.
 
         A step of the wall clock restarts the service. Otherwise all waiting messages would expire at once, or none
-        would until the clock had caught up.
+        would until the clock had caught up. The restart forgets the live past and the tags, so a held horizon covers
+        every timestamp that the former clock allowed.
         """
         station = self.station
         before = self._clock_offset
         self._clock_offset = station.wall - station.now
-        step = abs(self._clock_offset - before) if before is not None else 0
+        if before is None:
+            before = self._clock_offset
+        step = abs(self._clock_offset - before)
         if step > station.settings.live_skew:
             station.notice("warning", "live-begins-anew", clock_set_by_ms=step // MS)
+            self._held.hold(self.core.bound(station.now + before))
             self._floors = FloorQueue(station)
             self._own = OwnQueue(station)
             self.start()
@@ -355,6 +361,12 @@ class Live:
         """Store the tags of a batch of entries from another station."""
         if batch.live:
             self._tags.learn(batch)
+            self._hold_if_clock_is_wrong(max(newest_of(past) for _, past in batch.live))
+
+    def _hold_if_clock_is_wrong(self, stamp: int) -> None:
+        """Keep another station's tag from expiring early, or from being cut, by this station's wrong clock."""
+        if self.skew.refusal() is not None:
+            self._held.hold(stamp)
 
     def tagged(self, effects: Sequence[Effect]) -> list[Effect]:
         """Return `effects` with the tags added to each batch of entries."""
@@ -371,7 +383,7 @@ class Live:
 
     def extensions(self) -> dict[str, bytes]:
         """Return the STATE extension with the live messages that a host of this station may have received."""
-        past = self.core.tail(self.station.wall)
+        past = self._held.applied_to(self.core.tail(self.station.wall))
         return {} if past == NOTHING else {EXTENSION: pack(past)}
 
     def inherit(self, extensions: Mapping[str, bytes]) -> dict[str, bytes]:
@@ -384,6 +396,7 @@ class Live:
         if past != NOTHING:
             self._perform(self.core.inherit(past, self.station.wall))
             self._overtake(newest_of(past))
+            self._hold_if_clock_is_wrong(newest_of(past))
         return {name: value for name, value in extensions.items() if name != EXTENSION}
 
     def _overtake(self, stamp: int) -> None:

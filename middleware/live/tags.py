@@ -12,11 +12,42 @@ from roamcast.middleware.delta_causal.station import LiveStation
 from roamcast.middleware.model.live_past import NOTHING, Past
 from roamcast.middleware.model.rows import MessageId, Row
 from roamcast.middleware.model.station_frames import DataBatch, LiveTags
+from roamcast.middleware.state.station import StationState
 
 _HORIZON = struct.Struct(">Q")
 _ENTRY = struct.Struct(">QI")
 ENTRIES_MAX = 64
 """The limit on the entries of a packed past."""
+
+
+class HeldHorizon:
+    """A minimum horizon for outgoing tags, for live messages whose expiry this station's wall clock cannot judge.
+
+    It is timed by the monotonic clock, so it outlasts a step of the wall clock and the restart of the service.
+    """
+
+    def __init__(self, station: StationState) -> None:
+        self._station = station
+        self._horizon = 0
+        self._until: int | None = None
+
+    @property
+    def is_active(self) -> bool:
+        """Whether a message up to the horizon may still be delivered somewhere."""
+        return self._until is not None and self._station.now <= self._until
+
+    def hold(self, stamp: int) -> None:
+        """Cover all timestamps up to `stamp` until every live message that exists now has expired everywhere."""
+        settings = self._station.settings
+        self._horizon = max(stamp, self._horizon) if self.is_active else stamp
+        # A timestamp can lead the slowest clock of the group by twice the skew.
+        self._until = self._station.now + settings.live_delta + 2 * settings.live_skew
+
+    def applied_to(self, past: Past) -> Past:
+        """Return `past`, extended to cover the held horizon."""
+        if not self.is_active or past.horizon >= self._horizon:
+            return past
+        return Past(tuple(entry for entry in past.entries if entry[0] > self._horizon), self._horizon)
 
 
 class TagTable:
@@ -26,8 +57,9 @@ class TagTable:
     is sent in their place.
     """
 
-    def __init__(self, core: LiveStation, stored: list[int]) -> None:
+    def __init__(self, core: LiveStation, stored: list[int], held: HeldHorizon) -> None:
         self._core = core
+        self._held = held
         self._stored = stored
         self._start = core.clock
         self._tags: dict[MessageId, Past] = {}
@@ -59,12 +91,12 @@ class TagTable:
 
     def of_batch(self, batch: DataBatch) -> LiveTags:
         """Return the tags to send with a batch, as (first sequence number, tag) for each run of equal tags."""
-        if not self._tags and self._core.is_past(self._core.bound(self._start)):
+        if not self._tags and not self._held.is_active and self._core.is_past(self._core.bound(self._start)):
             return ()
         found: list[tuple[int, Past]] = []
         before = NOTHING
         for row in batch.rows:
-            past = self._tag_to_send(row)
+            past = self._held.applied_to(self._tag_to_send(row))
             if past != before:
                 found.append((row.n, past))
                 before = past

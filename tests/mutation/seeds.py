@@ -339,6 +339,7 @@ KILLS = (
     Kill("unknown_presence_denied", "topics", 1703751, "InvariantError", raised_in="topic_revocation.py"),
     Kill("ready_by_ack", "topics", 1714906, "logs do not drain"),
     Kill("abandoned_join_kept", "topics", 2003300, "no quiescence"),
+    Kill("live_unheld", "mixed-live", 9108103, "live order"),
 )
 
 DRIFTED_SEEDS = {

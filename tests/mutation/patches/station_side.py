@@ -485,6 +485,21 @@ MUTANTS = (
         Edit("middleware/live/service.py", "Live.follow", "step > station.settings.live_skew", "False"),
     ),
     Mutant(
+        "live_unheld",
+        "A station holds no horizon, neither after a step of its clock nor while its clock is wrong.",
+        Edit("middleware/live/tags.py", "HeldHorizon.hold", "", "return"),
+    ),
+    Mutant(
+        "live_step",
+        "Tags sent after a step of the station's clock do not cover the live messages from before the step.",
+        Edit("middleware/live/service.py", "Live.follow", "self.core.bound(station.now + before)", "0"),
+    ),
+    Mutant(
+        "live_wrong_clock",
+        "A station judges the expiry of other stations' tags by a clock that it knows to be wrong.",
+        Edit("middleware/live/service.py", "Live._hold_if_clock_is_wrong", "", "return"),
+    ),
+    Mutant(
         "live_number",
         "A live message is accepted before the durable messages that its host sent earlier.",
         Edit("middleware/live/service.py", "Live.accept", "frame.number > record.last_number", "False"),

@@ -9,7 +9,13 @@ import pytest
 from roamcast.middleware.live.skew import SAMPLE_TIMEOUT
 from roamcast.middleware.model.host_frames import LiveRefused
 from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.station_frames import DataBatch, LiveCast
 from tests.mutation.harness import use_mutants
+from tests.unit.middleware.live.held_back import hold
+
+
+def counts(net, slot):
+    return net.cores[slot].status()["live"]
 
 
 @pytest.mark.rules()
@@ -97,3 +103,126 @@ def test_status_shows_the_pause_after_a_change_of_delta(net, live_trio):
     net.run(3 * SECOND)
     net.tick(1, lambda core: None)
     assert core.status()["live_refused"] is None
+
+
+def step_clock(net, slot, skew):
+    """Set the station's clock to `skew` ahead of the true time, and let the station run a tick."""
+    net.skews[slot] = skew
+    net.tick(slot, lambda core: None)
+
+
+def set_clock_wrong(net, slot, skew):
+    """Step the station's clock, and let its peers report the difference."""
+    step_clock(net, slot, skew)
+    for peer in {1, 2, 3} - {slot}:
+        net.tick(slot, lambda core, peer=peer: core.peer_clock(peer, -skew))
+
+
+STEPS = pytest.mark.parametrize(
+    "skews",
+    [[-200 * MS], [-3_600 * SECOND], [3_600 * SECOND], [3_600 * SECOND, -SECOND], [-SECOND, -2 * SECOND]],
+    ids=["back a little", "back", "forward", "forward and back", "back twice"],
+)
+
+
+@pytest.mark.rules()
+@STEPS
+def test_an_entry_follows_the_live_messages_from_before_a_clock_step(net, live_trio, skews):
+    """b receives x, and answers after its station's clock has been set. At c, x does not follow the answer."""
+    a, b, c = live_trio
+    hold(net, LiveCast, 1, 3)
+    a.live(b"x")
+    net.deliver()
+    assert b.got == [b"*x"]
+    for skew in skews:
+        step_clock(net, 2, skew)
+    b.send(b"row")
+    net.deliver()
+    net.release()
+    assert c.got == [b"row"] and counts(net, 3) == {"overtaken": 1}
+
+
+@pytest.mark.rules("live_step")
+@STEPS
+def test_an_entry_retransmitted_after_a_clock_step_follows_its_live_predecessors(net, live_trio, skews):
+    a, b, c = live_trio
+    hold(net, LiveCast, 1, 3)
+    a.live(b"x")
+    net.deliver()
+    hold(net, DataBatch, 2)
+    b.send(b"row")
+    net.deliver()
+    net.held = [flight for flight in net.held if isinstance(flight[2], LiveCast)]
+    net.hold = lambda source, target, frame: False
+    for skew in skews:
+        step_clock(net, 2, skew)
+    net.run(300 * MS)
+    assert c.got == [b"row"]
+    net.release()
+    assert c.got == [b"row"] and counts(net, 3) == {"overtaken": 1}
+
+
+@pytest.mark.rules()
+@STEPS
+def test_a_handoff_after_a_clock_step_repeats_no_live_message(net, live_trio, skews):
+    a, b, _ = live_trio
+    hold(net, LiveCast, 1, 3)
+    a.live(b"x")
+    net.deliver()
+    for skew in skews:
+        step_clock(net, 2, skew)
+    b.attach(3)
+    net.release()
+    assert b.got == [b"*x"] and counts(net, 3) == {"overtaken": 1}
+
+
+@pytest.mark.rules("live_wrong_clock")
+@pytest.mark.parametrize("skew", [-3_600 * SECOND, 3_600 * SECOND])
+def test_a_station_with_a_wrong_clock_passes_on_the_live_past_of_an_arriving_host(net, live_trio, skew):
+    """b receives x at 2, moves to 1, whose clock is wrong, and answers. At c, x does not follow the answer."""
+    _, b, c = live_trio
+    set_clock_wrong(net, 1, skew)
+    d = net.enrol("d", 2)
+    d.arrive(2)
+    net.run(2 * SECOND)
+    hold(net, LiveCast, 2, 3)
+    d.live(b"x")
+    net.deliver()
+    assert b.got == [b"*x"]
+    b.attach(1)
+    b.send(b"row")
+    net.deliver()
+    net.release()
+    assert c.got == [b"row"] and counts(net, 3) == {"overtaken": 1}
+
+
+@pytest.mark.rules("live_wrong_clock", live_delta=1_500 * MS)
+def test_a_station_with_a_fast_clock_passes_on_the_tags_of_entries_that_it_repairs(net, live_trio):
+    """Station 3 gets the entry of 1 only from 2, by whose clock the tag has expired."""
+    a, b, c = live_trio
+    set_clock_wrong(net, 2, 3_600 * SECOND)
+    net.run(2 * SECOND)
+    hold(net, object, 1, 3)
+    a.live(b"x")
+    a.send(b"row")
+    net.deliver()
+    b.send(b"answer")
+    net.run(SECOND)
+    assert c.got == [b"row", b"answer"]
+    net.held = [flight for flight in net.held if isinstance(flight[2], LiveCast)]
+    net.release()
+    assert c.got == [b"row", b"answer"] and counts(net, 3) == {"overtaken": 1}
+
+
+@pytest.mark.rules()
+@STEPS
+def test_entries_have_no_tags_once_the_past_before_a_clock_step_has_expired(net, live_trio, skews):
+    a, b, c = live_trio
+    a.live(b"x")
+    net.deliver()
+    for skew in skews:
+        step_clock(net, 2, skew)
+    net.run(2 * SECOND)
+    b.send(b"row")
+    net.deliver()
+    assert c.got == [b"*x", b"row"] and net.frames(DataBatch)[-1].live == ()
