@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ import pytest
 from examples.demo.checker import check
 from examples.demo.history import Event, History, load
 from examples.demo.verdict import Verdict
+from tests.unit.calls import counting_calls
 
 
 def run(script: str, members: list[str] | None = None) -> Verdict:
@@ -248,7 +248,7 @@ def test_command_line_exit_codes(tmp_path: Path) -> None:
     assert good.returncode == 0 and "messages 1, deliveries 1: lost 0, duplicated 0, out of order 0" in good.stdout
 
 
-def test_a_large_history_is_checked_quickly() -> None:
+def test_a_large_history_is_checked_in_linear_time() -> None:
     history = History()
     hosts = [f"h{i:02}" for i in range(12)]
     uids = [f"{hosts[i % 12]}:{i}" for i in range(6000)]
@@ -259,7 +259,7 @@ def test_a_large_history_is_checked_quickly() -> None:
                 events.append(Event("sent", uid))
             events.append(Event("delivered", uid))
         events.append(Event("acked", uids[-1]))
-    begun = time.process_time()
-    verdict = check(history)
+    with counting_calls() as calls:
+        verdict = check(history)
     assert verdict.good and verdict.deliveries == 72_000
-    assert time.process_time() - begun < 10
+    assert calls.count < 200 * verdict.deliveries

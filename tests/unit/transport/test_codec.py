@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 from typing import Any
 
@@ -34,6 +33,7 @@ from roamcast.transport.codec import (
 )
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.wire.cbor import Reader, read_whole
+from tests.unit.calls import counting_calls
 from tests.vectors import examples as golden
 
 BROADCAST: Item = golden.BROADCAST
@@ -374,12 +374,8 @@ def test_any_batch_round_trips(origin: int, numbers: list[int], stamp: Any, kind
     assert decode_peer(encode_peer(sf.DataBatch(origin, rows))) == sf.DataBatch(origin, rows)
 
 
-def test_an_agent_reads_a_message_in_30_microseconds() -> None:
-    """The budget is ten times the measured 3 us, and holds with pure-Python cbor2 too."""
+def test_an_agent_reads_a_message_with_few_calls() -> None:
     frame = encode_msg(0, 300, [(position, encode_item(BROADCAST)) for position in range(1, 301)])
-    best = float("inf")
-    for _ in range(5):
-        before = time.thread_time()
+    with counting_calls() as calls:
         decode_down(frame)
-        best = min(best, time.thread_time() - before)
-    assert best / 300 < 30e-6
+    assert calls.count < 60 * 300

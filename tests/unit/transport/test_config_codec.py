@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import string
-import time
 import tracemalloc
 from dataclasses import fields, replace
 from typing import Any
@@ -20,6 +19,7 @@ from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.wire.config import signed_bytes
+from tests.unit.calls import counting_calls
 from tests.vectors import examples as golden
 
 LIVE: Entry = golden.LIVE
@@ -206,7 +206,6 @@ HEAVY = {
 
 @pytest.mark.parametrize(("element", "unit"), HEAVY.values(), ids=HEAVY.keys())
 def test_worst_case_packets_cost_linear_time_and_memory(element: int, unit: bytes) -> None:
-    """Measured: 0.3 us and 30 bytes of memory a byte; a packet of 4 MiB that is all names takes 1 s."""
     per_byte = []
     for bytes_max in (1 << 13, 1 << 16):
         data = full(element, unit, bytes_max)
@@ -215,14 +214,11 @@ def test_worst_case_packets_cost_linear_time_and_memory(element: int, unit: byte
         assert tracemalloc.get_traced_memory()[1] < 60 * len(data) + (1 << 16)
         tracemalloc.stop()
         assert encode_peer(packet) == data
-        best = float("inf")
-        for _ in range(3):
-            before = time.thread_time()
+        with counting_calls() as calls:
             decode_peer(data)
-            best = min(best, time.thread_time() - before)
-        per_byte.append(best / len(data))
-    assert max(per_byte) < 10e-6
-    assert per_byte[1] < 4 * per_byte[0], "eight times the size must not cost more than eight times"
+        per_byte.append(calls.count / len(data))
+    assert max(per_byte) < 10
+    assert per_byte[1] < 1.1 * per_byte[0], "eight times the size must not cost more than eight times"
 
 
 def test_the_signature_covers_everything_but_signature_and_holders() -> None:

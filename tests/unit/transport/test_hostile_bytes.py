@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import random
-import time
 import tracemalloc
-from collections.abc import Callable
 
 import pytest
 from hypothesis import given, settings
@@ -20,6 +18,7 @@ from roamcast.transport.codec import (
     decode_up,
 )
 from roamcast.transport.errors import DecodeError
+from tests.unit.calls import counting_calls
 from tests.vectors import examples as golden
 
 DECODERS = (decode_up, decode_down, decode_peer, decode_join, decode_join_answer, decode_item)
@@ -61,18 +60,11 @@ STARTS = [
 
 
 def assert_refused_quickly(data: bytes) -> None:
-    """Assert that every decoder refuses `data` within 10 ms of CPU time, at the best of three tries."""
-
-    def cpu_seconds(decode: Callable[[bytes], object]) -> float:
-        before = time.thread_time()
-        try:
-            decode(data)
-        except DecodeError:
-            return time.thread_time() - before
-        pytest.fail(f"{decode} accepted {data[:60]!r}")
-
+    """Assert that every decoder refuses `data` with little work, however long `data` is or claims to be."""
     for decode in DECODERS:
-        assert any(cpu_seconds(decode) < 0.010 for _ in range(3))
+        with pytest.raises(DecodeError), counting_calls() as calls:
+            decode(data)
+        assert calls.count < 500
 
 
 HUGE = (1 << 31, 1 << 40, 1 << 63, (1 << 64) - 1)

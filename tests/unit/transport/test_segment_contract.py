@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 import re
 import struct
-import time
 import tracemalloc
 import zlib
 from dataclasses import fields
@@ -38,6 +37,7 @@ from roamcast.transport.segment.format import (
 from roamcast.transport.segment.reader import read_header, read_segment
 from roamcast.transport.segment.writer import SegmentEncoder
 from roamcast.transport.wire.cbor import key_order
+from tests.unit.calls import counting_calls
 from tests.unit.transport.cddl import read_rules
 
 HEAD = encode_header(
@@ -306,9 +306,9 @@ def test_decompression_bombs_cost_bounded_time_and_memory(raw: bytes, monkeypatc
     monkeypatch.setattr(segment_module, "RAW_BYTES_MAX", 1 << 21)
     tracemalloc.start()
     try:
-        before = time.thread_time()
-        assert read_segment(data).status == "damaged"
-        assert time.thread_time() - before < 0.5
+        with counting_calls() as calls:
+            assert read_segment(data).status == "damaged"
+        assert calls.count < 1_000
         assert tracemalloc.get_traced_memory()[1] < 12 << 20
     finally:
         tracemalloc.stop()

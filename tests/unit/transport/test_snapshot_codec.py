@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import tracemalloc
 from dataclasses import replace
 from typing import Any
@@ -24,6 +23,7 @@ from roamcast.middleware.state.station import REPLACED_KEPT
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
+from tests.unit.calls import counting_calls
 from tests.vectors import examples as golden
 
 SNAPSHOT: sf.Snapshot = golden.PEER_EXAMPLES["snapshot"]
@@ -326,7 +326,6 @@ def heavy_spool_on_topics(size: int) -> bytes:
 
 @pytest.mark.parametrize("make", [heavy_rows, heavy_hosts, heavy_values, heavy_spool, heavy_spool_on_topics])
 def test_worst_case_frames_cost_linear_time_and_memory(make: Any) -> None:
-    """Measured: 0.2 to 0.3 us and 15 to 20 bytes of memory a byte."""
     per_byte = []
     for size in (1 << 11, 1 << 14):
         data = make(size)
@@ -335,14 +334,11 @@ def test_worst_case_frames_cost_linear_time_and_memory(make: Any) -> None:
         assert tracemalloc.get_traced_memory()[1] < 60 * len(data) + (1 << 16)
         tracemalloc.stop()
         assert encode_peer(frame) == data
-        best = float("inf")
-        for _ in range(3):
-            before = time.thread_time()
+        with counting_calls() as calls:
             decode_peer(data)
-            best = min(best, time.thread_time() - before)
-        per_byte.append(best / len(data))
-    assert max(per_byte) < 10e-6
-    assert per_byte[1] < 4 * per_byte[0], "eight times the size must not cost more than eight times"
+        per_byte.append(calls.count / len(data))
+    assert max(per_byte) < 10
+    assert per_byte[1] < 1.1 * per_byte[0], "eight times the size must not cost more than eight times"
 
 
 @pytest.mark.parametrize("kind", [Kind.RETAINED, Kind.CLEAR, Kind.ONLINE, Kind.OFFLINE])

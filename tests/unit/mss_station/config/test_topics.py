@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from dataclasses import replace
 from typing import Any
 
@@ -27,6 +26,7 @@ from roamcast.mss_station.config.topic_schema import (
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.config_value import encode_map
+from tests.unit.calls import counting_calls
 
 KEYS = dict(zip("abcd", (generate().public for _ in range(4)), strict=True))
 OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
@@ -285,22 +285,21 @@ def test_topics_match_the_reference_in_any_order(_: int, seed: int) -> None:
 
 
 def test_ten_thousand_topics_are_resolved_incrementally() -> None:
-    """Measured: 0.5 s for all, 6 ms for one. Ten times that is allowed."""
     count = 10_000
     entries: list[Entry] = [*HOSTS, group("g", "a", "b")]
     for i in range(count):
         entries += [topic(f"t{i}", i + 1, RECEIVE), permission(f"t{i}", RECEIVE, "@g", "c")]
     registry = registry_of()
-    before = time.thread_time()
-    for one in entries:
-        registry.apply(one)
-    topics = registry.topics()
-    assert time.thread_time() - before < 10
+    with counting_calls() as for_all:
+        for one in entries:
+            registry.apply(one)
+        topics = registry.topics()
+    assert for_all.count < 500 * count
     assert len(topics) == count and may(topics, count)[1] == "abc"
-    before = time.thread_time()
-    registry.apply(permission("t5", RECEIVE, "a"))
-    assert may(registry.topics(), 6)[1] == "a"
-    assert time.thread_time() - before < 0.1
+    with counting_calls() as for_one:
+        registry.apply(permission("t5", RECEIVE, "a"))
+        assert may(registry.topics(), 6)[1] == "a"
+    assert for_one.count < 500
 
 
 def test_lists_that_share_a_group_share_its_hosts() -> None:
