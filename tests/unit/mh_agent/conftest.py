@@ -13,7 +13,7 @@ import cbor2
 import pytest
 import zmq
 
-from roamcast.mh_agent import Agent
+from roamcast.mh_agent import Agent, AgentSettings
 from roamcast.mh_agent.state_file import MAGIC
 from roamcast.mh_agent.state_log import StateLog
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
@@ -21,11 +21,14 @@ from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Msg, Welcome
 from roamcast.middleware.model.rows import Item, Kind
+from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.host import encode_down
 from roamcast.transport.wire.host_fast import decode_up
 
 PATIENCE_S = 10.0
+UNREACHED_S = 600
+"""The length of a timer that must not expire during a test."""
 
 
 class StationEnd:
@@ -73,6 +76,25 @@ class StationEnd:
         """Send messages from bob at the positions after `prev`. Each has its position as its number."""
         items = [(i, Item(2, i, "bob", 7, i, Kind.BROADCAST, body)) for i, body in enumerate(bodies, prev + 1)]
         self.send(Msg(prev, prev + len(bodies), tuple(items)))
+
+
+@pytest.fixture(autouse=True)
+def patient_agents(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep agents in this process from timing out on a scripted station, which is only as fast as the test."""
+    for timer in ("attach_timeout", "answer_timeout", "stall_notice"):
+        monkeypatch.setitem(AgentSettings.__init__.__kwdefaults__, timer, UNREACHED_S * SECOND)
+    monkeypatch.setattr("roamcast.middleware.mobile_host.live_uplink.QUEUE_DELAY_MAX", UNREACHED_S * SECOND)
+
+
+@pytest.fixture
+def await_refusal(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """Return a function that makes `mh-agent send` wait for a refusal, however late the test sends it."""
+
+    def extend() -> None:
+        for limit in ("REFUSAL_S", "LIVE_REFUSAL_S_MAX"):
+            monkeypatch.setattr(f"roamcast.mh_agent.cli.{limit}", PATIENCE_S)
+
+    return extend
 
 
 @pytest.fixture

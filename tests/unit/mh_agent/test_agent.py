@@ -30,11 +30,9 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.transport.identity.curve import generate
 
-QUICK = AgentSettings(ack_delay=10_000)
-
 
 def test_messages_come_in_order_and_taking_acknowledges_the_one_before(make_agent, station):
-    agent = make_agent(settings=QUICK)
+    agent = make_agent(settings=AgentSettings(ack_delay=10_000))
     station.welcome()
     station.deliver(0, b"1", b"2")
     first, second = agent.receive(10), agent.receive(10)
@@ -182,20 +180,31 @@ def test_drain_delivers_everything_and_detaches(make_agent, station):
     agent.suspend()
     bodies = []
     events = agent.drain(10)
+    handling, proceed = threading.Event(), threading.Event()
 
     def drain() -> None:
-        bodies.extend(event.body for event in events)
+        for event in events:
+            bodies.append(event.body)
+            handling.set()
+            proceed.wait(10)
 
     drainer = threading.Thread(target=drain)
     drainer.start()
     station.welcome()
-    station.deliver(0, b"1", b"2")
-    for _ in range(2):
-        while station.expect(Ping).cursor != 2:
-            station.send(Pong(2))
+    # Answer the first PING while the handler is busy, so that its PONG cannot count as one of the final two.
+    station.expect(Ping)
+    station.deliver(0, b"1")
+    assert handling.wait(10)
+    station.send(Pong(1))
+    station.deliver(1, b"2")
+    assert agent.wait_for(lambda: agent.status["in_hand"] == 1, 10)
+    proceed.set()
+    cursors = []
+    while isinstance(frame := station.expect(Ping | Detach), Ping):
+        cursors.append(frame.cursor)
         station.send(Pong(2))
-    station.expect(Detach)
     drainer.join()
+    assert cursors[:2] == [2, 2]
     assert events.complete
     assert bodies == [b"1", b"2"]
     assert agent.status["state"] == "off"

@@ -12,9 +12,9 @@ import threading
 
 import pytest
 
-from roamcast.mh_agent import Agent, AgentClosed, StateError
+from roamcast.mh_agent import Agent, AgentClosed, AgentSettings, StateError
 from roamcast.mh_agent.state_file import MAGIC
-from roamcast.middleware.model.host_frames import Ack, Data
+from roamcast.middleware.model.host_frames import Ack, Data, Hello
 
 
 @pytest.mark.parametrize("content", [MAGIC + bytes(50), b"something else"])
@@ -28,11 +28,13 @@ def test_damaged_state_is_not_locked_by_the_agent_that_refused_it(make_agent, cr
     assert make_agent().broadcast(b"x").number == 1
 
 
-def test_a_failed_open_releases_everything(make_agent, monkeypatch):
+def test_a_failed_open_releases_everything(make_agent, station, monkeypatch):
     def no_thread(thread: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
-    make_agent().close()
+    first = make_agent()
+    station.expect(Hello)  # otherwise the station could accept this connection between the two counts
+    first.close()
     before = len(os.listdir("/proc/self/fd"))
     with monkeypatch.context() as patch, pytest.raises(RuntimeError, match="new thread"):
         patch.setattr(threading.Thread, "start", no_thread)
@@ -45,7 +47,8 @@ def test_a_failed_final_write_still_releases_the_state(make_agent, station, cred
     def no_room(number: int) -> None:
         raise OSError(28, "No space left on device")
 
-    agent = make_agent(acknowledge="manual")
+    # Without an ACK or a PING in the background, the acknowledgement is first synced by `close`.
+    agent = make_agent(acknowledge="manual", settings=AgentSettings(ack_delay=1 << 50, ping_active=1 << 50))
     station.welcome()
     station.deliver(0, b"1")
     agent.receive(10).ack()

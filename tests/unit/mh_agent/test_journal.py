@@ -7,6 +7,7 @@ import resource
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -155,11 +156,13 @@ def test_renumbered_messages_are_recorded_again(make_agent, station, journal):
 def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
     agent = make_agent(journal=journal)
     assert until(lambda: recorded(journal) == [(LOST,)]), "the start of a run is written at once"
+    started = time.monotonic()
     for _ in range(20):
         agent.broadcast(b"x")
+    sending_s = time.monotonic() - started
     assert until(lambda: len(recorded(journal)) == 21), "and the rest a second later"
     (segment,) = segments(journal)
-    assert segment.status == "open" and segment.blocks <= 4
+    assert segment.status == "open" and segment.blocks <= 2 + sending_s, "the start, then one block a second"
     agent.close(0)
     assert segments(journal)[0].status == "unsigned"
 

@@ -17,8 +17,9 @@ import pytest
 from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, BadAddressee, Live
 from roamcast.mh_agent.agent import LIVE_TODO_MAX
 from roamcast.mh_agent.cli import main
-from roamcast.middleware.model.host_frames import Data, Hello, LiveData, LiveMsg, LiveRefused, Refused
+from roamcast.middleware.model.host_frames import Data, Hello, LiveData, LiveMsg, LiveRefused, Ping, Refused
 from roamcast.middleware.model.rows import Kind
+from roamcast.transport.wire.host_fast import decode_up
 
 BODY = bytes(48 << 10)
 FLOOD_S = 60.0
@@ -177,7 +178,9 @@ def test_a_congested_link(attached: Agent, station: Any) -> None:
     for i in range(durable):
         attached.broadcast(b"%d" % i + BODY)
         receipts.append(attached.broadcast(b"between", deadline=1))
-    assert attached.wait_for(lambda: not attached._todo, 10) and len(attached._link._out) <= durable
+    assert attached.wait_for(lambda: not attached._todo, 10)
+    waiting = [decode_up(data) for data in attached._link._out.copy()]
+    assert sum(not isinstance(frame, Ping) for frame in waiting) <= durable  # a flood of over a second starts a probe
     bodies = [station.expect(Data, FLOOD_S).body for _ in range(durable)]
     assert bodies == [b"%d" % i + BODY for i in range(durable)]
     attached.broadcast(b"last")
@@ -236,7 +239,16 @@ def run_send(credential: Path, *options: str) -> tuple[threading.Thread, list[in
 
 
 @pytest.mark.parametrize(("code", "left"), [("", 0), ("clock", 3), ("overtaken", 3)])
-def test_send_live(credential: Path, station: Any, capsys: pytest.CaptureFixture[str], code: str, left: int) -> None:
+def test_send_live(
+    credential: Path,
+    station: Any,
+    capsys: pytest.CaptureFixture[str],
+    await_refusal: Callable[[], None],
+    code: str,
+    left: int,
+) -> None:
+    if code:
+        await_refusal()
     sender, codes = run_send(credential, "--to", "bob", "--deadline", "0.2", "--timeout", "60")
     station.welcome()
     frame = station.expect(LiveData)

@@ -249,7 +249,9 @@ def test_the_command_resubscribes_after_state_lost(credential, station):
     ],
 )
 @pytest.mark.parametrize("refused", [False, True])
-def test_command_send_on_a_topic(credential, station, capsys, options, frame, refused):
+def test_command_send_on_a_topic(credential, station, capsys, await_refusal, options, frame, refused):
+    if refused:
+        await_refusal()
     codes = []
     sender = threading.Thread(target=lambda: codes.append(main(["send", str(credential), *options, "hello"])))
     sender.start()
