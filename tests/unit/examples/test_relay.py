@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from examples.support.relay import LinkProfile, Proxy, Relay
+from tests.support.harness import until
 
 
 @pytest.fixture
@@ -102,6 +103,7 @@ def test_black_hole_takes_new_connections_and_is_silent(proxy: Proxy) -> None:
     proxy.blackhole()
     with connect(proxy) as client:
         client.sendall(b"a")
+        until(lambda: proxy.connections, "the relay has accepted the connection")
         client.settimeout(0.2)
         with pytest.raises(TimeoutError):
             client.recv(1)
@@ -144,12 +146,12 @@ def test_end_of_one_side_ends_the_other(proxy: Proxy) -> None:
 
 
 def test_target_that_does_not_listen(relay: Relay) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port = server.getsockname()[1]
-    proxy = relay.proxy(f"tcp://127.0.0.1:{port}")
-    with pytest.raises(ConnectionResetError):  # by the connect already, or by the first read
-        with connect(proxy) as client:
-            client.recv(1)
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        proxy = relay.proxy(f"tcp://127.0.0.1:{reserved.getsockname()[1]}")
+        with pytest.raises(ConnectionResetError):  # by the connect already, or by the first read
+            with connect(proxy) as client:
+                client.recv(1)
 
 
 def test_shape_charges_the_handshake_and_survives_heal(proxy: Proxy) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -63,7 +64,8 @@ def pair() -> Iterator[Pair]:
     context.destroy(0)
 
 
-def test_a_rekeyed_router_accepts_only_clients_with_the_new_key(pair: Pair) -> None:
+def test_a_rekeyed_router_accepts_only_clients_with_the_new_key(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("roamcast.transport.sockets.station.BIND_TRIES", 10_000)  # libzmq's thread may stall
     pair.passes(b"before")
     rekey_router(pair.router, pair.new)
     pair.until(WRONG_KEY)
@@ -83,11 +85,11 @@ def test_losing_the_endpoint_while_rekeying_raises_cannot_bind(pair: Pair, monke
 
     def unbind_slowly(socket: zmq.Socket[bytes], endpoint: str) -> None:
         first(socket, endpoint)
-        for _ in range(1_000):
+        for _ in range(10_000):
             try:
                 taken.bind(endpoint)
             except zmq.ZMQError:
-                pair.monitor.socket.poll(1)
+                time.sleep(0.001)
             else:
                 return
 

@@ -69,6 +69,14 @@ def station(context: Context) -> Station:
     return Station(context)
 
 
+@pytest.fixture
+def closed_endpoint() -> Iterator[str]:
+    """An endpoint that refuses connections. Its port stays bound, so that no other process can listen there."""
+    with tcp.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"tcp://127.0.0.1:{reserved.getsockname()[1]}"
+
+
 def turn(
     station: Station | None, done: Callable[[], bool], watched: tuple[Socket, ...] = (), seconds: float = 10
 ) -> None:
@@ -144,11 +152,8 @@ def test_a_wrong_station_key_is_recognised_and_counted(context: Context, station
     assert station.zap.refused == {}
 
 
-def test_a_closed_port_is_unreachable(context: Context) -> None:
-    with tcp.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    _, monitor = connect_host(context, f"tcp://127.0.0.1:{port}", curve.generate(), curve.generate().public)
+def test_a_closed_port_is_unreachable(context: Context, closed_endpoint: str) -> None:
+    _, monitor = connect_host(context, closed_endpoint, curve.generate(), curve.generate().public)
     assert outcome(None, monitor) == link_state.UNREACHABLE
 
 
@@ -252,12 +257,12 @@ def test_the_largest_frames_pass_and_larger_ones_end_the_link(context: Context, 
     assert outcome(station, monitor) == link_state.CLOSED
 
 
-def test_a_peer_is_accepted_and_reconnects_by_itself(context: Context, station: Station) -> None:
+def test_a_peer_is_accepted_and_reconnects_by_itself(context: Context, station: Station, closed_endpoint: str) -> None:
     keys = curve.generate()
     station.users["stations", keys.public] = "station:dale"
     link, monitor = connect_peer(context, station.endpoint(station.stations), keys, station.keys.public)
     with pytest.raises(zmq.Again):
-        connect_peer(context, "tcp://127.0.0.1:9", keys, station.keys.public)[0].send(b"x", zmq.NOBLOCK)
+        connect_peer(context, closed_endpoint, keys, station.keys.public)[0].send(b"x", zmq.NOBLOCK)
     assert outcome(station, monitor) == link_state.UP
     link.send(bytes(limits.PEER_FRAME_BYTES_MAX))
     _, part = received(station, station.stations)
@@ -389,12 +394,12 @@ def test_limits_are_raised_as_far_as_allowed() -> None:
         context.term()
 
 
-def test_a_link_can_be_closed_at_any_time(context: Context, station: Station) -> None:
+def test_a_link_can_be_closed_at_any_time(context: Context, station: Station, closed_endpoint: str) -> None:
     """With the wrong closing order, an event that arrives meanwhile would block libzmq's thread forever."""
     endpoint = station.endpoint(station.hosts)
     keys = curve.generate()
     for i in range(200):
-        where = endpoint if i % 2 else "tcp://127.0.0.1:9"
+        where = endpoint if i % 2 else closed_endpoint
         link, monitor = connect_host(context, where, keys, station.keys.public)
         monitor.close()
         link.close()
