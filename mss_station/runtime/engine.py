@@ -173,8 +173,8 @@ class Engine:
             return
         self._tick_open = True
         core = self._current.core
-        self._opened_at = now = self.clock.now()
-        wall = self.clock.wall()
+        now, wall = self.clock.both()
+        self._opened_at = now
         core.begin(now, wall)
         core.set_round_trips(self.peers.round_trips)
         for participant in self._participants:

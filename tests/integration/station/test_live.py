@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -60,25 +61,32 @@ def compared(running: Any) -> int:
     return len(running.station._engine.core.live.skew._samples)
 
 
-def received(sender: Talker, hearer: Talker, body: bytes) -> LiveMsg:
-    """Send until a message arrives. The first ones may meet the pause after a start or a new delta."""
+def received(sender: Talker, hearer: Talker, body: bytes, to: str | None = None) -> LiveMsg:
+    """Send until such a message arrives. The first ones may meet the pause after a start or a new delta."""
     for _ in range(60):
-        sender.live(body)
+        sender.live(body, to)
         try:
-            return hearer.host.receive(LiveMsg, 0.5)
+            while (frame := hearer.host.receive(LiveMsg, 0.5)).body != body:  # late copies of earlier messages
+                pass
         except AssertionError:
             continue
+        return frame
     raise AssertionError("no live message has come in half a minute")
+
+
+@contextmanager
+def no_comparison(running: Any) -> Iterator[None]:
+    """Withhold the station's clock readings, so that no peer can answer one and explain a jump of its clock."""
+    with pytest.MonkeyPatch.context() as patch:
+        running.call(lambda engine: patch.setattr(engine.peers.live, "send_clocks", lambda: None))
+        yield
 
 
 def test_live_messages_reach_other_stations_within_delta(group: Any) -> None:
     frame = received(group.ann, group.bob, b"here")
     assert (frame.sender, frame.kind, frame.body, frame.topic) == ("ann", Kind.BROADCAST, b"here", "")
     assert 0 < frame.left <= DEADLINE
-    group.ann.live(b"to cat", to="cat")
-    while (mail := group.cat.next(LiveMsg)).body != b"to cat":
-        pass
-    assert mail.kind is Kind.MAIL
+    assert received(group.ann, group.cat, b"to cat", to="cat").kind is Kind.MAIL
     counts = group.running["s1"].status()["live"]
     assert counts["taken"] >= 2
     assert group.running["s2"].status()["live"]["given"] >= 1
@@ -102,10 +110,11 @@ def test_a_station_with_a_wrong_clock_refuses_only_live_messages(
     one = group.running["s1"]
     clock = one.station._engine.clock
     right = clock.wall
-    clock.wall = lambda: right() + HOUR
-    group.ann.live(b"x")
-    while (refused := group.ann.next(LiveRefused)).code == "quiet":  # refusals of earlier messages
-        pass
+    with no_comparison(one):
+        one.call(lambda _: setattr(clock, "wall", lambda: right() + HOUR))
+        group.ann.live(b"x")
+        while (refused := group.ann.next(LiveRefused)).code == "quiet":  # refusals of earlier messages
+            pass
     jump = re.search(r"has jumped ahead by (\d+) ms, or the machine has slept", refused.text)
     assert refused.code == "clock" and jump, refused
     assert round(int(jump[1]) / 1_000) == 3_600  # the two clocks are not read at the same instant
@@ -117,7 +126,7 @@ def test_a_station_with_a_wrong_clock_refuses_only_live_messages(
     group.ann.broadcast(b"durable")
     until(lambda: any(item.body == b"durable" for _, item in group.cat.host.next_entries()))
     clock.wall = right
-    assert received(group.ann, group.bob, b"again").body in (b"again", b"warm", b"theirs")
+    received(group.ann, group.bob, b"again")
     assert one.status()["live_refused"] is None
 
 
@@ -139,12 +148,39 @@ def test_a_suspended_machine_is_not_mistaken_for_a_wrong_clock(
     one = group.running["s1"]
     clock = one.station._engine.clock
     going = clock.now
-    asleep = going()
-    clock.now = lambda: asleep
-    time.sleep(1)
-    lost = going() - asleep
-    clock.now = lambda: going() - lost
-    until(lambda: "or the machine has slept" in (one.status()["live_refused"] or ""))
+
+    def fall_asleep(_: Any) -> int:
+        asleep = going()
+        clock.now = lambda: asleep
+        return asleep
+
+    def wake_up(engine: Any) -> None:
+        lost = going() - asleep
+        clock.now = lambda: going() - lost
+        engine.open_tick()  # the status shows the clocks of the latest tick
+
+    with no_comparison(one):
+        asleep = one.call(fall_asleep)
+        time.sleep(1)
+        one.call(wake_up)
+        until(lambda: "or the machine has slept" in (one.status()["live_refused"] or ""))
     until(lambda: one.status()["live_refused"] is None)
-    assert received(group.ann, group.bob, b"again").body in (b"again", b"warm")
+    received(group.ann, group.bob, b"again")
     assert "live-refused" not in caplog.text and "live-begins-anew" in caplog.text
+
+
+def test_a_pause_between_reading_the_two_clocks_is_not_mistaken_for_a_step(make_group: Callable[[int], Any]) -> None:
+    running = make_group(1).start("s1")
+    running.status()  # the first tick is over
+
+    def pause_once(engine: Any) -> None:
+        def late_wall() -> int:
+            del engine.clock.wall
+            time.sleep(2 * engine.settings.live_skew / SECOND)
+            return engine.clock.wall()
+
+        engine.clock.wall = late_wall
+        engine.open_tick()
+
+    running.call(pause_once)
+    assert "notice.live-begins-anew" not in running.status()["counters"]
