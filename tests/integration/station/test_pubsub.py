@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 import zmq
 
+from examples.support.relay import free_port
 from roamcast.middleware.model.rows import Kind, Row
+from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.model.station_frames import DataBatch, Nack
 from roamcast.middleware.peer_link.publication import EVERYBODY, Publication
 from roamcast.mss_station.net import pubsub
@@ -56,7 +58,8 @@ class World:
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
+def world(monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
+    monkeypatch.setattr(pubsub, "ROUND_TRIP_MAX", DAY)  # a pause of the process must not pass for a slow link
     made = World()
     yield made
     for rig in made.rigs:
@@ -77,10 +80,13 @@ def numbers(rig: Rig) -> list[int]:
     return [row.n for _, frame in rig.fed for row in frame.rows]
 
 
-def test_a_frame_is_published_once_for_all_subscribers(world: World) -> None:
+def test_a_frame_is_published_once_for_all_subscribers(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     one, two, three = (world.make(slot) for slot in (1, 2, 3))
-    world.linked(one, two, three)
-    one.port.broadcast(rows(1))
+    with monkeypatch.context() as patch:
+        for rig in (two, three):
+            patch.setattr(rig, "maintain", lambda: None)  # it does not subscribe yet
+        world.linked(one, two, three)
+        one.port.broadcast(rows(1))
     world.until(lambda: two.fed and three.fed)
     assert counted(one, "published") == 0, "no subscription is confirmed yet"
     world.subscribed(one, two, three)
@@ -97,17 +103,25 @@ def test_an_idle_audience_gets_a_heartbeat(world: World) -> None:
     world.rigs.remove(two)  # stop reading its sockets
     subscription = two.pubsub._peers[1].subscription
     assert subscription is not None
-    while subscription.socket.poll(50):
-        subscription.socket.recv()
-    lengths = []
+
+    def lengths_so_far() -> list[int]:
+        """Publish a marker, and return the lengths of the frames that arrive before it."""
+        one.port.broadcast(b"marker")
+        lengths = []
+        while True:
+            assert subscription.socket.poll(15_000)
+            if (data := subscription.socket.recv()).endswith(b"marker"):
+                return lengths
+            lengths.append(len(data))
+
+    lengths_so_far()
+    one.maintain()  # ends the interval of the marker
     for frames in (0, 2, 0):
         for n in range(frames):
             one.port.broadcast(rows(n + 1))
         one.maintain()
-        while subscription.socket.poll(200):
-            lengths.append(len(subscription.socket.recv()))
     beat, frame = len(prefix(0, 0)), len(prefix(0, 0)) + len(rows(1))
-    assert lengths == [beat, frame, frame, beat]
+    assert lengths_so_far() == [beat, frame, frame, beat]
     two.close()
 
 
@@ -169,7 +183,7 @@ def test_a_blocked_port_falls_back_to_unicast(world: World) -> None:
 
 
 def test_a_killed_publisher_comes_back_with_another_token(world: World) -> None:
-    one, two = (world.make(slot) for slot in (1, 2))
+    one, two = world.make(1, endpoint=f"tcp://127.0.0.1:{free_port()}"), world.make(2)
     world.linked(one, two)
     world.subscribed(one, two)
     token, keys, endpoint = publication(one).token, one.keys, one.endpoint
@@ -186,7 +200,7 @@ def test_a_killed_publisher_comes_back_with_another_token(world: World) -> None:
 
 
 def test_a_killed_subscriber_is_sent_all_as_soon_as_it_is_back(world: World) -> None:
-    one, two = (world.make(slot) for slot in (1, 2))
+    one, two = world.make(1), world.make(2, endpoint=f"tcp://127.0.0.1:{free_port()}")
     world.linked(one, two)
     world.subscribed(one, two)
     keys, endpoint = two.keys, two.endpoint
@@ -195,7 +209,7 @@ def test_a_killed_subscriber_is_sent_all_as_soon_as_it_is_back(world: World) -> 
     again.meet({1: (one.endpoint, one.keys.public)})
     world.until(lambda: one.links.status(0)[0]["starts"] == 2 and one.links.is_linked(2) and again.links.is_linked(1))
     one.port.broadcast(rows(1))
-    world.until(lambda: numbers(again) == [1], 3)
+    world.until(lambda: numbers(again) == [1])  # a rig retransmits nothing
 
 
 def test_frames_published_by_an_earlier_boot_are_ignored(world: World) -> None:
@@ -272,15 +286,14 @@ def test_outsiders_get_nothing(world: World, who: str) -> None:
     if who == "former member":
         world.until(lambda: spy.poll(0))
         one.leave(three.keys.public)
-        while spy.poll(50):
-            spy.recv()
         assert publication(one) is not made
     for n in range(1, 20):
         one.port.broadcast(rows(n))
         for rig in world.rigs:
             rig.turn(5)
     world.until(lambda: 19 in numbers(two))
-    assert spy.poll(100) == 0
+    while spy.poll(100):
+        assert who == "former member" and spy.recv() == prefix(made.token, EVERYBODY), "only its earlier heartbeats"
     context.destroy(0)
 
 
@@ -307,7 +320,7 @@ def test_a_withdrawn_key_is_disconnected(world: World) -> None:
 
 def test_a_port_in_use_is_logged_and_unicast_is_used(world: World, caplog: pytest.LogCaptureFixture) -> None:
     context = new_context()
-    taken, port = bind_publisher(context, ["tcp://127.0.0.1:*"], generate())
+    taken, port = bind_publisher(context, [f"tcp://127.0.0.1:{free_port()}"], generate())
     one, two = (world.make(slot, publish_port=port if slot == 1 else None) for slot in (1, 2))
     world.linked(one, two)
     world.until(lambda: "cannot_publish" in caplog.text)
