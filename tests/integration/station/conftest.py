@@ -150,6 +150,10 @@ class Running:
         answer: dict[str, Any] = ask(self.path, {"command": "status"})["status"]
         return answer
 
+    def link(self, peer: str) -> dict[str, Any]:
+        """Return the status of the link to `peer`."""
+        return next(link for link in self.status()["links"] if link["id"] == peer)
+
     def call(self, function: Callable[[Engine], F]) -> F:
         """Run `function` with the engine in the station's thread, and return its result."""
         engine, result = self.station._engine, Future()

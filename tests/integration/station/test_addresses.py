@@ -80,6 +80,7 @@ def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: st
     group.host(group.enrol("ann"), 1, replace(card, hosts=card.hosts.replace(host, numeric))).attach()
     assert main(["keys", "rotate", str(s1.path)]) == 0
     until(lambda: s1.status()["rotation_waits_for"] is None, "the new keys are in use", 40)
+    until(lambda: s2.status()["group"]["serving"], "s2 serves hosts")
     group.enrol("bob", at="s2")
     until(lambda: group.knows("s1", "bob") and link(s1)["linked"] and link(s2)["linked"], "linked again", 40)
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ask
 
 MakeGroup = Callable[[int], Any]
@@ -53,6 +54,7 @@ def test_clusters_that_lose_their_only_gateway(
     sender.broadcast(3, b"flat")
     assert [item.body for _, item in reader.next_entries()] == [b"flat"]
 
+    until(lambda: read_configuration(three.path)[2].record("s2").state == "lost")
     assert main(["config", "set", str(group.path("s3")), "settings/clusters", NO_STANDBY]) == 2
     assert "s2 is lost and not a member; remove it from the setting" in capsys.readouterr().err
     configure(group, clusters="north: s1 s3 / south: s3")

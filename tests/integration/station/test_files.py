@@ -18,6 +18,8 @@ from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY, UP
 
 FILES = 120
 HOSTS = 70
+EARLY = 11
+"""The hosts that connect one at a time. Waiting connections use descriptors too, so a burst may be refused entirely."""
 
 
 def attached(path: Path) -> int:
@@ -64,8 +66,13 @@ def test_the_surplus_is_refused_and_the_rest_is_served(
         )
     try:
         until(lambda: "running" in log.read_text())
-        hosts = [group.host(credential, 1) for credential in credentials]
-        outcomes = send_hellos(hosts, until)
+        hosts = []
+        for credential in credentials[:EARLY]:
+            hosts.append(group.host(credential, 1))
+            assert send_hellos(hosts[-1:], until) == {0: UP}
+        hosts += [group.host(credential, 1) for credential in credentials[EARLY:]]
+        outcomes = dict.fromkeys(range(EARLY), UP)
+        outcomes |= {EARLY + i: outcome for i, outcome in send_hellos(hosts[EARLY:], until).items()}
         assert set(outcomes.values()) == {UP, NOT_NOW}
         greeted = {i for i, outcome in outcomes.items() if outcome == UP}
         served = len(greeted)

@@ -86,7 +86,7 @@ def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group: M
     assert main(["hosts", "enrol", str(joiner.path), "ann", "--out", str(out)]) == 3
     assert main(["invite", str(joiner.path)]) == 3
     group.start("s2")
-    until(lambda: serving(third))
+    until(lambda: serving(third) and third.status()["uplinks"] == "open")
     assert main(["hosts", "enrol", str(joiner.path), "ann", "--out", str(out)]) == 0
     assert members(group, "s2") == {"s1": 1, "s2": 2, "s3": 3}
     JoiningStation(group, "s4").join(invite(group, "s3")).done()
@@ -279,8 +279,8 @@ def test_a_station_with_a_rolled_back_store_rejoins_under_another_id(
     until(lambda: all(link["linked"] for link in group.running["s1"].status()["links"]))
     group.running["s2"].stop()
     shutil.copy(group.path("s2") / STORE_NAME, tmp_path / "old")
-    group.start("s2")
-    until(lambda: all(link["linked"] for link in group.running["s1"].status()["links"]))
+    starts = group.start("s2").status()["station"]["starts"]
+    until(lambda: group.running["s1"].link("s2")["starts"] == starts)
     group.running["s2"].stop()
     shutil.copy(tmp_path / "old", group.path("s2") / STORE_NAME)
     error = group.start("s2").join()
@@ -313,6 +313,7 @@ def test_a_wiped_station_is_a_new_one_and_the_old_directory_stays_out(make_group
     group.running["s2"].stop()
     former = group.path("former")
     group.path("s2").rename(former)
+    until(lambda: not group.running["s1"].link("s2")["linked"])
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
     joiner = JoiningStation(group, "s3").join(invite(group))
     joiner.done()

@@ -35,8 +35,13 @@ def start(group: Any, until: Until, *names: str) -> list[Any]:
     return running
 
 
+def never_spool(group: Any, at: str) -> None:
+    """Keep the stopped station `at` from spooling for absent hosts, which would let its retirement finish."""
+    assert main(["config", "set", str(group.path(at)), "settings/spool-grace", "10min"]) == 0
+
+
 def owe(group: Any, until: Until, at: str, sender: str) -> None:
-    """Leave a message pending for every other host, unspooled for some seconds. `sender` is enrolled at `at`."""
+    """Leave a message pending for every other host. `sender` is enrolled at `at`."""
     credential, slot = group.enrol(sender, at), group.running[at].status()["station"]["slot"]
 
     def delivered(running: Any) -> int:
@@ -154,6 +159,7 @@ def test_list_and_status_show_what_an_orderly_retirement_waits_for(
 ) -> None:
     group = make_group(2)
     group.enrol("ann", "s2")
+    never_spool(group, "s2")
     first, second = start(group, until)
     owe(group, until, "s1", "bob")
     assert retire(group, "s1", "s2") == 0
@@ -232,6 +238,7 @@ def test_a_slot_is_not_closed_for_a_station_that_never_had_it(make_group: MakeGr
 def test_a_lost_successor_is_replaced(make_group: MakeGroup, until: Until) -> None:
     group = make_group(3)
     group.enrol("ann", "s3")
+    never_spool(group, "s3")
     _, _, third = start(group, until)
     owe(group, until, "s2", "bob")
     assert retire(group, "s2", "s3", "--heir", "s1") == 0
@@ -307,7 +314,7 @@ def test_a_new_station_fetches_the_snapshot_and_becomes_a_member(
     host.attach()
     for number in range(1, 31):
         host.broadcast(number, b"%d" % number)
-    until(lambda: first.status()["streams"][0]["stored"] >= 32)
+    until(lambda: first.status()["streams"][0]["stored"] == 33)  # two enrolments, one binding and the messages
     write(group, "s2", PutView(View((1, 2), serving=False, sponsor=1)))
     second = group.start("s2")
     until(lambda: second.status()["group"]["joining"] is None and second.status()["group"]["serving"])

@@ -56,6 +56,7 @@ def test_a_station_without_its_store_joins_again_as_its_error_says(
     first = "mss-station stations retire DIR ID --lost"
     then = "mss-station join DIR TOKEN --rejoin"
     assert str(caught.value).index(first) < str(caught.value).index(then)
+    until(lambda: not group.running["s1"].link("s2")["linked"])
     assert text(capsys, ["stations", "retire", str(group.path("s1")), "s2", "--lost"])[0] == 0
     code, printed = text(capsys, ["join", str(group.path("s2")), invite(group), "--rejoin"])
     assert code == 0 and "station s2.2" in printed

@@ -13,6 +13,7 @@ from roamcast.middleware.model.host_frames import Ack, Detach, Msg, TopicData, U
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.store import read_lan
 
 
 class Talker:
@@ -63,7 +64,8 @@ def test_a_permission_revoked_at_one_station_ends_the_subscription_at_another(
     one, two = (group.path(name) for name in group.names)
     command(one, "groups set crew bob")
     command(one, "topics add weather --send ann --receive @crew,ann")
-    until(lambda: group.knows("s1", "bob") and "weather" in read_configuration(two)[2].topic_registry.names())
+    until(lambda: read_lan(one).entries == read_lan(two).entries)  # the entries may arrive in any order
+    assert group.knows("s1", "bob") and "weather" in read_configuration(two)[2].topic_registry.names()
     ann, bob = Talker(group.host(ann_file, 1)), Talker(group.host(bob_file, 2))
     ann.send(Kind.RETAINED, "weather", b"sun")
     until(lambda: json.loads(command(two, "topics list --json"))[0]["last_value"])
