@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import suppress
 from dataclasses import replace
 
 import zmq
@@ -71,7 +72,8 @@ class Sponsor:
                 channel, part = self._router.recv_multipart(copy=False)
                 answer = self._answer(user_of(part, "join") or "", decode_join(part.bytes))
                 if answer is not None:
-                    self._router.send_multipart([channel.bytes, encode_join_answer(answer)])
+                    with suppress(zmq.ZMQError):  # the client may be gone by the time its repeated JOIN is answered
+                        self._router.send_multipart([channel.bytes, encode_join_answer(answer)])
 
     def _answer(self, key: str, frame: Join) -> Joined | JoinRefused | None:
         self.joins.append(frame)

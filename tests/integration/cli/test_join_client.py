@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -66,6 +67,34 @@ def joiner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> JoiningStation:
     return JoiningStation(tmp_path / "new" / "dale")
 
 
+class Clock:
+    """The client's `time` module, in which a slow sponsor causes neither a repeated JOIN nor a timeout.
+
+    Time passes while the client sleeps, and by one second when the sponsor has received one of the first `repeats`
+    JOINs.
+    """
+
+    def __init__(self, sponsor: Sponsor) -> None:
+        self.repeats = 0
+        self._sponsor = sponsor
+        self._slept = 0.0
+        self._give_up_at = time.monotonic() + 20
+
+    def monotonic(self) -> float:
+        assert time.monotonic() < self._give_up_at, "the join does not end"
+        return self._slept + min(len(self._sponsor.joins), self.repeats)
+
+    def sleep(self, seconds: float) -> None:
+        self._slept += seconds
+
+
+@pytest.fixture
+def clock(sponsor: Sponsor, monkeypatch: pytest.MonkeyPatch) -> Clock:
+    clock = Clock(sponsor)
+    monkeypatch.setattr(join_client, "time", clock)
+    return clock
+
+
 def interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
@@ -86,15 +115,15 @@ def test_a_joining_station_gets_the_slot_that_the_sponsor_assigns(sponsor: Spons
     assert token.keys.secret not in "".join(joiner.progress)
 
 
-def test_join_is_repeated_and_progress_is_reported_once(sponsor: Sponsor, joiner: JoiningStation) -> None:
-    sponsor.waits = 3
+def test_join_is_repeated_and_progress_is_reported_once(sponsor: Sponsor, joiner: JoiningStation, clock: Clock) -> None:
+    sponsor.waits = clock.repeats = 3
     joiner.join(sponsor.invite())
     assert len(sponsor.joins) == 4
     assert joiner.progress == ["connected to hill, asking to join", "waiting for glen to confirm slot 3"]
 
 
-def test_a_lost_answer_is_requested_again(sponsor: Sponsor, joiner: JoiningStation) -> None:
-    sponsor.answers_lost = 2
+def test_a_lost_answer_is_requested_again(sponsor: Sponsor, joiner: JoiningStation, clock: Clock) -> None:
+    sponsor.answers_lost = clock.repeats = 2
     assert joiner.join(sponsor.invite()).info.slot == 3
     assert len(sponsor.joins) == 3 and len(set(sponsor.joins)) == 1
 
@@ -108,6 +137,7 @@ def test_a_deferred_handshake_is_retried(sponsor: Sponsor, joiner: JoiningStatio
 # ---- interrupted ----
 
 
+@pytest.mark.usefixtures("clock")
 def test_an_interrupted_join_resumes_even_after_the_token_has_expired(sponsor: Sponsor, joiner: JoiningStation) -> None:
     token = sponsor.invite()
     sponsor.waits = 1_000
@@ -175,6 +205,7 @@ def test_an_expired_token_is_reported_with_its_time(sponsor: Sponsor, joiner: Jo
         joiner.join(token)
 
 
+@pytest.mark.usefixtures("clock")
 def test_a_used_id_is_refused_with_the_sponsors_reason(sponsor: Sponsor, joiner: JoiningStation) -> None:
     token = sponsor.invite()
     with pytest.raises(
@@ -191,6 +222,7 @@ def test_a_different_station_at_the_endpoint_is_detected(sponsor: Sponsor, joine
         joiner.join(token)
 
 
+@pytest.mark.usefixtures("clock")
 def test_an_unreachable_sponsor_is_retried_until_the_timeout(sponsor: Sponsor, joiner: JoiningStation) -> None:
     token = replace(sponsor.invite(), endpoint="tcp://127.0.0.1:1")
     with pytest.raises(
@@ -260,6 +292,7 @@ def test_a_rejoin_accepts_a_chosen_id(sponsor: Sponsor, joiner: JoiningStation) 
     assert joiner.join(token, Rejoin("glen")).info.id == "glen"
 
 
+@pytest.mark.usefixtures("clock")
 def test_a_join_interrupted_at_its_last_step_completes_without_the_sponsor(
     sponsor: Sponsor, joiner: JoiningStation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
