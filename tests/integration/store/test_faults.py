@@ -68,13 +68,15 @@ def test_outside_write_lock(directory: Path, identity: StationIdentity, make_row
             text=True,
         )
         assert holder.stdout and holder.stdin and holder.stdout.readline() == "held\n"
-        begun = time.monotonic()
-        tries = 0
-        while time.monotonic() - begun < 1:
+        statements: list[str] = []
+        store._connection.set_trace_callback(statements.append)
+        for _ in range(2):
+            begun = time.monotonic()
             with pytest.raises(StoreBusy, match="another process"):
                 store.commit(rows(make_row, 6, 10, 10))
-            tries += 1
-        assert 2 <= tries <= 6, "each try waits, and not for long"
+            assert time.monotonic() - begun >= 0.2, "each try waits"
+        assert statements == ["BEGIN IMMEDIATE"] * 2, "once"
+        assert store._connection.execute("PRAGMA busy_timeout").fetchone()[0] <= 500, "and not for long"
         assert len(store.load().rows) == 5, "reading goes on"
         holder.communicate("\n")
         store.commit(rows(make_row, 6, 10, 10))

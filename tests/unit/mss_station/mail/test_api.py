@@ -152,9 +152,16 @@ def test_a_send_that_times_out_is_cancelled(rig: Rig) -> None:
 
 
 def test_a_send_that_is_being_committed_outlasts_its_timeout(rig: Rig) -> None:
+    wake = rig.mailbox._wake
+
+    def begin_commit() -> None:
+        """Take the request in the program's thread, before its timeout starts."""
+        assert rig.mailbox.requests[0].result.set_running_or_notify_cancel()
+        wake()
+
+    rig.mailbox._wake = begin_commit
     program = Program(lambda: rig.mailbox.send("s2", b"x", 0.05))
     request = rig.next()
-    assert request.result.set_running_or_notify_cancel()
     program._thread.join(0.1)
     assert not program.result.done()
     request.result.set_result(3)

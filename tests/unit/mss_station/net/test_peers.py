@@ -27,7 +27,6 @@ from roamcast.middleware.model.station_frames import (
 from roamcast.middleware.peer_link.core import RETRY_MIN, UNSENT_RETRY, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, Seen
 from roamcast.mss_station.net.join import BAD_FRAMES_MAX, JOINS_BURST
-from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP
 from roamcast.transport.wire.join import decode_join_answer, encode_join
@@ -353,16 +352,18 @@ def test_live_messages_are_dropped_undecoded_when_the_budget_is_exhausted(port: 
 
 
 def test_clocks_are_exchanged_and_compared(port: Port, live: Any) -> None:
+    clock, hour = port.port.live._clock, 3_600 * SECOND
+    now, wall = clock.both()
+    clock.now, clock.wall = lambda: now, lambda: wall
     port.link()
     port.port.live.send_clocks()
     port.port.live.send_clocks()
     reported = [decode_peer(data) for data in live.sent]
     assert [type(frame) for frame in reported] == [LiveClock], "not twice within a moment"
-    clock, hour = Clock(), 3_600 * SECOND
     for yours in (None, 0):
         port.arrive(LiveClock(clock.wall() + hour, clock.now(), yours, clock.now()), channel=LIVE_CHANNEL)
     ((slot, offset),) = port.drain()
-    assert slot == 2 and hour - SECOND < offset.ahead < hour + SECOND
+    assert slot == 2 and offset.ahead == hour
 
 
 def test_a_fragment_from_another_connection_does_not_continue_a_frame(port):
