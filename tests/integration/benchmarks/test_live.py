@@ -176,16 +176,21 @@ def test_stations_and_relays_deliver_a_light_load(tmp_path: Path, monkeypatch: p
     measure_round = live_load.Target.round
 
     def first_round_with_deliveries(target: live_load.Target, rate: float, seconds: float) -> dict[str, Any]:
-        """Repeat the round while a busy machine makes every live message expire."""
-        rounds = (measure_round(target, rate, seconds) for _ in range(30))
-        return next(result for result in rounds if result["given"])
+        """Repeat the round while a busy machine delivers nothing. Late messages count in the round of their arrival."""
+        sent = 0
+        for _ in range(30):
+            result = measure_round(target, rate, seconds)
+            sent += result["sent"]
+            if result["given"]:
+                break
+        return {**result, "sent_in_all_rounds": sent}
 
     monkeypatch.setattr(live_load.Target, "round", first_round_with_deliveries)
     monkeypatch.setattr(live_load.Target, "capacity", lambda target, plan: 100.0)
     results = live_load.measure(tmp_path, 2, quick_plan((2,)))
     (cell,) = results["cells"]
     for name in (live_load.STATION, live_load.BARE):
-        assert 0 < cell[name]["given"] <= 7 * cell[name]["sent"], name
+        assert 0 < cell[name]["given"] <= 7 * cell[name]["sent_in_all_rounds"], name
     assert "2 stations, 0.5 x" in live_tables.load([results])
 
 
