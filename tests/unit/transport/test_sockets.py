@@ -158,7 +158,8 @@ def test_a_closed_port_is_unreachable(context: Context, closed_endpoint: str) ->
 
 
 def test_a_name_that_does_not_resolve_is_unreachable(context: Context) -> None:
-    link, monitor = connect_host(context, "tcp://no-such-host.invalid:7001", curve.generate(), curve.generate().public)
+    name = "x" * 64 + ".invalid"  # the label is too long for a DNS query, so the lookup fails without one
+    link, monitor = connect_host(context, f"tcp://{name}:7001", curve.generate(), curve.generate().public)
     link.poll(100)
     assert set(monitor.changes()) <= {link_state.UNREACHABLE}
     assert monitor.reason == link_state.UNREACHABLE
