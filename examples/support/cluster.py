@@ -201,6 +201,10 @@ class Station:
         status = self.status()
         return status is not None and bool(status["group"]["serving"])
 
+    def linked_peers(self) -> set[str]:
+        """Return the ids of the peers that have answered on the station's own connections to them."""
+        return {link["id"] for link in (self.status() or {"links": []})["links"] if link["linked"]}
+
     def names(self, registry: str) -> set[str]:
         """Return the names in the station's registry of "hosts" (revoked ones included) or "topics"."""
         return {entry["name"] for entry in json.loads(station_command(registry, "list", self.directory, "--json"))}
@@ -312,6 +316,7 @@ class Cluster:
 
     def enrol(self, names: Sequence[str]) -> None:
         """Enrol hosts at the stations in turn, fill in `credentials`, and wait until running stations know them."""
+        self.wait_linked()  # a station that has just started enrols nobody until its peers have answered
         for i, name in enumerate(names):
             self._enrol(self.stations[i % len(self.stations)], name)
         self._wait_hosts_replicated()
@@ -357,6 +362,15 @@ class Cluster:
             station.wait_ready()
         if started:
             self._wait_hosts_replicated()
+
+    def wait_linked(self) -> None:
+        """Wait until the running stations are linked to each other. Raises CommandFailed on timeout."""
+        running = {station.id: station for station in self.members if station.running}
+
+        def linked() -> bool:
+            return all(running.keys() - {id} <= station.linked_peers() for id, station in running.items())
+
+        wait_for(linked, "the stations to link")
 
     def wait_serving(self) -> None:
         """Wait until all members accept hosts. Raises CommandFailed on timeout."""

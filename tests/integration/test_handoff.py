@@ -6,14 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from roamcast.middleware.model.settings import SECOND
-from tests.support.harness import Bench, until
+from tests.support.harness import PATIENT, Bench, until
 
 DELAY_S = 0.1
 """The one-way delay between stations in the tests that move within a round trip."""
-
-PATIENT = {"attach_timeout": 30 * SECOND}
-"""Agent settings with which a slow answer on a busy machine does not make the agent try another station."""
 
 
 @pytest.mark.parametrize("way", [("s2", "s1"), ("s2", "s3"), ("s2", "s3", "s1"), ("s2", "s1", "s2", "s1", "s2")])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import signal
 from collections.abc import Callable, Iterable
@@ -23,10 +24,18 @@ def advertise(bench: Bench, station: str, hosts: Iterable[str] = PLACES) -> None
         statuses = [member.status() for member in bench.cluster.stations]
         return all(status and station in status["group"]["told_to_hosts"] for status in statuses)
 
+    def knows(host: str) -> bool:
+        """A station lists a new one until its first view, and may then omit it for a second. Reattach in that case."""
+        status = bench.status(host)
+        if status["state"] == "open" and station not in status["stations"]:
+            until(is_advertised, f"every station advertises {station} again")
+            bench.ask(host, "network_changed")
+        return status["state"] == "open" and station in status["stations"]
+
     until(is_advertised, f"every station advertises {station}")
     for host in hosts:
         bench.ask(host, "network_changed")
-    until(lambda: all(station in bench.status(host)["stations"] for host in hosts), f"all hosts know {station}")
+    until(lambda: all(map(knows, hosts)), f"all hosts know {station}")
 
 
 def test_a_station_joins_under_load_and_serves_hosts(make_bench: Callable[..., Bench]) -> None:
@@ -110,7 +119,14 @@ def test_a_wiped_station_rejoins_at_its_old_endpoints(make_bench: Callable[..., 
     wiped = bench.station("s3")
     wiped.kill()
     shutil.rmtree(wiped.directory)
+    bench.wait_unlinked("s1", "s3")
     station_command("stations", "retire", bench.station("s1").directory, "s3", "--lost")
+
+    def endpoints_are_free() -> bool:
+        listed = json.loads(station_command("stations", "list", bench.station("s2").directory, "--json"))
+        return any((one["id"], one["state"]) == ("s3", "lost") for one in listed)
+
+    until(endpoints_are_free, "the sponsor knows that s3 is lost")
     bench.cluster.stations.remove(wiped)
     rejoined = add_station(bench, 4)
     rejoined.hosts, rejoined.stations = wiped.hosts, wiped.stations

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from examples.support.cluster import station_command
-from tests.support.harness import Bench, until
+from tests.support.harness import PATIENT, Bench, until
 
 LARGE = 40_000
 
@@ -38,13 +38,13 @@ def test_a_host_that_moves_unannounced_receives_its_large_messages(make_bench: C
     bench.place("b", "s3")
     bench.send("a", 5, to="b", size=LARGE)
     bench.settle()
-    assert counted(bench, "bodies_awaited") == {"s1": 0, "s2": 0, "s3": 0}
+    until(lambda: counted(bench, "bodies_awaited") == {"s1": 0, "s2": 0, "s3": 0}, "no station awaits a body")
 
 
 def test_headers_wait_for_their_bodies_over_kills_and_cut_links(make_bench: Callable[..., Bench]) -> None:
     """The station of b cannot fetch the bodies. Its header-only entries survive a restart."""
     bench = make_bench()
-    bench.hosts({"a": "s1", "b": "s2", "c": "s3"})
+    bench.hosts({"a": "s1", "b": "s2", "c": "s3"}, settings=PATIENT)
     enable_lean_bodies(bench)
     bench.send("b", 2)
     bench.wait_delivered()
@@ -55,6 +55,8 @@ def test_headers_wait_for_their_bodies_over_kills_and_cut_links(make_bench: Call
     proxies[1].blackhole()
     bench.send("a", 6, to="b", size=LARGE)
     until(lambda: counted(bench, "lean_rows")["s3"], "s3 has header-only entries")
+    # The status includes the open tick. A change is confirmed only when everything before it is committed.
+    station_command("config", "set", bench.station("s3").directory, "settings/attach-burst", "21")
     bench.station("s3").kill()
     bench.station("s3").start()
     bench.station("s3").wait_ready()

@@ -162,10 +162,11 @@ def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench])
     shutil.rmtree(third.directory)
     third.retired = True
     bench.run_for(1.0)
+    bench.wait_unlinked("s1", "s3")
     done = retire(bench, "s3", "--lost")
     assert (done["state"], done["slot"], done["released"]) == ("lost", 3, False)
     for host in AWAKE:
-        bench.wait_attached(host)
+        until(lambda host=host: attached_at(bench, host) in ("s1", "s2"), f"{host} is attached elsewhere")
     wait_final(bench, "s3", "s1", "s2")
     assert seen(bench, "s1", "s3")["guarded"]
     bench.ask(SLEEPER, "resume")
@@ -190,12 +191,14 @@ def test_messages_queued_for_a_lost_station_arrive_after_an_agent_restart(make_b
     bench.hosts({"a": "s1", "c": "s3"})
     bench.send("c")
     until(lambda: delivered() == 1, "the first message has reached s1")
+    bench.wait_stored("c")
     bench.station("s3").kill()
     until(lambda: bench.status("c")["state"] != "open", "the host has noticed")
     bench.send("c", 5)
     until(lambda: bench.status("c")["outbox"] == 5, "all five are queued")
     bench.worker("w2").kill()
     bench.station("s3").retired = True
+    bench.wait_unlinked("s1", "s3")
     retire(bench, "s3", "--lost")
     bench.worker("w2").start()
     bench.wait_attached("c")
@@ -207,7 +210,6 @@ def test_declaring_a_running_station_lost_requires_force(make_bench: Callable[..
     bench = make_bench()
     bench.hosts({"a": "s1", "c": "s3"})
     first = bench.station("s1").directory
-    until(lambda: all(link["linked"] for link in bench.station("s1").status()["links"]), "s1 is linked to its peers")
     done = run_forked("mss-station", "stations", "retire", first, "s3", "--lost")
     assert done.returncode == 2 and "is still running and linked" in done.stderr
     assert seen(bench, "s1", "s3")["state"] == "active"

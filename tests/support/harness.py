@@ -15,6 +15,7 @@ from examples.demo.verdict import Verdict
 from examples.demo.worker_process import Worker
 from examples.support.cluster import Cluster, Station, station_command
 from examples.support.relay import Proxy, Relay
+from roamcast.middleware.model.settings import SECOND
 from tests.support.forking import ForkedProcess
 
 STEP_S = 0.02
@@ -23,6 +24,8 @@ TIMEOUT_S = 60.0
 """The limit for a wait that normally takes a second or two. It only decides how soon a broken test fails."""
 PROMPT_S = 10.0
 """The limit for a step that takes milliseconds, and must not wait for a peer or a network timeout."""
+PATIENT = {"attach_timeout": 30 * SECOND}
+"""Agent settings with which a slow answer on a busy machine does not make the agent try another station."""
 
 
 def until(condition: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
@@ -69,10 +72,14 @@ class Bench:
         """Set a group setting at the first station, whether it is running or not."""
         station_command("config", "set", self.cluster.stations[0].directory, f"settings/{setting}", value)
 
+    def wait_unlinked(self, station: str, peer: str) -> None:
+        """Wait until a running station has noticed the end of `peer`. Only then can it declare that peer lost."""
+        until(lambda: peer not in self.station(station).linked_peers(), f"{station} has lost its link to {peer}")
+
     # ---- hosts ----
 
     def hosts(self, placed: dict[str, str], workers: int = 2, **options: Any) -> None:
-        """Enrol hosts, start the stations, and attach each host at its station in `placed`.
+        """Enrol hosts, start and link the stations, and attach each host at its station in `placed`.
 
         The agents are dealt out in turn to `workers` processes, named w1, w2, and so on.
         """
@@ -87,6 +94,7 @@ class Bench:
             self.move(name, station)
         for name, station in placed.items():
             self.place(name, station)
+        self.cluster.wait_linked()
 
     def worker(self, name: str) -> Worker:
         """Return the agent process of this name. A new one is not started."""
