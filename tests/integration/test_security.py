@@ -51,11 +51,11 @@ def altered(bench: Bench, host: str, name: str, changes: dict[str, str]) -> Path
 
 
 def shown(worker: Worker, host: str, words: str) -> dict[str, Any]:
-    """Wait until the status of a host's agent contains `words`, and return it."""
+    """Wait until the problem that a host's agent reports contains `words`, and return its status."""
 
     def matching() -> dict[str, Any] | None:
         status = worker.status(host)
-        return status if words in json.dumps(status) else None
+        return status if words in (status["problem"] or "") else None
 
     return until(matching, f"the status of {host} shows {words!r}")
 
@@ -71,7 +71,7 @@ def test_every_refusal_has_its_own_message(make_bench: Callable[..., Bench]) -> 
     cases = {
         "wrong-key": ({station_key: generate().public}, "authentication failed"),
         "unknown-key": ({mine.public: stranger.public, mine.secret: stranger.secret}, "unknown key"),
-        "other-name": ({'"a"': '"b"'}, "name"),
+        "other-name": ({'"a"': '"b"'}, "the name in HELLO does not belong to this key"),
     }
     for name, (changes, words) in cases.items():
         file = altered(bench, "a", name, changes)
@@ -268,6 +268,7 @@ def test_the_id_of_a_former_connection_is_no_proof(make_bench: Callable[..., Ben
     first = dealer(context, b, station.hosts)
     assert isinstance(hello(first, 1, 0), Welcome)
     first.close(0)
+    until(lambda: station.status()["connections_ended"]["hosts"], "the station sees the connection end")
     time.sleep(0.3)  # lets libzmq free the routing id, which nothing reports
     for guess in guesses(6):
         answer = hello(under_id(context, a, station.hosts, guess), 50, 1)
