@@ -16,7 +16,7 @@ import pytest
 from examples.support.cluster import program, station_command
 from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Live, Message
-from tests.support.forking import ForkedProcess, run_forked
+from tests.support.forking import ForkedProcess, run_forked, wait_for_refusal_indefinitely
 from tests.support.harness import TIMEOUT_S, Bench, until
 
 DEADLINE_S = 0.5
@@ -72,6 +72,7 @@ def test_live_between_two_stations(bench: Bench, attach: Callable[[str, str], An
     sent: dict[bytes, float] = {}
     delivered: dict[bytes, tuple[float, Any]] = {}
     came: set[bytes] = set()
+    receipts = []
     end = time.monotonic() + TIMEOUT_S
     while came != set(ways):
         assert time.monotonic() < end, f"{came} came; {a.status['live']}, {b.status['live']}"
@@ -79,7 +80,7 @@ def test_live_between_two_stations(bench: Bench, attach: Callable[[str, str], An
             body = b"%s %d" % (way, len(sent))
             a.broadcast(b"before " + body)
             sent[body] = time.monotonic()
-            send(body)
+            receipts.append(send(body))
         while (event := b.receive(2 * GAP_S)) is not None:
             if isinstance(event, Message | Live):
                 delivered[event.body] = time.monotonic(), event
@@ -90,7 +91,8 @@ def test_live_between_two_stations(bench: Bench, attach: Callable[[str, str], An
     live = [event for _, event in delivered.values() if isinstance(event, Live)]
     audiences = {(event.sender, event.mail, event.topic) for event in live}
     assert audiences == {("a", False, None), ("a", True, None), ("a", False, "t")}
-    assert b.status["live"]["given"] == len(live) and a.status["live"]["sent"] == len(sent)
+    withheld = sum(receipt.reason == "congested" for receipt in receipts)  # while a stalled station owed a PONG
+    assert b.status["live"]["given"] == len(live) and a.status["live"]["sent"] == len(sent) - withheld
     a.suspend()
     assert a.broadcast(b"x", deadline=DEADLINE_S).reason == "not-attached"
 
@@ -120,6 +122,7 @@ def test_a_stopped_process_receives_nothing_stale(bench: Bench, attach: Callable
         until(send, "a live message is delivered", TIMEOUT_S)
         listener.send_signal(signal.SIGSTOP)
         stopped = time.monotonic()
+        send()  # this one is stale, however late the next one is sent
         bench.run_for(4, send)
         thawed = time.monotonic()
         listener.send_signal(signal.SIGCONT)
@@ -147,7 +150,9 @@ def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
                 event = b.receive(GAP_S)
         assert sender.returncode in (0, 3)
     assert (event.sender, event.body) == ("a", b"hello")
-    done = run_forked("mh-agent", "send", file, "hello", "--deadline", "20", "--to", "nobody")
+    done = run_forked(
+        "mh-agent", "send", file, "hello", "--deadline", "20", "--to", "nobody", prepare=wait_for_refusal_indefinitely
+    )
     assert (done.returncode, done.stderr) == (3, "mh-agent: dropped: unknown\n")
     assert run_forked("mh-agent", "send", file, "hello", "--deadline", "0").returncode == 2
     for station in bench.cluster.stations:

@@ -78,10 +78,12 @@ class ForkedProcess:
         self.send_signal(signal.SIGKILL)
 
 
-def run_forked(program: str, *arguments: object) -> subprocess.CompletedProcess[str]:
+def run_forked(
+    program: str, *arguments: object, prepare: Callable[[], None] | None = None
+) -> subprocess.CompletedProcess[str]:
     """Run a program of `MAINS` to its end, and return its exit code and output."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
-        process = ForkedProcess([program, *map(str, arguments)], stdout=output, stderr=errors)
+        process = ForkedProcess([program, *map(str, arguments)], stdout=output, stderr=errors, prepare=prepare)
         try:
             code = process.wait(60)
         finally:
@@ -95,6 +97,12 @@ def wait_for_directory_indefinitely() -> None:
     """Make ``mss-station run`` wait for a locked directory for longer than any test, in place of a few seconds."""
     assert station_cli.run.LOCK_WAIT_S >= 2
     station_cli.run.LOCK_WAIT_S = 600
+
+
+def wait_for_refusal_indefinitely() -> None:
+    """Make ``mh-agent send`` wait for a refusal for longer than any test, in place of half a second."""
+    assert 0.5 <= agent_cli.REFUSAL_S <= agent_cli.LIVE_REFUSAL_S_MAX
+    agent_cli.REFUSAL_S = agent_cli.LIVE_REFUSAL_S_MAX = 600
 
 
 def _open_stream(stream: int | IO[Any], mode: str, text: bool) -> tuple[IO[Any] | None, Connection]:
