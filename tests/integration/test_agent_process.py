@@ -28,6 +28,8 @@ def test_killed_and_resumed_under_load(make_bench: Callable[..., Bench]) -> None
         bench.run_for(bench.rng.uniform(0.0, 0.1))
         worker.start()
     bench.load(list(PLACES), rate=20, roam_s=2)
+    for host in PLACES:
+        bench.send(host)  # `settle` waits for this, and so for an earlier message whose call a kill interrupted
     bench.settle(more_than=100)
 
 
@@ -156,10 +158,10 @@ def test_a_rolled_back_state_loses_no_new_message(make_bench: Callable[..., Benc
     worker.start()
     bench.send("a", 10)
     until(lambda: sum(event.kind == "sent" for event in bench.history().events["a"]) == 23, "a has sent all")
+    until(lambda: any(event.kind == "lost" for event in bench.history().events["a"]), "a gets StateLost")
     bench.settle()
     delivered = [event.uid for event in bench.history().events["b"] if event.kind == "delivered"]
     assert len(delivered) == len(set(delivered)) == 23
-    assert any(event.kind == "lost" for event in bench.history().events["a"])
 
 
 def test_second_process_on_one_state_is_refused(make_bench: Callable[..., Bench]) -> None:

@@ -27,7 +27,9 @@ def test_rooms_subjects_permissions_presence_and_roaming(start_example: Callable
 
     cleo = start_example("chat", "--as", "cleo", "--join", home)
     ada.wait_for(r"\[lobby\] \* cleo joined")
+    ada.type("welcome, cleo")
     cleo.type("/join garden", "you are in garden", r"the subject is: beans \(ada\)")
+    ada.wait_for(r"\[lobby\] ada: welcome")  # her earlier subscription to cleo's presence is now in force
     cleo.type("/quit")
     assert cleo.finish() == 0
     ada.wait_for(r"\* cleo is away")

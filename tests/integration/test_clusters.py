@@ -68,10 +68,15 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
     logged = "gateway_changed: clusters=north,south forwards=s3"
     until(lambda: logged in bench.station("s1").output(), "s1 logs the takeover")
     bench.run_for(0.5)
-    shown = station_command("status", bench.station(STANDBY).directory)
+
+    def silence_is_shown() -> str | None:
+        """After a stall, the standby may have taken over before it read the gateway's last frames."""
+        text = station_command("status", bench.station(STANDBY).directory)
+        return text if re.search(r"s2 is (\d+ messages? behind, )?silent", text) else None
+
+    shown = until(silence_is_shown, "the standby shows the gateway as silent")
     assert "this station is a standby in north and south, and has taken over" in shown
     assert "between north and south: s2, s3 (standby); s3 forwards" in shown
-    assert re.search(r"s2 is (\d+ messages? behind, )?silent", shown)
     bench.cluster.start()
     until(lambda: not forwards(bench, STANDBY), "the gateway is back")
     bench.run_for(0.5)

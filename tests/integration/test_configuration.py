@@ -21,8 +21,11 @@ def held(bench: Bench, station: str) -> dict[str, Version]:
 
 
 def wait_equal(bench: Bench) -> None:
-    first, *others = [station.id for station in bench.cluster.stations]
-    until(lambda: all(held(bench, other) == held(bench, first) for other in others), "equal configurations")
+    def equal() -> bool:
+        first, *others = [held(bench, station.id) for station in bench.cluster.stations]
+        return all(other == first for other in others)
+
+    until(equal, "equal configurations")
 
 
 def write(bench: Bench, station: str) -> None:

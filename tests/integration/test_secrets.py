@@ -54,6 +54,8 @@ def test_private_keys_and_tokens_appear_in_no_other_file(make_bench: Callable[..
     fourth.start()
     until(lambda: bench.station("s1").status()["rotation_waits_for"] is None, "the new keys are in use")
     bench.settle()
+    for station in bench.cluster.stations:
+        station.kill()  # no file is renamed during the search, and the write-ahead logs stay
     key_files = {*bench.cluster.credentials.values()}
     for station in bench.cluster.stations:
         key_files |= {file for name in KEY_FILES if (file := station.directory / name).exists()}

@@ -47,8 +47,15 @@ def wait_attached(agent: Agent, station: str) -> None:
 
 def attach(terminal: Terminal, host: str, station: str) -> Agent:
     agent = Agent(terminal.home / f"{host}.toml")
-    agent.move(station)
-    wait_attached(agent, station)
+
+    def attached() -> bool:
+        """An agent also tries the other station when its first choice answers slowly."""
+        status = agent.status
+        if status["station"] != station:
+            agent.move(station)
+        return (status["station"], status["state"]) == (station, "open")
+
+    until(attached, f"attached to {station}")
     return agent
 
 
