@@ -129,14 +129,12 @@ def test_a_station_retires_only_once_its_mail_is_delivered(make_group: MakeGroup
     linked(group, until)
     a.send("s2", b"for the last time")
     retire(group, "s1", "s2")
-    obstacles = until(
-        lambda: [
-            text
-            for text in (group.running["s2"].status()["group"]["retiring"] or {"obstacles": []})["obstacles"]
-            if "mail" in text
-        ]
-    )
-    assert any("1 station mails are unread; read them with `mss-station messages DIR" in text for text in obstacles)
+
+    def obstacles() -> list[str]:
+        return (group.running["s2"].status()["group"]["retiring"] or {"obstacles": []})["obstacles"]
+
+    unread = "1 station mails are unread; read them with `mss-station messages DIR"
+    until(lambda: any(unread in text for text in obstacles()))
     for station, to in ((a, "s2"), (b, "s1")):
         with pytest.raises(MailRefused) as caught:
             station.send(to, b"too late")
@@ -157,6 +155,7 @@ def test_mail_to_a_lost_station_is_reported_to_its_sender_as_lost(
     for n in range(3):
         a.send("s3", b"%d" % n)
     b.send("s3", b"x")
+    until(lambda: not group.running["s2"].link("s3")["linked"])
     retire(group, "s2", "s3", "--lost")
     loss = a.receive(20)
     assert isinstance(loss, MailLoss) and (loss.station, loss.numbers) == ("s3", (1, 2, 3))

@@ -13,9 +13,11 @@ from typing import Any
 import pytest
 
 from roamcast.middleware.model.host_frames import Ack, Leave, Left, NoSession, Ping, Pong, Refused, Uack, Wait, Welcome
+from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.model.station_frames import Link, Refusal
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.net.live import ClockOffset
+from roamcast.mss_station.runtime import commit
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import read_station
@@ -133,7 +135,10 @@ def test_hostile_frames_end_in_a_ban_and_others_are_served(make_group: MakeGroup
     assert group.host(bob, 1).attach().epoch == 1
 
 
-def test_a_full_store_refuses_messages_with_the_reason_and_recovers(make_group: MakeGroup, until: Until) -> None:
+def test_a_full_store_refuses_messages_with_the_reason_and_recovers(
+    make_group: MakeGroup, until: Until, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(commit, "PROBE_INTERVAL", DAY)  # a probe is small enough to succeed, and reopens the store
     group = make_group(1)
     ann = group.enrol("ann")
     running = group.start("s1")
@@ -145,6 +150,8 @@ def test_a_full_store_refuses_messages_with_the_reason_and_recovers(make_group: 
     until(lambda: running.status()["store"]["state"] != "open")
     assert "full" in running.status()["store"]["reason"]
     running.execute("PRAGMA max_page_count = 1000000")
+    monkeypatch.undo()
+    running.call(lambda engine: setattr(engine.committer, "_probe_at", 0))
     until(lambda: running.status()["store"]["state"] == "open")
     again = group.host(ann, 1)
     welcome = again.attach(2, last_epoch=1, c=0)
