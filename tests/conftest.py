@@ -106,6 +106,14 @@ def dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[StubDns]:
 
 
 @pytest.fixture
+def closed_endpoint() -> Iterator[str]:
+    """An endpoint that refuses connections. Its port stays bound, so that no other process can listen there."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"tcp://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@pytest.fixture
 def ipv6() -> None:
     """Skip the test on a machine without an IPv6 loopback address."""
     try:

@@ -45,9 +45,9 @@ LIVE_QUEUE_FRAMES: Final = 64
 """Live frames queued per peer. Frames behind a longer queue would miss their deadline."""
 BACKLOG: Final = 1_024
 """The TCP listen backlog. All hosts of a station may reconnect at once."""
-BIND_TRIES: Final = 1_000
+BIND_TRIES: Final = 10_000
 BIND_PAUSE_S: Final = 0.001
-"""libzmq's I/O thread closes a listener shortly after `unbind` has returned."""
+"""libzmq's I/O thread closes a listener after `unbind` has returned; on a busy machine, seconds later."""
 
 RECONNECT_MS: Final = 100
 RECONNECT_MAX_MS: Final = 2_000

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -223,13 +224,15 @@ def test_a_different_station_at_the_endpoint_is_detected(sponsor: Sponsor, joine
 
 
 @pytest.mark.usefixtures("clock")
-def test_an_unreachable_sponsor_is_retried_until_the_timeout(sponsor: Sponsor, joiner: JoiningStation) -> None:
-    token = replace(sponsor.invite(), endpoint="tcp://127.0.0.1:1")
+def test_an_unreachable_sponsor_is_retried_until_the_timeout(
+    sponsor: Sponsor, joiner: JoiningStation, closed_endpoint: str
+) -> None:
+    token = replace(sponsor.invite(), endpoint=closed_endpoint)
     with pytest.raises(
-        JoinError, match=r"not admitted within 0\.5 s: hill at tcp://127\.0\.0\.1:1: unreachable; run the s"
+        JoinError, match=re.escape(f"not admitted within 0.5 s: hill at {closed_endpoint}: unreachable; run the s")
     ):
         joiner.join(token, timeout_s=0.5)
-    assert joiner.progress == ["hill at tcp://127.0.0.1:1: unreachable"]
+    assert joiner.progress == [f"hill at {closed_endpoint}: unreachable"]
 
 
 @pytest.mark.parametrize("endpoint", ["tcp://*:1", "tcp://;:1"])

@@ -81,9 +81,9 @@ def test_a_peer_that_refuses_is_asked_again_after_a_pause(peers: Peers, zap_answ
         assert times == 1 or peers.now - before >= PAUSE
 
 
-def test_a_peer_that_is_not_there_is_waited_for(peers: Peers) -> None:
+def test_a_peer_that_is_not_there_is_waited_for(peers: Peers, closed_endpoint: str) -> None:
     peers.zap_answer = "station:hill"
-    there, peers.addresses["dale"] = peers.addresses["dale"], ("tcp://127.0.0.1:1", curve.generate().public)
+    there, peers.addresses["dale"] = peers.addresses["dale"], (closed_endpoint, curve.generate().public)
     peers.turn(lambda: True, ["dale"])
     peers.addresses["dale"] = there
     peers.turn(lambda: True, [], PAUSE)

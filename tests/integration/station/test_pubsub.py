@@ -170,10 +170,10 @@ def test_a_subscriber_that_gets_no_heartbeat_falls_back_to_unicast(world: World)
     assert counted(one, "published") == 0
 
 
-def test_a_blocked_port_falls_back_to_unicast(world: World) -> None:
+def test_a_blocked_port_falls_back_to_unicast(world: World, closed_endpoint: str) -> None:
     one, two = (world.make(slot) for slot in (1, 2))
     publish = one.pubsub._sockets.subscribe
-    one.pubsub._sockets.subscribe = lambda endpoint, key, offer: publish("tcp://127.0.0.1:1", key, offer)  # type: ignore[method-assign]
+    one.pubsub._sockets.subscribe = lambda endpoint, key, offer: publish(closed_endpoint, key, offer)  # type: ignore[method-assign]
     two.pubsub._sockets.bind = lambda: (two.context.socket(zmq.PUB), 1)  # type: ignore[method-assign]
     world.linked(one, two)
     world.until(lambda: two.pubsub.status()[2] == {1})

@@ -64,8 +64,7 @@ def pair() -> Iterator[Pair]:
     context.destroy(0)
 
 
-def test_a_rekeyed_router_accepts_only_clients_with_the_new_key(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("roamcast.transport.sockets.station.BIND_TRIES", 10_000)  # libzmq's thread may stall
+def test_a_rekeyed_router_accepts_only_clients_with_the_new_key(pair: Pair) -> None:
     pair.passes(b"before")
     rekey_router(pair.router, pair.new)
     pair.until(WRONG_KEY)

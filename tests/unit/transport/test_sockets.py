@@ -69,14 +69,6 @@ def station(context: Context) -> Station:
     return Station(context)
 
 
-@pytest.fixture
-def closed_endpoint() -> Iterator[str]:
-    """An endpoint that refuses connections. Its port stays bound, so that no other process can listen there."""
-    with tcp.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        yield f"tcp://127.0.0.1:{reserved.getsockname()[1]}"
-
-
 def turn(
     station: Station | None, done: Callable[[], bool], watched: tuple[Socket, ...] = (), seconds: float = 10
 ) -> None:
