@@ -170,8 +170,12 @@ class Operator:
         )
 
     def revoke_permission(self, host: str, subscribe: Callable[[], object]) -> None:
-        """Remove a host from the restricted group, add it again later, and then have it `subscribe` again."""
+        """Remove a subscribed host from the restricted group, add it again later, and have it `subscribe` again."""
         states = self._progress.changes.setdefault((host, CREW), [])
+        if "subscribed" not in states:
+            what = f"{host} is subscribed to {CREW}"
+            self._await(what, lambda: "subscribed" in states, lambda: self.revoke_permission(host, subscribe))
+            return
         before = len(states)
         station = self._rng.choice([station for station in self.members if station.serves()])
         self._log("revoke", host)
