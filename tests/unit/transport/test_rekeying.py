@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -88,7 +87,7 @@ def test_losing_the_endpoint_while_rekeying_raises_cannot_bind(pair: Pair, monke
             try:
                 taken.bind(endpoint)
             except zmq.ZMQError:
-                time.sleep(0.001)
+                taken.poll(1)
             else:
                 return
 
