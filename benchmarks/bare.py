@@ -8,47 +8,25 @@ is full.
 from __future__ import annotations
 
 import sys
-from typing import Any
+from collections.abc import Callable
+from functools import partial
 
 import zmq
 
-from benchmarks.child import Json, serve_in_background, usage
-from roamcast.transport.identity.curve import CurveKeys, generate
-from roamcast.transport.sockets.context import new_context, set_client
-from roamcast.transport.sockets.station import BACKLOG, raise_limits
-
-HELLO = b"\x00"
-DRAIN_MAX = 512
-SNDMORE_NOBLOCK = zmq.SNDMORE | zmq.NOBLOCK
+from benchmarks.child import Json
+from benchmarks.relay import DRAIN_MAX, HELLO, SNDMORE_NOBLOCK, Relay
+from roamcast.transport.identity.curve import generate
+from roamcast.transport.sockets.context import set_client
 
 
-class Relay:
-    """One relay process: a ROUTER for hosts, a ROUTER for peers, a DEALER to each peer."""
+class RouterRelay(Relay):
+    """A ROUTER for hosts, a ROUTER for peers, and a DEALER to each peer."""
 
     def __init__(self, plain: bool) -> None:
-        self.keys: CurveKeys | None = None if plain else generate()
-        self._context = new_context()
-        raise_limits(self._context)
-        self._hosts, self.hosts_endpoint = self._bind()
-        self._stations, self.stations_endpoint = self._bind()
-        self._channels: list[bytes] = []
+        super().__init__(None if plain else generate())
+        self._hosts, self.hosts_endpoint = self._bind(zmq.ROUTER)
+        self._stations, self.stations_endpoint = self._bind(zmq.ROUTER)
         self._dealers: list[zmq.Socket[bytes]] = []
-        self._running = True
-
-    def _bind(self) -> tuple[zmq.Socket[bytes], str]:
-        socket = self._context.socket(zmq.ROUTER)
-        socket.setsockopt(zmq.LINGER, 0)
-        socket.setsockopt(zmq.BACKLOG, BACKLOG)
-        if self.keys is not None:
-            socket.curve_server = True
-            socket.curve_secretkey = self.keys.secret.encode()
-        port = socket.bind_to_random_port("tcp://127.0.0.1")
-        return socket, f"tcp://127.0.0.1:{port}"
-
-    def hello(self) -> Json:
-        """Return the relay's endpoints and public key."""
-        key = None if self.keys is None else self.keys.public
-        return {"hosts": self.hosts_endpoint, "stations": self.stations_endpoint, "key": key}
 
     def connect(self, endpoint: str, key: str) -> Json:
         """Connect to a peer, and forward the local hosts' messages to it."""
@@ -58,17 +36,11 @@ class Relay:
         self._dealers.append(dealer)
         return {}
 
-    def run(self) -> None:
-        """Relay until `stop`."""
-        poller = zmq.Poller()
-        poller.register(self._hosts, zmq.POLLIN)
-        poller.register(self._stations, zmq.POLLIN)
-        while self._running:
-            ready = dict(poller.poll(1_000))
-            if self._hosts in ready:
-                self._drain(self._hosts, self._dealers)
-            if self._stations in ready:
-                self._drain(self._stations, [])
+    def _readers(self) -> dict[zmq.Socket[bytes], Callable[[], None]]:
+        return {
+            self._hosts: partial(self._drain, self._hosts, self._dealers),
+            self._stations: partial(self._drain, self._stations, []),
+        }
 
     def _drain(self, source: zmq.Socket[bytes], dealers: list[zmq.Socket[bytes]]) -> None:
         recv = source.recv
@@ -91,23 +63,6 @@ class Relay:
                 send(channel, SNDMORE_NOBLOCK)
                 send(shared, 0, False)
 
-    def stop(self) -> None:
-        """Make `run` return."""
-        self._running = False
-
-    def close(self) -> None:
-        """Close all sockets."""
-        self._context.destroy(linger=0)
-
-
-def main(arguments: list[str]) -> None:
-    """Run the relay until stdin ends."""
-    relay = Relay("--plain" in arguments)
-    handlers: dict[str, Any] = {"hello": relay.hello, "connect": relay.connect, "usage": usage}
-    serve_in_background(handlers, relay.stop)
-    relay.run()
-    relay.close()
-
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    RouterRelay("--plain" in sys.argv[1:]).serve()

@@ -16,7 +16,7 @@ from typing import Any
 
 import zmq
 
-from benchmarks.bare import HELLO
+from benchmarks.relay import HELLO
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
     Ack,
