@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 from random import Random
@@ -52,7 +53,7 @@ class Environment(Protocol):
         """Send a frame to one element."""
 
 
-class Node:
+class Node(ABC):
     """Base class of stations and gateways. Timers fire up to `late` microseconds late."""
 
     def __init__(self, world: World, environment: Environment, element: int, rng: Random, late: int) -> None:
@@ -134,22 +135,25 @@ class Node:
                     raise Violation("refused", [f"{self.element} refuses {sender} in {cluster}: {why}"])
         self._alarm.set(self._due() + self._rng.randint(0, self._late))
 
+    @abstractmethod
     def parts(self) -> list[Element]:
         """Return the node's elements, one for each of its clusters."""
-        raise NotImplementedError
 
+    @abstractmethod
     def close(self, other: int) -> None:
         """Pass on the operator's notice that the element `other` has ended."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _receive(self, cluster: int, sender: int, frame: Frame) -> list[Effect]:
-        raise NotImplementedError
+        """Pass a frame to the core, and return its effects."""
 
+    @abstractmethod
     def _expire(self) -> list[Effect]:
-        raise NotImplementedError
+        """Run the core's timers, and return their effects."""
 
+    @abstractmethod
     def _due(self) -> int:
-        raise NotImplementedError
+        """Return the core's next deadline."""
 
 
 class StationNode(Node):
