@@ -7,7 +7,6 @@ connects first, s1 detects it from s2's `Link` and stops without an answer. The 
 from __future__ import annotations
 
 import shutil
-import socket
 import sqlite3
 from contextlib import closing
 
@@ -29,19 +28,17 @@ def caller(request):
 
 
 @pytest.fixture
-def restart(caller):
+def restart(caller, closed_endpoint):
     """A function that starts the stopped stations s2 and s1, of which only `caller` can connect. It returns s1."""
-    with socket.socket() as refusing:
-        refusing.bind(("127.0.0.1", 0))
 
-        def start(group):
-            callee = "s2" if caller == "s1" else "s1"
-            with (group.path(callee) / "station.toml").open("a") as file:
-                file.write(f'\n[routes]\n{caller} = "tcp://127.0.0.1:{refusing.getsockname()[1]}"\n')
-            group.start("s2")
-            return group.start("s1")
+    def start(group):
+        callee = "s2" if caller == "s1" else "s1"
+        with (group.path(callee) / "station.toml").open("a") as file:
+            file.write(f'\n[routes]\n{caller} = "{closed_endpoint}"\n')
+        group.start("s2")
+        return group.start("s1")
 
-        yield start
+    return start
 
 
 def stop_all(group):
@@ -92,7 +89,7 @@ def test_a_station_whose_mail_was_rolled_back_stops(make_group, until, caller, r
     """Its log entries and start count are current, so only station mail reveals the rollback."""
     group = make_group(2)
     first, second = (group.start(name) for name in group.names)
-    until(lambda: all(running.status()["links"][0]["linked"] for running in (first, second)))
+    until(lambda: first.link("s2")["linked"] and second.link("s1")["linked"])
     for sender, receiver, name in ((first, second, "s2"), (second, first, "s1")):
         sender.station.send(name, b"mail")
         mail = receiver.station.receive(20)

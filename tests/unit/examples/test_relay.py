@@ -145,13 +145,11 @@ def test_end_of_one_side_ends_the_other(proxy: Proxy) -> None:
         assert client.recv(1) == b""
 
 
-def test_target_that_does_not_listen(relay: Relay) -> None:
-    with socket.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        proxy = relay.proxy(f"tcp://127.0.0.1:{reserved.getsockname()[1]}")
-        with pytest.raises(ConnectionResetError):  # by the connect already, or by the first read
-            with connect(proxy) as client:
-                client.recv(1)
+def test_target_that_does_not_listen(relay: Relay, closed_endpoint: str) -> None:
+    proxy = relay.proxy(closed_endpoint)
+    with pytest.raises(ConnectionResetError):  # by the connect already, or by the first read
+        with connect(proxy) as client:
+            client.recv(1)
 
 
 def test_shape_charges_the_handshake_and_survives_heal(proxy: Proxy) -> None:

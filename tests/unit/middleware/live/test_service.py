@@ -13,11 +13,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast, State
 from tests.unit.middleware.custody.on_topics import configure, subscribe
-from tests.unit.middleware.live.held_back import hold
-
-
-def counts(net, slot):
-    return net.cores[slot].status()["live"]
+from tests.unit.middleware.live.held_back import counts, hold
 
 
 @pytest.mark.rules()

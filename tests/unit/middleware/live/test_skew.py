@@ -11,11 +11,7 @@ from roamcast.middleware.model.host_frames import LiveRefused
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
 from tests.mutation.harness import use_mutants
-from tests.unit.middleware.live.held_back import hold
-
-
-def counts(net, slot):
-    return net.cores[slot].status()["live"]
+from tests.unit.middleware.live.held_back import counts, hold
 
 
 @pytest.mark.rules()
