@@ -22,7 +22,7 @@ from roamcast.analytics.model.history import BROADCAST, TO_ALL, TO_ITSELF, TO_SU
 from roamcast.analytics.model.tables import INFO, UNDECIDED, Ints
 
 JOINED_AT = -(1 << 32)
-"""Where the positions of a new incarnation begin; as in middleware/model/host_frames.py, a test compares them."""
+"""The start position of a new incarnation. A test compares it with the one in middleware/model/host_frames.py."""
 
 PER_HOST_MAX = 100
 """Findings of one kind at one host that are told one by one; the rest is counted in the last one."""

@@ -296,7 +296,7 @@ class Ends:
         self.e = np.full(count, NEVER)
         """The session; NEVER: it was not ended."""
         self.c = np.full(count, NEVER)
-        """What the host had acknowledged of that session by then; BEFORE: it ended before that began."""
+        """The position acknowledged in that session by then; BEFORE if the subscription ended before the session."""
         self.last = np.full(count, NEVER)
         """In that session nothing behind this position is given."""
         self.doubtful: Flags = np.zeros(count, bool)
