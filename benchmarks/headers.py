@@ -6,12 +6,14 @@ Integers have a variable-length encoding. Warm-up traffic therefore brings posit
 
 from __future__ import annotations
 
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.child import Json
 from benchmarks.group import StationGroup, place_hosts
 from benchmarks.plan import Plan
+from roamcast.middleware.model.settings import SECOND, Settings
 
 BODY_BYTES = 128
 WARM_UP = 520
@@ -19,6 +21,9 @@ WARM_UP = 520
 
 LEAD_IN = 50
 MEASURED = 50
+
+START_TAGS_S = (Settings().live_delta + 3 * Settings().live_skew) / SECOND
+"""The time after a station's start during which its log entries carry a live tag, even without live traffic."""
 
 
 def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
@@ -31,6 +36,7 @@ def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
         fleet = group.fleet()
         stack.callback(fleet.close)
         fleet.ask("attach")
+        time.sleep(START_TAGS_S)
         load: Json = {"seconds": 60.0, "body_bytes": BODY_BYTES, "rate": 0.0}
         fleet.ask("round", in_flight=40, publishers=[2, 3], count=WARM_UP, **load)
         load |= {"publishers": [0, 1], "in_flight": 1 / hosts}
