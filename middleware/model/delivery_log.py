@@ -33,7 +33,14 @@ ACK = "ack"
 MEMBER = "member"
 """A host was enrolled or left, or its custody expired."""
 HANDOFF = "handoff"
-"""Custody was promised to another station."""
+"""Another station asked for a host's position."""
+RESUMED = "resumed"
+"""The session that the next `SESSION` event of this host describes carries the resume token. Its `base` may cover
+messages that the application has received and not acknowledged; `acked` does not. `alone` is true if the former station
+did not answer, so that the previous session may still be open there."""
+DUPLICATE = "duplicate"
+"""The entry of the preceding `ORDER` event repeats a message that its sender had sent through another station. No host
+receives it, unless it is a refusal."""
 CLOSED = "closed"
 """The removal of a station became final."""
 HOST = "host"
@@ -136,6 +143,8 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     HANDED: {"slot": INT, "stamp": INT, "position": INT, "reading": INT, "hosts": INT},
     MISSED: {"cause": INT, "slot": INT, "count": INT},
     UNTOLD: {"taken": INT, "handed": INT},
+    RESUMED: {"host": INT, "incarnation": WORD, "e": INT, "alone": INT, "acked": INTS},
+    DUPLICATE: {"position": INT, "slot": INT, "n": INT},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

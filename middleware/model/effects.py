@@ -44,6 +44,9 @@ class Deliver:
     last: int
     entries: Sequence[tuple[int, Row | SpoolItem]]
     """(position, message) pairs. If a message's `item` is None, load it from the store by (slot, n)."""
+    skipped: tuple[tuple[int, int, int], ...] = ()
+    clock: int = 0
+    """With `skipped`, as in `Msg`. Either all of the channels have a resume token or none has."""
 
 
 @dataclass(slots=True)

@@ -7,6 +7,8 @@ protocol, and transport/wire.cddl the encoding, which follows the order of the f
 - A *position* is an index in the stream that the station sends during one session. A `cursor` is a position.
 - A *sequence number* (`number`) counts the messages that a host sends during one incarnation, from 1.
 - (slot, n) is a message id: the slot of the origin station and the number in that station's stream.
+- In version 1.3, a vector with one counter per slot covers all log entries up to these numbers. The fields of that
+  version have their default values in a session without a `Grant`.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.rows import Item, Kind
+from roamcast.middleware.model.rows import Item, Kind, Vector
 
 VERSION_1_1 = (1, 1)
 """(major, minor) of the basic host link. `transport.wire` explains how versions are negotiated and added."""
@@ -23,6 +25,9 @@ VERSION_1_2 = (1, 2)
 """The version of a host link with FRAGMENT, PROGRESS, LINK_OPTIONS, LIVE_FLOW and REJECTED. An agent offers it in
 HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends these frames."""
 
+VERSION_1_3 = (1, 3)
+"""The version with the resume token (docs/internals/failover.md). An agent offers it in HELLO, and a station accepts it
+with a `Grant` in WELCOME."""
 PROTOCOL_VERSION = VERSION_1_1
 """The version that every agent and station supports. A station answers another major version with REFUSED."""
 
@@ -33,6 +38,18 @@ that the older incarnation's whole backlog fits between it and position 0."""
 
 
 # ---- agent to station ----
+
+
+@dataclass(slots=True, frozen=True)
+class ResumeToken:
+    """A host's position in a form that every station understands. The agent only merges and returns these vectors."""
+
+    acked: Vector
+    """Everything through the last message that the application has acknowledged."""
+    given: Vector
+    """Everything through the last message that this process has delivered. The next session starts here."""
+    past: Vector
+    """Everything that the host has ever received or been notified of. The next station must have delivered it."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -59,6 +76,8 @@ class Hello:
     """The lowest sequence number that no station has acknowledged."""
     ping_s: int
     """The agent's ping interval in seconds. The station derives its silence timeout from it."""
+    token: ResumeToken | None = None
+    """The resume token, once a station has granted one."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -68,6 +87,8 @@ class Ack:
     epoch: int
     cursor: int
     """The position up to which the application has acknowledged everything."""
+    acked: Vector = ()
+    """As in `ResumeToken`; empty while the agent has no token."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -98,6 +119,8 @@ class TopicData:
     topic: str
     """The topic's name."""
     body: bytes
+    timestamp: int = 0
+    """For TOPIC and RETAINED, the message's timestamp in UTC microseconds; 0 if the station sets it."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -106,6 +129,7 @@ class Ping:
 
     epoch: int
     cursor: int
+    acked: Vector = ()
 
 
 @dataclass(slots=True, frozen=True)
@@ -173,6 +197,18 @@ STORED_MAX = 1_000
 
 
 @dataclass(slots=True, frozen=True)
+class Grant:
+    """The start of the resume token in a session."""
+
+    base: Vector
+    """The host's position after the entries with negative positions, if any."""
+    past: Vector
+    """The station's DELIV vector, to merge into `ResumeToken.past`."""
+    clock: int
+    """The station's hybrid clock. The agent's timestamps must exceed it."""
+
+
+@dataclass(slots=True, frozen=True)
 class Welcome:
     """The station's acceptance of a HELLO, which opens the session. The agent ignores messages that precede it."""
 
@@ -201,6 +237,8 @@ class Welcome:
     received them. An empty topic stands for all subscriptions, whatever their ids."""
     reading: int = 0
     """The station's clock, as in `LiveMsg.at`; 0 if not reported."""
+    grant: Grant | None = None
+    """Set if the session's frames carry the resume token."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -216,6 +254,11 @@ class Msg:
     entries: tuple[tuple[int, Item], ...]
     """(position, payload) pairs in ascending order. Two entries share a position only if the first is a SUB and the
     second is the retained message of its topic."""
+    skipped: tuple[tuple[int, int, int], ...] = ()
+    """(position, slot, n), by ascending position: at that position the station had delivered the stream `slot` up to n.
+    Together with the ids of the entries, these give the station's DELIV vector at each entry and at `last`."""
+    clock: int = 0
+    """As in `Grant`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -239,6 +282,8 @@ class Pong:
     """The sequence number up to which the host's messages are stored at every station; 0 if not reported."""
     passed: tuple[tuple[int, int], ...] = ()
     """As in `Welcome`."""
+    reading: int = 0
+    """As in `Welcome`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -250,7 +295,7 @@ class Ask:
 
 @dataclass(slots=True, frozen=True)
 class Fates:
-    """The station's answer to SEEN during an open session."""
+    """The answer of a station with store format 4 to SEEN during an open session."""
 
     epoch: int
     absent: tuple[int, ...]
@@ -267,11 +312,13 @@ class Unsubscribed:
     epoch: int
     ended: tuple[tuple[int, int, str], ...]
     """All unacknowledged reports, in the form of `Welcome.ended`."""
+    past: Vector = ()
+    """As in `Grant`."""
 
 
 @dataclass(slots=True, frozen=True)
 class Move:
-    """The station's request to attach elsewhere, because it is retiring or does not serve hosts yet."""
+    """The station's request to attach elsewhere, because it is retiring, stopping, isolated or still joining."""
 
     stations: tuple[tuple[str, int, str, bytes], ...]
     """As in `Welcome`."""
@@ -287,6 +334,8 @@ class Wait:
     """The slot of the station that causes the delay; 0 for none."""
     since: int
     """The start of the delay in UTC microseconds; 0 if unknown."""
+    remaining: int = 0
+    """For a host with a token: the microseconds after which another station may be faster. It replaces the 15 s."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -353,6 +402,10 @@ class LiveMsg:
     at: int
     """The station's clock when it sent this frame, in microseconds. Only differences are meaningful."""
     body: bytes
+    past: Vector = ()
+    """As in `Grant`; empty if the position `last` implies it."""
+    clock: int = 0
+    """As in `Grant`."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -43,11 +43,11 @@ class Kind(IntEnum):
     BROADCAST = 0  # to every host
     MAIL = 1  # a direct message to the host `addressee`
     REFUSED = 2  # to the sender: its message was refused, e.g. because the recipient is unknown, revoked or has left
-    ENROL = 3  # to no host: `host` becomes a member
+    ENROL = 3  # to no host: `host` becomes a member; the payload is its first progress
     BIND = 4  # to no host: the record created by enrolment is bound to `incarnation`
     JOIN = 5  # to no host: a new `incarnation` of `host` has joined
     LEAVE = 6  # to no host: `host` has left permanently
-    EXPIRE = 7  # to no host: custody of (`host`, `incarnation`) has expired
+    EXPIRE = 7  # to no host, and without effect: releases with store format 4 wrote it when a host expired
     TOPIC = 8  # to the hosts that are subscribed to topic `addressee` at this point of the order
     RETAINED = 9  # like TOPIC, and becomes the topic's retained message
     CLEAR = 10  # like TOPIC, and clears the topic's retained message
@@ -56,9 +56,10 @@ class Kind(IntEnum):
     NOSUB = 13  # like UNSUB, because the subscription was refused
     ONLINE = 14  # to the subscribers of the presence of `host`: it has attached with epoch `number`
     OFFLINE = 15  # like ONLINE: the host has been away since epoch `number`
+    PROGRESS = 16  # to no host: the payload changes the replicated state of some hosts (`model.host_state`)
 
 
-CONTROL_KINDS = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE, Kind.EXPIRE})
+CONTROL_KINDS = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE, Kind.EXPIRE, Kind.PROGRESS})
 TOPIC_KINDS = frozenset({Kind.TOPIC, Kind.RETAINED, Kind.CLEAR})
 SUBSCRIPTION_KINDS = frozenset({Kind.SUB, Kind.UNSUB, Kind.NOSUB})
 PRESENCE_KINDS = frozenset({Kind.ONLINE, Kind.OFFLINE})
@@ -107,12 +108,12 @@ class Row:
     """The sender's sequence number. For JOIN, the incarnation's rank; for presence, the epoch."""
     sender_cursor: tuple[int, int]
     """(epoch, cursor) of the sender's DATA: what it had received before sending. The audit derives causality from it.
-    For presence, (rank of the incarnation, 0)."""
+    For presence, (rank of the incarnation, 0). For JOIN, the session and its first position."""
     addressee: int
     """The host number for MAIL and REFUSED; the topic number for topics, subscriptions and presence; otherwise 0."""
     item: bytes | None
-    """The payload: an encoded `Item`, exactly as hosts receive it. Empty for control entries. None if it is not in
-    memory and must be loaded from the store."""
+    """The payload: an encoded `Item`, exactly as hosts receive it. For ENROL and PROGRESS, see `pack_progress`; empty
+    for other control entries. None if it is not in memory and must be loaded from the store."""
     size: int
     """The length of the payload in bytes."""
     position: int | None = None
@@ -121,6 +122,8 @@ class Row:
     """True for a header-only entry: a direct message whose payload is stored only at other stations."""
     steps: Steps | None = None
     """The delta-encoded timestamps of an entry in transit; None in the message table."""
+    timestamp: int = 0
+    """The timestamp that the agent set on a topic message, which is the same in every duplicate; 0 if `hlc` applies."""
 
     @property
     def held(self) -> int:
@@ -135,7 +138,7 @@ class Row:
 
 @dataclass(slots=True, frozen=True)
 class SpoolItem:
-    """A spooled or retained message, which can outlive its log entry. The first four fields are as in `Row`."""
+    """A message in a host's stream or spool, or a retained message. The first four fields are as in `Row`."""
 
     slot: int
     n: int
@@ -166,7 +169,7 @@ class Item:
     topic: str = ""
     """The topic's name, for the kinds that have a topic."""
     hlc: int = 0
-    """The entry's hybrid clock, for the same kinds. On a topic, the largest (hlc, slot) is the newest message."""
+    """The message's timestamp, for the same kinds. On a topic, the largest (hlc, slot) is the newest message."""
 
 
 def merged(a: Sequence[int], b: Sequence[int]) -> Vector:

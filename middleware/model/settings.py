@@ -9,6 +9,8 @@ MS = 1_000
 SECOND = 1_000_000
 DAY = 86_400 * SECOND
 MIB = 1 << 20
+AUTO_COPIES = 0
+"""The value of `Settings.copies` that means two copies in a group of three or more stations, and otherwise one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,7 +38,13 @@ class Settings:
     poll_timeout_max: int = 2 * SECOND
     """The upper limit of both doubling timeouts."""
     copies: int = 1
-    """The number of stations that must store a message before it is acknowledged or delivered."""
+    """The number of stations that must store a message before it is acknowledged or delivered, or `AUTO_COPIES`."""
+    failover: bool = False
+    """Whether hosts get a resume token, with which any station admits them while their former station is down."""
+    failover_timeout: int = SECOND
+    """The wait for the former station, plus four round trips, before a host is admitted on its token alone."""
+    isolation_timeout: int = 3 * SECOND
+    """With failover and two copies, the time without a second copy or any peer after which hosts are sent away."""
     lean_bytes: int = 0
     """The payload size from which a direct message goes in full only to the recipient's probable station, and as a
     header to the others. 0 disables this, and so does `copies` above 1, because a header is not a copy."""
@@ -61,19 +69,19 @@ class Settings:
     presence_grace: int = 10 * SECOND
     """The time without a connection after which a host's presence becomes offline."""
     spool_grace: int = 10 * SECOND
-    """The time without a connection after which a host's backlog is copied to its spool."""
+    """The age at which a log entry that is still needed moves from memory to the backlog on disk."""
     spool_behind_rows: int = 10_000
-    """The lag in log positions at which the backlog of a slow host is spooled."""
-    spool_behind_time: int = 30 * SECOND
-    """The age of the oldest pending entry at which the backlog of a slow host is spooled."""
+    """Younger entries move too if this many, plus twice `collect_rows`, follow them."""
+    spool_behind_time: int = 30 * SECOND  # released name
+    """Unused."""
     spool_bytes_max: int = 256 * MIB
-    """The size of one host's spool beyond which its custody expires."""
+    """The size of one host's backlog beyond which it is discarded, whether or not the host is attached."""
     away_max: int = 30 * DAY
-    """The absence after which a host's custody expires."""
+    """The absence after which a host expires."""
     ephemeral_away_max: int = 60 * SECOND
     """The same for a host whose agent keeps no state."""
     retain_bytes: int = 8 << 30
-    """The payload size of the log at which the station stops accepting messages from hosts."""
+    """The payload size of the log in memory, without the backlog, at which the station stops accepting messages from hosts."""
     retain_rows: int = 2_000_000
     """The same limit in entries."""
     collect_interval: int = 5 * SECOND
@@ -81,13 +89,13 @@ class Settings:
     collect_rows: int = 10_000
     """The number of new entries that starts a garbage collection early."""
     handoff_retry: int = 250 * MS
-    """The wait before a handoff request or ACCEPT is repeated. It doubles with each attempt."""
+    """The wait before a handoff request is repeated. It doubles with each attempt."""
     handoff_retry_max: int = 5 * SECOND
     """The upper limit of that wait."""
-    custody_retry: int = SECOND
-    """The wait before another custody frame, such as QUERY or PROBE, is repeated. It doubles too."""
-    custody_retry_max: int = 60 * SECOND
-    """The upper limit of that wait."""
+    custody_retry: int = SECOND  # released name
+    """Unused."""
+    custody_retry_max: int = 60 * SECOND  # released name
+    """Unused."""
     spool_part_bytes: int = MIB
     """The payload size at which a spool is split into parts for transfer."""
     spool_parts_per_answer: int = 8
@@ -111,4 +119,4 @@ class Settings:
     """The most predecessors that a live message lists (MAX_CB in Yoshimoto et al.). A receiver waits for the deadline
     of any that do not fit."""
     clock_settle: int = 3_600 * SECOND
-    """The uptime since the last clock jump of over 5 minutes that is required before custody can expire by age."""
+    """The uptime since the last clock jump of over 5 minutes that is required before a host can expire by age."""

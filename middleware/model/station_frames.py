@@ -11,11 +11,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from roamcast.middleware.model.backlog import Duplicate
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailLinkFrame
-from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, SpoolItem, Vector
+from roamcast.middleware.model.rows import HostId, Kind, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
 
@@ -64,8 +66,8 @@ class LiveCast:
     body: bytes
 
 
-LINK_VERSION = (1, 2)
-"""Version of the station link. Peers must agree on the major number."""
+LINK_VERSION = (2, 0)
+"""Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
 FRAGMENTS_SINCE = (1, 2)
 """`Fragment` and `Mark` are sent only to peers of this version or later."""
 
@@ -196,8 +198,8 @@ class Claims:
     stable: tuple[tuple[int, int], ...]
     """(slot, n) pairs: the sender knows that every station has stored that stream up to n (level 2)."""
     reduce: tuple[tuple[int, int], ...]
-    """(slot, n) pairs: the GC watermark (REDUCE in Ohori et al.). No host in the sender's custody needs that stream up
-    to n."""
+    """(slot, n) pairs: the GC watermark (REDUCE in Ohori et al.). The sender has delivered that stream up to n, and
+    all stations have stored the entries that the sender had created by then."""
     sent: int
     """The highest number of its own stream that the sender has transmitted."""
     hlc: int
@@ -221,7 +223,7 @@ class Nack:
 
 @dataclass(slots=True, frozen=True)
 class Pull:
-    """A request for the payloads of header-only entries, sent when a host in the sender's custody needs them."""
+    """A request for the payloads of header-only entries, sent when one of the sender's hosts needs them."""
 
     origin: int
     """The slot of the entries' stream."""
@@ -259,53 +261,54 @@ class Kept:
     numbers: tuple[int, ...]
 
 
-# ---- custody (docs/internals/custody.md) ----
+# ---- handoff (docs/internals/custody.md) ----
 #
-# Each frame names a host's incarnation (`host_id`) and one attach attempt (`epoch`). The *old* station has custody, and
-# the *new* station has received the HELLO of that attempt. A record is *unconfirmed* until the host has answered its
-# WELCOME. Requests are repeated on timers until they are answered.
+# Each frame names a host's incarnation (`host_id`) and one attach attempt (`epoch`). The *former* station served the
+# session that the attempt's HELLO names, and the *new* station has received that HELLO. Nothing is handed over or
+# released, so the new station repeats its request freely until it has the whole answer.
 
 
 @dataclass(slots=True, frozen=True)
 class HandoffReq:
-    """New to old station: the request for custody. `last_epoch`, `cursor` and `first_unacked` repeat the HELLO."""
+    """New to former station: close the host's session and report its position. Most fields repeat the HELLO."""
 
     host_id: HostId
     epoch: int
     last_epoch: int
     cursor: int
-    first_unacked: int
+    has_token: bool
+    """True if the host carries its position itself, so that the answer needs no spool."""
     parts: tuple[int, ...] = ()
     """The indices of the spool parts that have already arrived."""
 
 
 @dataclass(slots=True, frozen=True)
 class State:
-    """Old to new station: the custody state, sent once the promise to hand it over is durable."""
+    """Former to new station: the host's position, sent once its session is closed."""
 
     host_id: HostId
     epoch: int
+    found: bool
+    """True if the former station has a record of the named session. Otherwise `base` is empty."""
     base: Vector
-    """The messages that the host has received, or that the spool parts contain."""
-    sent: Vector
-    """The old station's SENT vector. The host's next messages must be ordered after it."""
-    last_number: int
-    """The host's highest durable sequence number."""
-    last_id: MessageId
-    """The id of the message `last_number`."""
+    """The entries that the host has passed, or that the spool parts contain."""
+    past: Vector
+    """The former station's DELIV vector and its own stored entries. The new station delivers them first."""
     gap: bool
     """True if messages for the host were discarded and the host has not been notified."""
+    order: int
+    """For a new incarnation: its rank among the incarnations of its name, which the enrolling station assigns. Else 0."""
     hlc: int
-    """The old station's hybrid clock."""
+    """The former station's hybrid clock."""
     parts: int
     """The number of `SpoolPart` frames. The handoff proceeds when all of them have arrived."""
     extensions: dict[str, bytes] = field(default_factory=dict)
-    """Optional state by service name, such as subscriptions. A station passes unknown names on unchanged."""
+    """Optional state by service name, such as the live messages that the host may have received."""
 
 
 @dataclass(slots=True, frozen=True)
 class SpoolPart:
-    """Old to new station, after STATE: a part of the host's spool."""
+    """Former to new station, after STATE: a part of the messages to replay first."""
 
     host_id: HostId
     epoch: int
@@ -319,113 +322,14 @@ class SpoolPart:
 
 @dataclass(slots=True, frozen=True)
 class HandoffNack:
-    """Old to new station: the request is refused, or names an unknown session."""
+    """Former to new station: the request is refused."""
 
     host_id: HostId
     epoch: int
-    order: int = 0
-    """For a new incarnation: its rank among the incarnations of its name, which the enrolling station assigns. 0 if the
-    host is refused."""
-
-
-@dataclass(slots=True, frozen=True)
-class Accept:
-    """New to old station: the new station can serve the host alone, so the old one may release its record."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Released:
-    """Old to new station: the answer to ACCEPT. The old record is released, or was already."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Cancel:
-    """The notice that the attempt `epoch` has been superseded, sent to the station that received that attempt."""
-
-    host_id: HostId
-    epoch: int
-    highest: int
-    """The highest epoch that the sender has seen."""
-
-
-@dataclass(slots=True, frozen=True)
-class Query:
-    """New to old station: asks whether an unconfirmed record is still promised. If not, the answer is CANCEL."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Probe:
-    """Old to new station: asks whether the promised record or its attempt exists. If not, the answer is NOREC."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class NoRec:
-    """New to old station: the answer to PROBE. Neither the record nor the attempt exists, and neither ever will."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Expire:
-    """New to old station: an unconfirmed record has expired."""
-
-    host_id: HostId
-    epoch: int
-    bound: Vector
-    """A vector that covers everything ever sent to the host."""
-
-
-@dataclass(slots=True, frozen=True)
-class XAck:
-    """Old to new station: the answer to EXPIRE."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Spooled:
-    """New to old station: the new station serves the host from its own spool, so the old one may spool as well."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Claimed:
-    """To all peers: the sender has taken custody of a lost station's host, so older records can be deleted."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class Noted:
-    """The answer to CLAIMED."""
-
-    host_id: HostId
-    epoch: int
-
-
-@dataclass(slots=True, frozen=True)
-class GroupQuery:
-    """To all peers: asks whether a later attempt supersedes an unconfirmed record. If so, the answer is CANCEL."""
-
-    host_id: HostId
-    epoch: int
+    code: str
+    """'stale' (a later attempt exists), 'reset' (the host's state has rolled back) or 'bad-claim'."""
+    highest: int = 0
+    """For 'stale', the highest epoch that the former station has seen."""
 
 
 # ---- membership (docs/internals/membership.md) ----
@@ -491,33 +395,39 @@ class Reserved:
 class SnapshotReq:
     """Joining station to its sponsor: the request for the next part of the snapshot.
 
-    A snapshot contains log entries, then hosts, then retained messages. The fields give the progress in each.
+    A snapshot contains log entries, then hosts, then retained messages, each in the order of the position at which they
+    last changed. The fields give the progress in each.
     """
 
     after: int
     """The last log position received."""
-    host: int
-    """The last host number received."""
-    topic: int = 0
-    """The last topic number received."""
+    host: tuple[int, int] = (0, 0)
+    """(position of its last change, number) of the last host received."""
+    value: int = 0
+    """The position of the last retained message received."""
 
 
 @dataclass(slots=True, frozen=True)
 class Snapshot:
-    """Sponsor to the joining station: a part of the current store. `after`, `host` and `topic` echo the request."""
+    """Sponsor to the joining station: a part of the current store."""
 
-    after: int
-    host: int
-    topic: int
-    rows: tuple[tuple[int, Row], ...]
-    """(position at the sponsor, log entry) pairs."""
+    request: SnapshotReq
+    """The request that this part answers."""
+    following: SnapshotReq
+    """The request for the next part."""
+    rows: tuple[tuple[int, int, Vector, Row], ...]
+    """(position, audience, DELIV vector at that position, log entry) at the sponsor."""
+    duplicates: tuple[Duplicate, ...]
     hosts: tuple[HostEntry, ...]
+    host_states: tuple[HostState, ...]
     values: tuple[tuple[LastValue, SpoolItem], ...]
     """The retained messages, each with its payload."""
     complete: bool
     """True in the last part. The remaining fields then describe the whole snapshot."""
-    streams: tuple[tuple[int, int, int], ...]
-    """(slot, delivered, floor) of each stream; see `Stream`."""
+    delivered: Vector
+    """The sponsor's DELIV vector."""
+    settled: Vector
+    """The entries that every other station is known to have delivered."""
     last_position: int
     """The end of the sponsor's log."""
     hlc: int
@@ -555,24 +465,7 @@ PublishFrame = Publish | Hearing
 GroupFrame = Adopt | AdoptPart | Adopted | Reserve | Reserved | SnapshotReq | Snapshot
 BodyFrame = Pull | Body | Keep | Kept
 
-CustodyFrame = (
-    HandoffReq
-    | State
-    | SpoolPart
-    | HandoffNack
-    | Accept
-    | Released
-    | Cancel
-    | Query
-    | Probe
-    | NoRec
-    | Expire
-    | XAck
-    | Spooled
-    | Claimed
-    | Noted
-    | GroupQuery
-)
+CustodyFrame = HandoffReq | State | SpoolPart | HandoffNack
 LinkFrame = Link | WentBack | NoLink | Refusal
 PeerFrame = DataBatch | Claims | Nack | BodyFrame | CustodyFrame | GroupFrame | LanFrame | LiveCast
 StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | PublishFrame | Fragment | Mark | MarkEcho

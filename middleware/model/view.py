@@ -4,8 +4,7 @@ The view is durable and only grows. A removed station passes through these stage
 
 - *closed*: nothing more is accepted from it;
 - *final*: the remaining stations agree on the *cut*, the last entry of its stream that they keep;
-- *released* (lost stations only): the group stops waiting for its hosts to reattach;
-- *dropped*: its retention hold has ended, so the log can be garbage-collected past it.
+- *released* (lost stations only): its hosts that have not reattached expire at once.
 """
 
 from __future__ import annotations
@@ -28,8 +27,6 @@ class Closing:
     """The highest number of its stream that the reporting station has stored."""
     highest_own: int
     """The highest number of the reporting station's own stream, at or after the closing."""
-    hold: Vector
-    """The retention hold: the station's last GC watermark. Entries beyond it stay until its hosts have reattached."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -52,8 +49,6 @@ class GroupView:
     closed: tuple[int, ...] = ()
     final: tuple[int, ...] = ()
     released: tuple[int, ...] = ()
-    off: tuple[int, ...] = ()
-    """The released stations for which the sender needs no retention hold: none of their hosts is still arriving."""
     serving: bool = True
     """True if the sender serves hosts."""
     closings: tuple[Closing, ...] = ()
@@ -66,14 +61,12 @@ class View:
 
     members: tuple[int, ...]
     """The slots of all current and removed stations, this one included, ascending. Slots are never reused."""
-    closed: Mapping[int, tuple[int, Vector]] = field(default_factory=dict)
-    """(successor, retention hold) of each removed station, by slot."""
+    closed: Mapping[int, int] = field(default_factory=dict)
+    """The successor of each removed station, by slot; 0 if the station is lost."""
     final: Mapping[int, Ending] = field(default_factory=dict)
     """The agreed result of each removal that is final, by slot."""
     released: frozenset[int] = frozenset()
     """The lost stations whose hosts the group has stopped waiting for."""
-    dropped: frozenset[int] = frozenset()
-    """The removed stations without a retention hold. A station that retires in order never has one."""
     serving: bool = True
     """True once every station counts this one as a member, so that it may serve hosts."""
     sponsor: int = 0
@@ -110,14 +103,10 @@ class View:
             return values
         return tuple(self.cut_of(slot, value) for slot, value in enumerate(values))
 
-    def is_past(self, slot: int, floor: int) -> bool:
-        """Return whether the stream `slot` is garbage-collected (`floor`) up to its cut, so timestamps can omit it."""
+    def is_past(self, slot: int, settled: int) -> bool:
+        """Return whether all stations have delivered the stream `slot` up to its cut, so timestamps can omit it."""
         ending = self.final.get(slot)
-        return ending is not None and floor >= ending.cut
-
-    def retention_holds(self) -> dict[int, Vector]:
-        """Return the retention holds that still limit garbage collection, by slot of the lost station."""
-        return {slot: self.closed[slot][1] for slot in self.final if slot not in self.dropped}
+        return ending is not None and settled >= ending.cut
 
     def successor_of(self, slot: int) -> int:
         """Follow the successors from `slot` to a station whose removal is not final; return 0 if one is lost."""

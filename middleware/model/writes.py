@@ -7,8 +7,12 @@ that the SQLite store holds the same after the same writes.
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from typing import Final
 
+from roamcast.middleware.model.backlog import Backlog, Duplicate, MemoryBacklog, PutBacklog, TrimBacklog
+from roamcast.middleware.model.backlog import PutBody as PutBody  # released name
 from roamcast.middleware.model.config_records import LanImage, LanWrite
+from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, InvitationImage, InvitationWrite, PutInvitation
 from roamcast.middleware.model.rows import HostId, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import View
@@ -28,7 +32,7 @@ class SpoolAdd:
     entries: tuple[SpoolLine, ...]
     """The new entries, in ascending order of position."""
     items: tuple[SpoolItem, ...]
-    """The payloads that are not stored yet. All spools share one copy of each payload."""
+    """The payloads that are not stored yet. All spools share one copy of each payload; see `PutItems`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -74,7 +78,7 @@ class PutItems:
     """Store the payloads of retained messages, so that they outlive their log entries."""
 
     items: tuple[SpoolItem, ...]
-    """The messages. If `item` is None, the store copies the payload from the log entry."""
+    """The messages. If `item` is None, the store copies the payload from the log or the backlog."""
 
 
 SpoolWrite = SpoolAdd | SpoolTrim | SpoolDrop | SpoolRenumber | SpoolMove | DropSpoolItems | PutItems
@@ -103,64 +107,64 @@ def apply_spool(write: SpoolWrite, spools: dict[RecordKey, list[SpoolLine]], ite
 
 
 @dataclass(slots=True, frozen=True)
+class Legacy:
+    """The part of a custody record from store format 4 that its station must still publish (`custody.migration`)."""
+
+    sole: bool
+    """True if no other record of the host can be named in a HELLO: no handoff or claim was unfinished."""
+    expired: bool
+    """True if the record was a tombstone or an unconfirmed join, so that the host's next session starts with a gap."""
+    last_number: int
+    """The host's highest durable sequence number."""
+    extensions: tuple[tuple[str, bytes], ...]
+    """The packed subscriptions and their ends, by name."""
+
+
+UNKNOWN_POSITION: Final = 1 << 62
+"""The value of `RecordImage.sent` while the host is attached: any entry may have been sent before a crash."""
+
+
+@dataclass(slots=True, frozen=True)
 class RecordImage:
     """The in-memory form (*image*) of a stored custody record, without its spool (docs/internals/custody.md).
 
-    A record covers one *stay* of a host: the time from the arrival of custody at this station until its release.
+    A record covers one *stay* of a host: its consecutive sessions at this station. It translates the position that a
+    HELLO names into a vector.
     """
 
     host_id: HostId
     arrival_epoch: int
-    """The epoch of the attempt that brought custody here; 0 for the record created by enrolment."""
-    state: str
-    """'open' (serving the host), 'moved' (promised to another station), 'done' (accepted by that station, waiting for
-    this record's own predecessor to release) or 'tomb' (expired or left)."""
-    prev: int | None
-    """The slot of the station that custody came from; None if it began here."""
-    link: bool
-    """True while this record awaits RELEASED from station `prev`, which until then retains the log for the host."""
-    arrival_vector: Vector
-    """This station's DELIV vector when custody arrived."""
-    arrival_position: int
-    """The end of this station's log when custody arrived."""
-    ready: bool
-    """True once the host has passed `arrival_vector`, so that this station can serve it without `prev`."""
+    """The epoch of the stay's first session; 0 for the record created by enrolment."""
     last_epoch: int
     """The epoch of the last session whose WELCOME the host is known to have received."""
     session_epoch: int
     """The epoch of the newest session that this station has opened for the record."""
     highest_epoch: int
-    """The highest epoch of any attempt that this record has accepted."""
+    """The highest epoch of any attempt that has named this record."""
     base: Vector
-    """The messages that the host has received, or that are in its spool, as of `base_cursor`."""
+    """The entries that the host had passed when the session began, or that are in its spool."""
     base_cursor: int
-    """The position in session `session_epoch` that `base` corresponds to."""
-    closed: bool
-    """True once the host's final cursor for session `last_epoch` has been applied to `base`."""
-    last_number: int
-    """The host's highest durable sequence number. It identifies retransmissions."""
-    last_id: MessageId
-    """The id of the message `last_number`."""
-    send_floor: Vector
-    """The causal past that the host brought with it. Its next messages must be ordered after this vector."""
-    moved_to: tuple[int, int] | None
-    """(slot, epoch) of the attempt that custody is promised to, or None."""
-    successor_spooled: bool
-    """True once the station in `moved_to` (the host's next station, not a retirement's successor) has sent SPOOLED."""
-    join: int
+    """A position that the host has acknowledged in session `session_epoch`."""
+    sent: int
+    """An upper bound of the log positions sent during the stay, or `UNKNOWN_POSITION`."""
+    past: Vector = ()
+    """The entries that the host may have received or sent before it arrived."""
+    moved_to: tuple[int, int] | None = None
+    """(slot, epoch) of the last attempt that has asked for the host's position since the session, or None."""
+    join: int = 0
     """The join order of a new incarnation that the host has not confirmed yet; otherwise 0."""
-    gap: bool
-    """True if messages for the host were discarded and the host has not confirmed the notification."""
-    expiry_acked: bool
-    """True once station `prev` has acknowledged EXPIRE."""
-    ephemeral: bool
+    gap: bool = False
+    """True if the session's WELCOME reported a gap and the host has not confirmed it."""
+    tokens: bool = False
+    """True if the session's frames carry the resume token, so that `base` may cover unacknowledged messages."""
+    ephemeral: bool = False
     """True if the agent keeps no state; see `Hello.ephemeral`."""
-    away_since: int
+    away_since: int = 0
     """The time at which the connection was lost, in UTC microseconds; 0 if attached or never attached."""
-    extensions: tuple[tuple[str, bytes], ...] = ()
-    """(service name, state) pairs that travel with the record, such as subscriptions."""
     shift: int = 0
     """The offset to subtract from positions of session `session_epoch`, if a retired station assigned them."""
+    legacy: Legacy | None = None
+    """Set if the record was migrated from store format 4 and has had no session since."""
 
     @property
     def key(self) -> RecordKey:
@@ -183,8 +187,8 @@ class HostEntry:
     replaced: tuple[int, ...] = ()
     """The last few incarnations that a newer one has replaced."""
     collected: tuple[tuple[int, int], ...] = ()
-    """Disjoint ascending (first, last) ranges of the sequence numbers of `incarnation` whose log entries have been
-    garbage-collected here. They identify retransmissions after the host's station is lost."""
+    """Only from store format 4: (first, last) ranges of the sequence numbers of `incarnation` whose log entries were
+    garbage-collected. They are the start of `HostState.numbers`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -215,14 +219,6 @@ class PutRow:
 
 
 @dataclass(slots=True, frozen=True)
-class PutBody:
-    """Store the payload `item` of the header-only entry `row`, which makes the entry complete."""
-
-    row: Row
-    item: bytes
-
-
-@dataclass(slots=True, frozen=True)
 class PlaceRow:
     """Record that the stored entry (slot, n) is delivered at `position`.
 
@@ -237,7 +233,7 @@ class PlaceRow:
 
 @dataclass(slots=True, frozen=True)
 class DropRows:
-    """Delete the entries of the stream `slot` up to and including `floor`, and advance the stream's floor."""
+    """Delete the log entries of the stream `slot` up to and including `floor`. Copies in the backlog stay."""
 
     slot: int
     floor: int
@@ -258,12 +254,31 @@ class DropRecord:
 
 
 @dataclass(slots=True, frozen=True)
-class PutLastSeq:
-    """Update only a record's `last_number` and `last_id`, in the same `Persist` as the host's log entry."""
+class PutHostState:
+    """Insert or replace a host's replicated state."""
 
-    key: RecordKey
-    last_number: int
-    last_id: MessageId
+    state: HostState
+
+
+@dataclass(slots=True, frozen=True)
+class PutSettled:
+    """Raise `Stream.settled` of each stream to its component of `vector`. Components of 0 are ignored."""
+
+    vector: Vector
+
+
+@dataclass(slots=True, frozen=True)
+class PutDuplicate:
+    """Record that a log entry is a duplicate."""
+
+    duplicate: Duplicate
+
+
+@dataclass(slots=True, frozen=True)
+class DropDuplicates:
+    """Forget the duplicates with these ids."""
+
+    ids: tuple[MessageId, ...]
 
 
 @dataclass(slots=True, frozen=True)
@@ -343,7 +358,7 @@ class PutStreams:
     """Store the counters of a completed snapshot at a joining station."""
 
     streams: tuple[tuple[int, int, int, int], ...]
-    """(slot, stored, delivered, floor) of each stream."""
+    """(slot, stored, delivered, floor) of each stream. `PutSettled` follows."""
     last_position: int
     hlc: int
 
@@ -360,7 +375,12 @@ Write = (
     | DropRows
     | PutRecord
     | DropRecord
-    | PutLastSeq
+    | PutBacklog
+    | TrimBacklog
+    | PutSettled
+    | PutHostState
+    | PutDuplicate
+    | DropDuplicates
     | PutLast
     | DropLast
     | SpoolWrite
@@ -387,7 +407,9 @@ class Stream:
     delivered: int = 0
     """The highest number that has a position in this station's log."""
     floor: int = 0
-    """The highest number that has been garbage-collected."""
+    """The highest number that has left the log, by deletion or into the backlog."""
+    settled: int = 0
+    """The highest number that every station is known to have delivered; see `custody.watermark`."""
 
 
 @dataclass(slots=True)
@@ -395,7 +417,7 @@ class DurableState:
     """The content of a station's store as plain objects. A core is constructed from it."""
 
     rows: dict[MessageId, Row] = field(default_factory=dict)
-    """The log entries that have not been garbage-collected."""
+    """The log entries above the streams' floors."""
     streams: dict[int, Stream] = field(default_factory=dict)
     """The stream counters, by slot."""
     last_position: int = 0
@@ -423,6 +445,12 @@ class DurableState:
     invitations: InvitationImage = field(default_factory=InvitationImage)
     lan: LanImage = field(default_factory=LanImage)
     """The replicated configuration."""
+    host_states: dict[int, HostState] = field(default_factory=dict)
+    """The replicated state of each host, by host number."""
+    duplicates: dict[MessageId, Duplicate] = field(default_factory=dict)
+    """The duplicates whose first entry may still exist, by their own id."""
+    backlog: Backlog = field(default_factory=MemoryBacklog)
+    """The backlog. In a state that was loaded from a store, it reads that store."""
 
     def apply(self, writes: tuple[Write, ...]) -> None:
         """Apply the writes of one `Persist`, in order. A write that does not fit the state is a bug and raises."""
@@ -442,7 +470,25 @@ class DurableState:
                 if position is not None:
                     self._place(row.slot, row.n, position)
             case PutBody(row, item):
-                self.rows[row.id] = replace(self.rows[row.id], item=item, lean=False)
+                if row.id in self.rows:
+                    self.rows[row.id] = replace(self.rows[row.id], item=item, lean=False)
+                self.backlog.committed((write,))
+            case PutBacklog(entries):
+                stored = (entry._replace(row=replace(self.rows.get(entry.row.id, entry.row))) for entry in entries)
+                self.backlog.committed((PutBacklog(tuple(stored)),))
+            case TrimBacklog():
+                self.backlog.committed((write,))
+            case PutSettled(vector):
+                for slot, n in enumerate(vector):
+                    if n:
+                        self._stream(slot).settled = max(self._stream(slot).settled, n)
+            case PutHostState(state):
+                self.host_states[state.number] = state
+            case PutDuplicate(duplicate):
+                self.duplicates[duplicate.slot, duplicate.n] = duplicate
+            case DropDuplicates(ids):
+                for message_id in ids:
+                    self.duplicates.pop(message_id, None)
             case PlaceRow(slot, n, position, hlc):
                 self.rows[slot, n].position = position
                 self.hlc = max(self.hlc, hlc)
@@ -457,8 +503,6 @@ class DurableState:
             case DropRecord(key):
                 self.records.pop(key, None)
                 self.spools.pop(key, None)
-            case PutLastSeq(key, last_number, last_id):
-                self.records[key] = replace(self.records[key], last_number=last_number, last_id=last_id)
             case PutLast(value):
                 self.last[value.topic] = value
             case DropLast(topics):
@@ -486,6 +530,9 @@ class DurableState:
                 self.hosts.clear()
                 self.last.clear()
                 self.items.clear()
+                self.host_states.clear()
+                self.duplicates.clear()
+                self.backlog = MemoryBacklog()
                 self.last_position = 0
             case PutStreams(streams, last_position, hlc):
                 self.streams.update({slot: Stream(*counters) for slot, *counters in streams})

@@ -1,0 +1,252 @@
+"""The replicated state of a host, and the PROGRESS entries that change it (docs/internals/custody.md).
+
+Every station derives a `HostState` from the log entries that it has delivered, so any station can serve the host and
+decide which messages to keep for it. `state.host_rules` has the rules.
+
+Both are encoded as JSON arrays in the order of their fields, which is part of the store and station link formats.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+from roamcast.middleware.model.rows import MessageId, Vector
+
+
+class Stage(IntEnum):
+    """The part of a host's backlog and subscriptions that is replicated. It never decreases."""
+
+    PROVISIONAL = 0  # migrated from store format 4: only a custody record has the host's position and subscriptions
+    SPOOLED = 1  # everything but a spool from format 4, which one station holds
+    COMPLETE = 2
+
+
+class Sub(NamedTuple):
+    """A subscription in force."""
+
+    slot: int
+    n: int
+    """With `slot`, the id of the SUB entry."""
+    number: int
+    """The host's sequence number of the SUB; 0 if it was migrated from store format 4."""
+
+
+class Change(NamedTuple):
+    """A SUB, UNSUB or NOSUB entry that the host's floor does not cover yet."""
+
+    position: int
+    slot: int
+    n: int
+    number: int
+    size: int
+    topic: int
+    subscribes: bool
+
+
+class EndedSub(NamedTuple):
+    """The end, by a station's decision, of a host's subscriptions to `topic` up to the sequence number `number`."""
+
+    topic: int
+    number: int
+    slot: int
+    n: int
+    """With `slot`, the id of the last of these SUBs, by which the agent identifies the end."""
+    name: str
+    """The topic's name."""
+    reported: bool = False
+    """True if the host has confirmed the notification, so that stations can forget the end."""
+
+
+@dataclass(slots=True, frozen=True)
+class HostState:
+    """The state of one host name. The session and the subscriptions belong to its newest incarnation."""
+
+    number: int
+    """The host number."""
+    floor: Vector = ()
+    """The entries that the host has acknowledged or does not need. No station keeps them for it."""
+    stage: Stage = Stage.COMPLETE
+    life: int = 0
+    """The number of expiries and returns. While it is odd, the host has expired and nothing is kept for it."""
+    gap_entry: MessageId = (0, 0)
+    """The id of the last expiry's entry. A host whose cursor does not cover it must be notified of a gap."""
+    epoch: int = 0
+    """The newest session that the host is known to have confirmed."""
+    cursor: int = 0
+    """A position that the host has acknowledged in that session."""
+    home: int = 0
+    """The slot of that session's station, or of the enrolling station."""
+    ephemeral: bool = False
+    """True if the agent keeps no state."""
+    since: int = 0
+    """The UTC time of the last PROGRESS entry for the host, in microseconds."""
+    subs: Mapping[int, Sub] = field(default_factory=dict)
+    """The subscriptions as of `floor`, by topic number."""
+    changes: tuple[Change, ...] = ()
+    """The later changes, in log order."""
+    ended: Mapping[int, EndedSub] = field(default_factory=dict)
+    """The ends that the host has not confirmed, by topic number."""
+    all_ended_in: int = 0
+    """The epoch of the last attempt for which a station ended all subscriptions; 0 if there is none."""
+    refused: tuple[int, ...] = ()
+    """The sequence numbers of the last few refused SUBs."""
+    numbers: tuple[tuple[int, int], ...] = ()
+    """(incarnation, highest delivered sequence number) of the last few incarnations. Entries that are still in the
+    message table may have higher numbers."""
+    lost: tuple[int, int, int] = (0, 1, 0)
+    """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether the host has expired and not returned since."""
+        return self.life % 2 == 1
+
+
+class HostProgress(NamedTuple):
+    """One host's part of a PROGRESS entry. A field with its default value changes nothing."""
+
+    host: int
+    incarnation: int
+    floor: Vector = ()
+    """Raises `HostState.floor`."""
+    epoch: int = 0
+    cursor: int = 0
+    ephemeral: bool = False
+    """With `epoch` and `cursor`, a confirmed session at the entry's origin."""
+    stage: int = 0
+    """Raises `HostState.stage`."""
+    ended: tuple[EndedSub, ...] = ()
+    life: int = 0
+    """Raises `HostState.life`: an odd value is an expiry, an even one a return."""
+    all_ended: tuple[int, ...] = ()
+    """(attempt epoch, sequence number): ends all subscriptions up to that number."""
+    lost: tuple[int, ...] = ()
+    """(first, last) sequence numbers that disappeared with a lost station. They count as delivered."""
+    migrated: tuple[int, ...] = ()
+    """From a record of store format 4: its last sequence number, then (topic, slot, n) of each subscription as of
+    `floor`."""
+
+
+def pack_progress(updates: Sequence[HostProgress]) -> bytes:
+    """Encode the payload of a PROGRESS or ENROL entry. Trailing fields with default values are omitted."""
+    packed = []
+    for update in updates:
+        length = len(update)
+        while length > 2 and not update[length - 1]:
+            length -= 1
+        packed.append(update[:length])
+    return _dump(packed)
+
+
+def unpack_progress(payload: bytes) -> list[HostProgress]:
+    """Decode the result of `pack_progress`.
+
+    Raises:
+        ValueError: `payload` is malformed.
+    """
+    try:
+        return [_progress(HostProgress(*fields)) for fields in json.loads(payload)]
+    except (TypeError, ValueError, RecursionError) as error:
+        raise ValueError(f"malformed PROGRESS entry: {error}") from error
+
+
+def _progress(plain: Any) -> HostProgress:
+    floor, all_ended, lost, migrated = map(_integers, (plain.floor, plain.all_ended, plain.lost, plain.migrated))
+    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life))
+    if len(all_ended) not in (0, 2) or len(lost) not in (0, 2) or (migrated and len(migrated) % 3 != 1):
+        raise ValueError("a field has the wrong length")
+    return HostProgress(
+        plain.host,
+        plain.incarnation,
+        floor,
+        plain.epoch,
+        plain.cursor,
+        bool(plain.ephemeral),
+        Stage(plain.stage),
+        tuple(map(_ended, plain.ended)),
+        plain.life,
+        all_ended,
+        lost,
+        migrated,
+    )
+
+
+def pack_state(state: HostState) -> bytes:
+    """Encode a host's state for the store or a snapshot."""
+    return _dump(
+        [
+            state.number,
+            state.floor,
+            state.stage,
+            state.life,
+            state.gap_entry,
+            state.epoch,
+            state.cursor,
+            state.home,
+            state.ephemeral,
+            state.since,
+            [(topic, *sub) for topic, sub in state.subs.items()],
+            state.changes,
+            list(state.ended.values()),
+            state.all_ended_in,
+            state.refused,
+            state.numbers,
+            state.lost,
+        ]
+    )
+
+
+def unpack_state(data: bytes) -> HostState:
+    """Decode the result of `pack_state`.
+
+    Raises:
+        ValueError: `data` is malformed.
+    """
+    try:
+        number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data)
+        subs, changes, ended, all_ended_in, refused, numbers, lost = rest
+        _integers((number, life, epoch, cursor, home, since, all_ended_in))
+        gap_slot, gap_n = _integers(gap_entry)
+        lost_incarnation, lost_first, lost_last = _integers(lost)
+        return HostState(
+            number,
+            _integers(floor),
+            Stage(stage),
+            life,
+            (gap_slot, gap_n),
+            epoch,
+            cursor,
+            home,
+            bool(ephemeral),
+            since,
+            {topic: Sub(*sub) for topic, *sub in map(_integers, subs)},
+            tuple(Change._make((*_integers(change[:6]), *map(bool, change[6:]))) for change in changes),
+            {end.topic: end for end in map(_ended, ended)},
+            all_ended_in,
+            _integers(refused),
+            tuple((incarnation, highest) for incarnation, highest in map(_integers, numbers)),
+            (lost_incarnation, lost_first, lost_last),
+        )
+    except (TypeError, ValueError, KeyError, RecursionError) as error:
+        raise ValueError(f"malformed host state: {error}") from error
+
+
+def _dump(plain: object) -> bytes:
+    return json.dumps(plain, separators=(",", ":")).encode()
+
+
+def _integers(values: Any) -> tuple[int, ...]:
+    integers = tuple(values)
+    if not set(map(type, integers)) <= {int}:
+        raise ValueError("a counter is not an integer")
+    return integers
+
+
+def _ended(plain: Any) -> EndedSub:
+    topic, number, slot, n, name, reported = plain
+    _integers((topic, number, slot, n))
+    return EndedSub(topic, number, slot, n, str(name), bool(reported))
