@@ -12,7 +12,14 @@ OVERHEAD_BYTES_MAX = 1 << 10
 
 ITEM_BYTES_MAX = BODY_BYTES_MAX + OVERHEAD_BYTES_MAX
 UP_FRAME_BYTES_MAX = BODY_BYTES_MAX + OVERHEAD_BYTES_MAX
-DOWN_FRAME_BYTES_MAX = ITEM_BYTES_MAX + OVERHEAD_BYTES_MAX
+
+MSG_BYTES_MAX = ITEM_BYTES_MAX + OVERHEAD_BYTES_MAX
+"""A MSG frame without the fields of host link 1.3. It is the largest frame that older agents accept."""
+
+SKIPPED_MAX = 8_192
+"""Triples in `Msg.skipped`. Each takes at most 21 bytes."""
+
+DOWN_FRAME_BYTES_MAX = MSG_BYTES_MAX + 21 * SKIPPED_MAX + 16
 PEER_FRAME_BYTES_MAX = 4 << 20
 
 CURVE_OVERHEAD_BYTES = 64
@@ -84,6 +91,11 @@ PLACE_MAX = (1 << 62) - 1
 REPLACED_MAX = 16
 TAKEN_MAX = 16
 SNAPSHOT_HOSTS_MAX = 4_096
+HOST_STATE_BYTES_MAX = 1 << 21
+"""The encoded replicated state of one host in a snapshot."""
+
+DUPLICATES_MAX = 65_536
+"""Suppressed duplicates in one part of a snapshot."""
 
 MAILS_MAX = 1_024
 """Station mails of one frame; the sender stops at 1 MiB."""

@@ -26,6 +26,7 @@ others time to object.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -33,7 +34,6 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.effects import Channel, Notice, Reject
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import (
-    FRAGMENTS_SINCE,
     LINK_VERSION,
     Link,
     NoLink,
@@ -170,6 +170,12 @@ REMEDY = (
     "and start again. If the newer directory is permanently lost, remove this station at another one (mss-station "
     "stations retire DIR ID --lost), and let it join under a new id (mss-station join DIR TOKEN --rejoin)"
 )
+UPGRADE_REMEDY = (
+    "stations link only if the major versions match. Upgrade all stations of the group and restart them, in any order. "
+    "These two link as soon as both are upgraded, and no message is lost"
+)
+VERSION_1_REFUSAL = re.compile(r"yours \d+\.\d+, mine (\d+)\.(\d+)")
+"""The text with which a station of link version 1 refuses another version. It names no remedy."""
 
 
 class Links:
@@ -246,7 +252,7 @@ class Links:
 
     def takes_fragments(self, slot: int) -> bool:
         """Return whether a linked peer understands `Fragment` and `Mark`."""
-        return self._peers[slot].version >= FRAGMENTS_SINCE
+        return self._peers[slot].version >= LINK_VERSION
 
     def first_round_trip(self, slot: int) -> int:
         """Return how long a linked peer took to answer the first Link on this connection."""
@@ -349,6 +355,9 @@ class Links:
                 self._on_answer(peer, frame, now, wall)
             case NoLink():
                 self._relink(peer, now)
+            case Refusal("version", text) if found := VERSION_1_REFUSAL.fullmatch(text):
+                explained = self._explain_versions(peer.member, (int(found[1]), int(found[2])))
+                self._on_refusal(peer, "version", explained, now)
             case Refusal(code, text):
                 self._on_refusal(peer, code, text, now)
             case WentBack():
@@ -385,6 +394,9 @@ class Links:
             peer.seen = seen
             self._effects.append(Remember(frame.slot, seen))
             self._relink(peer, now)  # the peer has restarted, so the previous handshake is void
+        if peer.refusal.startswith("version:"):  # the peer has been upgraded, so the long wait after a refusal ends
+            peer.due = min(peer.due, now + NOLINK_INTERVAL)
+            peer.retry = RETRY_MIN
         peer.received_at = now
         peer.version = frame.version
         was_within_limit = abs(peer.skew) <= SKEW_MAX
@@ -403,7 +415,7 @@ class Links:
     def _mismatch(self, member: Member, frame: Link) -> Refusal | None:
         """Return a refusal if the `Link` does not match the configuration of `member`, or None."""
         if frame.version[0] != LINK_VERSION[0]:
-            return Refusal("version", f"yours {_dotted(frame.version)}, mine {_dotted(LINK_VERSION)}")
+            return Refusal("version", self._explain_versions(member, frame.version))
         if frame.group != self._me.group:
             return Refusal("group", f"yours {frame.group!r}, mine {self._me.group!r}")
         if (frame.slot, frame.id) != (member.slot, member.id):
@@ -411,6 +423,11 @@ class Links:
         if frame.generation != member.generation:
             return Refusal("generation", f"slot {member.slot} belongs to another generation of {member.id!r}")
         return None
+
+    def _explain_versions(self, member: Member, version: tuple[int, int]) -> str:
+        """Return the cause and remedy of a version refusal, in words that are true at both stations."""
+        (old, old_id), (new, new_id) = sorted([(version, member.id), (LINK_VERSION, self._me.id)])
+        return f"{old_id!r} uses station link {_dotted(old)} and {new_id!r} uses {_dotted(new)}; {UPGRADE_REMEDY}"
 
     def _stop_if_rolled_back(self, peer: LinkPeer, frame: Link) -> bool:
         """Emit `Stop` and return True if the peer's `Link` shows that this station has rolled back."""

@@ -52,7 +52,7 @@ def payload_keys(frame: frames.StationFrame) -> Keys:
         case frames.AdoptPart():
             return [("adopt", frame.key, frame.index)]
         case frames.Snapshot():
-            return [("snapshot", frame.after, frame.host, frame.topic)]
+            return [("snapshot", frame.request)]
         case frames.Keep():
             return [frame]
         case _:

@@ -1,41 +1,34 @@
-"""Field types that several station-link frames share: log entries, spool entries, vectors and sets of slots.
+"""Field types that several station-link frames share: log entries, spool entries and sets of slots.
 
-Items (encoded messages) are carried as opaque byte strings and are never decoded here.
+Items (encoded messages) are carried as opaque byte strings and are never decoded here. The payloads that stations
+interpret themselves, of ENROL and PROGRESS entries, are validated, so that a malformed one never reaches the store.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import fields
 from itertools import pairwise
 from typing import Any, Final
 
 from roamcast.middleware.errors import ensure
+from roamcast.middleware.model.host_state import HostState, pack_state, unpack_progress, unpack_state
 from roamcast.middleware.model.live_past import Past
-from roamcast.middleware.model.rows import Kind, Row, SpoolItem
+from roamcast.middleware.model.rows import Kind, Row, SpoolItem, Vector
 from roamcast.transport import limits
 from roamcast.transport.limits import COUNTER_MAX, INT64_MAX, SLOT_MAX
-from roamcast.transport.wire.cbor import BYTES, MAP, Reader, key_order
+from roamcast.transport.wire.cbor import ARRAY, BYTES, MAP, Reader, key_order
 from roamcast.transport.wire.deltas import plain_steps, read_steps
-from roamcast.transport.wire.schema import COUNTER, NATURAL, PAIRS, SLOT, UINT64, Field, array, group, integer
+from roamcast.transport.wire.schema import COUNTER, NATURAL, PAIRS, SLOT, UINT64, Field, array, group, integer, octets
 
 ROW_ELEMENTS: Final = 11
 SHORT_ROW_ELEMENTS: Final = 10
 ROW_KINDS: Final = tuple(Kind)
+_PROGRESS_KINDS: Final = frozenset({Kind.ENROL, Kind.PROGRESS})
 SPOOLED_PLAIN: Final = 3
 SPOOLED_ON_TOPIC: Final = 6
 """Array lengths of a spool entry without and with a topic."""
 SLOTS_BYTES_MAX: Final = (SLOT_MAX >> 3) + 1
-
-
-def record(kind: type, *parts: Field) -> Field:
-    """Return a field for a dataclass, encoded as an array of exactly its fields in order."""
-    whole = group(*parts)
-    names = [field.name for field in fields(kind)]
-    return Field(
-        lambda reader: kind(*whole.read(reader)),
-        lambda value: whole.plain([getattr(value, name) for name in names]),
-    )
+_TIMESTAMPED: Final = group(octets(0, limits.ITEM_BYTES_MAX), integer(1, INT64_MAX))
 
 
 def ascending(element: Field, maximum: int, key: Callable[[Any], int]) -> Field:
@@ -49,6 +42,19 @@ def ascending(element: Field, maximum: int, key: Callable[[Any], int]) -> Field:
         return values
 
     return Field(read, lambda values: whole.plain(sorted(values, key=key)))
+
+
+def distinct(element: Field, maximum: int, key: Callable[[Any], object]) -> Field:
+    """Return a field for an array in any order, in which no two elements have the same `key`."""
+    whole = array(element, maximum)
+
+    def read(reader: Reader) -> tuple[Any, ...]:
+        values: tuple[Any, ...] = whole.read(reader)
+        if len(set(map(key, values))) != len(values):
+            raise reader.error("an element is repeated")
+        return values
+
+    return Field(read, whole.plain)
 
 
 def _read_slots(reader: Reader) -> tuple[int, ...]:
@@ -67,11 +73,28 @@ def _plain_slots(slots: Iterable[int]) -> bytes:
     return bits.to_bytes((bits.bit_length() + 7) // 8, "little")
 
 
-def _read_vector(reader: Reader) -> tuple[int, ...]:
-    vector = tuple(reader.integers(reader.count(SLOT_MAX + 1)))
-    if vector and not 0 <= min(vector) <= max(vector) <= COUNTER_MAX:
-        raise reader.error("vector entry out of range")
-    return vector
+def _check_host(host: int, floor: Vector) -> None:
+    """Raise ValueError unless a host number and its floor, both decoded from JSON, are within the limits."""
+    if not (0 <= host <= INT64_MAX and len(floor) <= limits.STATIONS_MAX and all(0 <= n <= COUNTER_MAX for n in floor)):
+        raise ValueError("a host number or its floor is out of range")
+
+
+def _read_host_state(reader: Reader) -> HostState:
+    packed = reader.octets(1, limits.HOST_STATE_BYTES_MAX)
+    try:
+        state = unpack_state(packed)
+        _check_host(state.number, state.floor)
+    except ValueError as error:
+        raise reader.error(str(error)) from error
+    return state
+
+
+def _check_progress(reader: Reader, payload: bytes | None) -> None:
+    try:
+        for update in unpack_progress(payload or b""):
+            _check_host(update.host, update.floor)
+    except ValueError as error:
+        raise reader.error(str(error)) from error
 
 
 def _read_ext(reader: Reader) -> dict[str, bytes]:
@@ -124,7 +147,9 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         hlc, stamp, steps = read_steps(reader)
     else:
         stamp = PAIRS.read(reader)
-    item, size = _read_body(reader)
+    item, size, timestamp = _read_payload(reader)
+    if kind in _PROGRESS_KINDS and (size or kind == Kind.PROGRESS):  # an ENROL from store format 4 has no payload
+        _check_progress(reader, item)
     return Row(
         origin,
         before + increment,
@@ -141,15 +166,20 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         None,  # position
         item is None,  # header-only
         steps,
+        timestamp,
     )
 
 
-def _read_body(reader: Reader) -> tuple[bytes | None, int]:
-    """Read an item and return it with its size. A header-only entry carries only the size, and its item is None."""
-    if reader.data[reader.pos] >> 5 == BYTES:
+def _read_payload(reader: Reader) -> tuple[bytes | None, int, int]:
+    """Read an entry's item, size and timestamp. An item with a timestamp is encoded as the pair of both."""
+    major = reader.data[reader.pos] >> 5
+    if major == BYTES:
         item = reader.octets(0, limits.ITEM_BYTES_MAX)
-        return item, len(item)
-    return None, reader.integer(1, limits.ITEM_BYTES_MAX)
+        return item, len(item), 0
+    if major != ARRAY:  # a header-only entry carries only the size
+        return None, reader.integer(1, limits.ITEM_BYTES_MAX), 0
+    item, timestamp = _TIMESTAMPED.read(reader)
+    return item, len(item), timestamp
 
 
 def plain_row(row: Row, before: int = 0) -> list[Any]:
@@ -157,7 +187,10 @@ def plain_row(row: Row, before: int = 0) -> list[Any]:
     ensure(row.item is not None or row.lean, f"row {row.id} is sent without its item")
     epoch, cursor = row.sender_cursor
     header = [row.host, row.incarnation, row.number, epoch, cursor, int(row.kind), row.addressee]
-    body = row.size if row.lean else row.item
+    body: Any = row.size if row.lean else row.item
+    if row.timestamp:
+        ensure(not row.lean, f"header-only row {row.id} has a timestamp")
+        body = [body, row.timestamp]
     if row.steps is not None:
         return [row.n - before, *header, plain_steps(row.hlc, row.stamp, row.steps), body]
     return [row.n - before, row.hlc, *header, PAIRS.plain(row.stamp), body]
@@ -193,8 +226,7 @@ HOST_ID = group(NATURAL, UINT64)
 MEMBER = integer(1, SLOT_MAX)
 """The slot of a current or former member. Slot 0 is never assigned."""
 SLOTS = Field(_read_slots, _plain_slots)
-VECTOR = Field(_read_vector)
-MESSAGE = group(SLOT, COUNTER)
+HOST_STATE = Field(_read_host_state, pack_state)
 PART = integer(0, limits.SPOOL_PARTS_MAX)
 NUMBERS = ascending(COUNTER, limits.NUMBERS_MAX, lambda n: int(n))
 """Numbers of log entries in one station's stream."""

@@ -5,13 +5,14 @@ An *item* is one message as a host receives it. `host_fast` has the station's fa
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from cbor2 import dumps
 
 from roamcast.middleware.model import host_frames as frames
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment
-from roamcast.middleware.model.rows import VALUE_KINDS, Item, Kind
+from roamcast.middleware.model.rows import CONTROL_KINDS, VALUE_KINDS, Item, Kind
 from roamcast.transport import limits
 from roamcast.transport.limits import BODY_BYTES_MAX, INT64_MAX
 from roamcast.transport.wire.cbor import Reader
@@ -24,6 +25,7 @@ from roamcast.transport.wire.schema import (
     POSITION,
     SLOT,
     UINT64,
+    VECTOR,
     VERSION,
     Field,
     Layout,
@@ -33,6 +35,7 @@ from roamcast.transport.wire.schema import (
     integer,
     octets,
     optional,
+    record,
     sentence,
     text,
 )
@@ -40,8 +43,7 @@ from roamcast.transport.wire.schema import (
 ITEM_ELEMENTS: Final = 7
 TOPIC_ELEMENTS: Final = 9
 """Array lengths of an item without and with a topic."""
-PLAIN_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.REFUSED)
-ITEM_KINDS: Final = {int(kind): kind for kind in PLAIN_KINDS + tuple(Kind)[Kind.TOPIC :]}
+ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS}
 """The kinds that a host can receive, by their number on the wire."""
 LIVE_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 DATA_KINDS: Final = (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
@@ -102,6 +104,48 @@ def _may_share_position(before: Item, item: Item) -> bool:
     return before.kind is Kind.SUB and item.topic == before.topic and item.kind in VALUE_KINDS
 
 
+def _read_skipped(reader: Reader) -> list[int]:
+    count = reader.count(3 * limits.SKIPPED_MAX)
+    if count % 3:
+        raise reader.error("an incomplete triple in skipped")
+    return reader.integers(count)
+
+
+def _absolute_skipped(reader: Reader, prev: int, last: int, flat: list[int]) -> tuple[tuple[int, int, int], ...]:
+    """Reverse the delta encoding of `plain_token_fields`. Raises DecodeError."""
+    skipped = []
+    reached: dict[int, int] = {}
+    at = prev
+    numbers = iter(flat)
+    for step, slot, increase in zip(numbers, numbers, numbers, strict=True):
+        at += step
+        n = reached[slot] = reached.get(slot, 0) + increase
+        if step < 0 or at > last:
+            raise reader.error("positions in skipped do not ascend, or are above the frame's last")
+        if not (0 <= slot <= limits.SLOT_MAX and increase >= 0 and n <= limits.COUNTER_MAX):
+            raise reader.error("a slot or number in skipped is out of range")
+        skipped.append((at, slot, n))
+    return tuple(skipped)
+
+
+def plain_token_fields(prev: int, skipped: Sequence[tuple[int, int, int]], clock: int) -> list[Any]:
+    """Return the elements that host link 1.3 appends to MSG; none if both fields have their default values.
+
+    `skipped` becomes the flat array [step, slot, increase, ...]. A step is the increase in position, initially from
+    `prev`. An increase is relative to the slot's previous number in the array, initially to 0.
+    """
+    flat: list[int] = []
+    reached: dict[int, int] = {}
+    at = prev
+    for position, slot, n in skipped:
+        flat += (position - at, slot, n - reached.get(slot, 0))
+        reached[slot] = n
+        at = position
+    if clock:
+        return [flat, clock]
+    return [flat] if flat else []
+
+
 def _read_data_kind(reader: Reader) -> Kind:
     kind = reader.integer(0, limits.UINT32_MAX)
     if kind not in DATA_KINDS:
@@ -122,8 +166,8 @@ LIVE_KIND: Final = Field(_read_live_kind, int)
 class _MsgLayout(Layout[frames.Msg]):
     """MSG, whose entries are the flat array [step, item, step, item, ...]. A step is the increase in position."""
 
-    def read(self, reader: Reader) -> frames.Msg:
-        prev, last, steps = (part.read(reader) for part in self.parts)
+    def read(self, reader: Reader, count: int) -> frames.Msg:
+        prev, last, steps, *added = [part.read(reader) for part in self.parts[:count]]
         at = prev
         entries = []
         for step, item in steps:
@@ -131,7 +175,9 @@ class _MsgLayout(Layout[frames.Msg]):
             entries.append((at, item))
         if at > last:
             raise reader.error(f"position {at} is above the frame's last {last}")
-        return frames.Msg(prev, last, tuple(entries))
+        if added:
+            added[0] = _absolute_skipped(reader, prev, last, added[0])
+        return frames.Msg(prev, last, tuple(entries), *added)
 
     def encode(self, frame: frames.Msg) -> bytes:
         at = frame.prev
@@ -139,7 +185,8 @@ class _MsgLayout(Layout[frames.Msg]):
         for position, item in frame.entries:
             entries += [position - at, plain_item(item)]
             at = position
-        return dumps([self.kind, frame.prev, frame.last, entries])
+        added = plain_token_fields(frame.prev, frame.skipped, frame.clock)
+        return dumps([self.kind, frame.prev, frame.last, entries, *added])
 
 
 _BODY = octets(0, BODY_BYTES_MAX)
@@ -156,14 +203,31 @@ _ON_TOPIC = text(0, limits.TOPIC_BYTES_MAX)
 _STORED = array(NATURAL, frames.STORED_MAX)
 _ABSENT = array(NATURAL, limits.ABSENT_MAX)
 _FRAGMENT = octets(1, FRAGMENT_BYTES)
+_DATA_KIND = Field(_read_data_kind, int)
+_TOKEN = optional(record(frames.ResumeToken, VECTOR, VECTOR, VECTOR))
+_GRANT = optional(record(frames.Grant, VECTOR, VECTOR, NATURAL))
 
 UP: Final[Link[frames.UpFrame]] = Link(
     limits.UP_FRAME_BYTES_MAX,
-    Layout(1, frames.Hello, VERSION, NAME, UINT64, FLAG, NATURAL, SLOT, NATURAL, POSITION, NATURAL, _PING_S),
-    Layout(2, frames.Ack, NATURAL, POSITION),
+    Layout(
+        1,
+        frames.Hello,
+        VERSION,
+        NAME,
+        UINT64,
+        FLAG,
+        NATURAL,
+        SLOT,
+        NATURAL,
+        POSITION,
+        NATURAL,
+        _PING_S,
+        added=(_TOKEN,),
+    ),
+    Layout(2, frames.Ack, NATURAL, POSITION, added=(VECTOR,)),
     Layout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY),
-    Layout(24, frames.TopicData, NATURAL, NATURAL, POSITION, Field(_read_data_kind, int), _TOPIC, _BODY),
-    Layout(4, frames.Ping, NATURAL, POSITION),
+    Layout(24, frames.TopicData, NATURAL, NATURAL, POSITION, _DATA_KIND, _TOPIC, _BODY, added=(NATURAL,)),
+    Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR,)),
     Layout(5, frames.Detach, NATURAL),
     Layout(6, frames.Leave, NATURAL),
     Layout(21, frames.Seen, NATURAL, PAIRS, NATURAL, NATURAL, _STORED),
@@ -189,11 +253,12 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
         _ABSENT,
         _ENDED,
         NATURAL,
+        added=(_GRANT,),
     ),
-    _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries)),
+    _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER),
-    Layout(11, frames.Pong, POSITION, NATURAL, PAIRS),
-    Layout(12, frames.Wait, _TEXT, SLOT, NATURAL),
+    Layout(11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL,)),
+    Layout(12, frames.Wait, _TEXT, SLOT, NATURAL, added=(NATURAL,)),
     Layout(13, frames.Reset, NATURAL),
     Layout(14, frames.Stale, NATURAL),
     Layout(15, frames.Replaced, NATURAL),
@@ -203,7 +268,7 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
     Layout(20, frames.Move, _STATIONS),
     Layout(22, frames.Ask, NATURAL),
     Layout(23, frames.Fates, NATURAL, _ABSENT),
-    Layout(25, frames.Unsubscribed, NATURAL, _ENDED),
+    Layout(25, frames.Unsubscribed, NATURAL, _ENDED, added=(VECTOR,)),
     Layout(
         28,
         frames.LiveMsg,
@@ -216,6 +281,7 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
         NATURAL,
         NATURAL,
         _BODY,
+        added=(VECTOR, NATURAL),
     ),
     Layout(29, frames.LiveRefused, sentence(limits.CODE_BYTES_MAX), _TEXT, NATURAL),
     Layout(92, Fragment, NATURAL, integer(1, limits.DOWN_FRAME_BYTES_MAX), _FRAGMENT),

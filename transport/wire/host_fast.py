@@ -18,9 +18,11 @@ from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import INT64_MAX, INT64_MIN
 from roamcast.transport.wire.cbor import TRUNCATED, Reader, read_whole
-from roamcast.transport.wire.host import UP, plain_item, read_item
+from roamcast.transport.wire.host import UP, plain_item, plain_token_fields, read_item
+from roamcast.transport.wire.schema import read_vector
 
 _ACK_HEAD: Final = b"\x83\x02"
+_TOKEN_ACK_HEAD: Final = b"\x84\x02"
 _MSG_HEAD: Final = b"\x84\x09"
 _SMALL: Final = [dumps(n) for n in range(256)]
 
@@ -37,13 +39,21 @@ def decode_item(data: bytes) -> Item:
     return read_whole(data, limits.ITEM_BYTES_MAX, read_item)
 
 
-def encode_msg(prev: int, last: int, entries: Sequence[tuple[int, bytes]]) -> bytes:
+def encode_msg(
+    prev: int,
+    last: int,
+    entries: Sequence[tuple[int, bytes]],
+    skipped: Sequence[tuple[int, int, int]] = (),
+    clock: int = 0,
+) -> bytes:
     """Build a MSG frame from encoded items.
 
     Args:
         prev: the position up to which earlier frames reached.
         last: the position up to which this frame reaches.
         entries: (position, encoded item) of the recipients' messages in (prev, last], in ascending order.
+        skipped: as in `Msg`; only for sessions with a resume token.
+        clock: as in `Msg`; only for sessions with a resume token.
     """
     parts = [_MSG_HEAD, dumps(prev), dumps(last), _array_head(2 * len(entries))]
     at = prev
@@ -54,10 +64,15 @@ def encode_msg(prev: int, last: int, entries: Sequence[tuple[int, bytes]]) -> by
         at = position
     data = b"".join(parts)
     ensure(
-        len(entries) <= limits.MSG_ENTRIES_MAX and len(data) <= limits.DOWN_FRAME_BYTES_MAX,
+        len(entries) <= limits.MSG_ENTRIES_MAX and len(data) <= limits.MSG_BYTES_MAX,
         f"outgoing MSG of {len(entries)} entries, {len(data)} bytes is too large",
     )
-    return data
+    if not (skipped or clock):
+        return data
+    ensure(len(skipped) <= limits.SKIPPED_MAX, f"outgoing MSG skips too many ranges: {len(skipped)}")
+    added = plain_token_fields(prev, skipped, clock)
+    # The first byte of a short array holds its length.
+    return b"".join((bytes((data[0] + len(added),)), memoryview(data)[1:], dumps(added)[1:]))
 
 
 def _array_head(count: int) -> bytes:
@@ -71,12 +86,14 @@ def decode_up(data: bytes) -> UpFrame:
 
     ACK is by far the most frequent frame and is read directly. An unusual ACK falls back to the general decoder.
     """
-    if data[:2] == _ACK_HEAD and len(data) <= 20:
+    head = data[:2]
+    if head in (_ACK_HEAD, _TOKEN_ACK_HEAD):
         reader = Reader(data, 2)
         try:
             epoch, cursor = reader.integers(2)
+            acked = () if head == _ACK_HEAD else read_vector(reader)
         except (DecodeError, *TRUNCATED):
             return UP.decode(data)
         if reader.pos == len(data) and 0 <= epoch <= INT64_MAX and INT64_MIN <= cursor <= INT64_MAX:
-            return Ack(epoch, cursor)
+            return Ack(epoch, cursor, acked)
     return UP.decode(data)

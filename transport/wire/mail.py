@@ -56,7 +56,7 @@ def _plain_mail(mail: Mail) -> list[Any]:
 class _BatchLayout(Layout[MailBatch]):
     """MAILS, which states sender and receiver once for all its mails."""
 
-    def read(self, reader: Reader) -> MailBatch:
+    def read(self, reader: Reader, count: int) -> MailBatch:
         src = MEMBER.read(reader)
         dst = MEMBER.read(reader)
         mails = []

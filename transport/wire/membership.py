@@ -9,43 +9,42 @@ from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model import station_frames as frames
-from roamcast.middleware.model.rows import Row
+from roamcast.middleware.model.backlog import Duplicate
+from roamcast.middleware.model.rows import Row, Vector
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
-from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, HostEntry, LastValue, Legacy, RecordImage
 from roamcast.transport import limits
-from roamcast.transport.limits import PLACE_MAX, SLOT_MAX, STATIONS_MAX
+from roamcast.transport.limits import PLACE_MAX, STATIONS_MAX
 from roamcast.transport.wire.cbor import BYTES, Reader
 from roamcast.transport.wire.fields import (
     EXT,
     HOST_ID,
+    HOST_STATE,
     MEMBER,
-    MESSAGE,
     PART,
     SLOTS,
     SPOOL_ITEM,
-    VECTOR,
     ascending,
+    distinct,
     plain_row,
     read_row,
-    record,
 )
 from roamcast.transport.wire.schema import (
     COUNTER,
     FLAG,
     NATURAL,
+    POSITION,
     SLOT,
     UINT64,
+    VECTOR,
     Field,
     Layout,
     array,
     group,
     integer,
     optional,
+    record,
 )
-
-RECORD_STATES: Final = ("open", "moved", "done", "tomb")
-"""Indexed by the number on the wire."""
-
 
 # ---- the view in CLAIMS ----
 
@@ -56,9 +55,9 @@ def _check_nested(reader: Reader, *sets: Iterable[int]) -> None:
         raise reader.error("a view that contradicts itself")
 
 
-_CLOSING = record(Closing, MEMBER, SLOT, COUNTER, COUNTER, VECTOR)
+_CLOSING = record(Closing, MEMBER, SLOT, COUNTER, COUNTER)
 _CLOSINGS = ascending(_CLOSING, STATIONS_MAX, attrgetter("slot"))
-_WHOLE_VIEW = record(GroupView, SLOTS, SLOTS, SLOTS, SLOTS, SLOTS, FLAG, _CLOSINGS)
+_WHOLE_VIEW = record(GroupView, SLOTS, SLOTS, SLOTS, SLOTS, FLAG, _CLOSINGS)
 
 
 def _read_view(reader: Reader) -> GroupView:
@@ -68,7 +67,7 @@ def _read_view(reader: Reader) -> GroupView:
     if view == GroupView(view.members):
         raise reader.error("a view with only members must use the short form")
     _check_nested(reader, view.members, view.closed, view.final)
-    _check_nested(reader, view.closed, view.released, view.off)
+    _check_nested(reader, view.closed, view.released)
     _check_nested(reader, view.closed, [closing.slot for closing in view.closings])
     return view
 
@@ -85,10 +84,6 @@ GROUP_VIEW = Field(_read_view, _plain_view)
 # ---- custody records for a successor ----
 
 
-def _read_state(reader: Reader) -> str:
-    return RECORD_STATES[reader.integer(0, len(RECORD_STATES) - 1)]
-
-
 def _read_ext(reader: Reader) -> tuple[tuple[str, bytes], ...]:
     return tuple(EXT.read(reader).items())
 
@@ -96,34 +91,26 @@ def _read_ext(reader: Reader) -> tuple[tuple[str, bytes], ...]:
 _PLACE = integer(-PLACE_MAX - 1, PLACE_MAX)
 _SHIFT = integer(0, PLACE_MAX)
 _KEY = group(NATURAL, UINT64, NATURAL)
+_LEGACY = record(Legacy, FLAG, FLAG, NATURAL, Field(_read_ext, lambda extensions: EXT.plain(dict(extensions))))
 _IMAGE = record(
     RecordImage,
     HOST_ID,
     NATURAL,
-    Field(_read_state, RECORD_STATES.index),
-    optional(integer(-1, SLOT_MAX)),
-    FLAG,
-    VECTOR,
-    _PLACE,
-    FLAG,
     NATURAL,
     NATURAL,
     NATURAL,
     VECTOR,
     _PLACE,
-    FLAG,
-    NATURAL,
-    MESSAGE,
+    integer(-PLACE_MAX - 1, UNKNOWN_POSITION),
     VECTOR,
     optional(group(SLOT, NATURAL)),
-    FLAG,
     _SHIFT,
     FLAG,
     FLAG,
     FLAG,
     NATURAL,
-    Field(_read_ext, lambda extensions: EXT.plain(dict(extensions))),
     _SHIFT,
+    optional(_LEGACY),
 )
 _SPOOL = ascending(group(_PLACE, SPOOL_ITEM), limits.SPOOL_ENTRIES_MAX, itemgetter(0))
 
@@ -131,15 +118,15 @@ _SPOOL = ascending(group(_PLACE, SPOOL_ITEM), limits.SPOOL_ENTRIES_MAX, itemgett
 # ---- the snapshot for a joining station ----
 
 
-def _read_placed(reader: Reader) -> tuple[int, Row]:
-    if reader.count(3) != 3:
-        raise reader.error("array of 3 expected")
-    return NATURAL.read(reader), read_row(reader, SLOT.read(reader))
+def _read_placed(reader: Reader) -> tuple[int, int, Vector, Row]:
+    if reader.count(5) != 5:
+        raise reader.error("array of 5 expected")
+    return NATURAL.read(reader), POSITION.read(reader), VECTOR.read(reader), read_row(reader, SLOT.read(reader))
 
 
-def _plain_placed(placed: tuple[int, Row]) -> list[Any]:
-    position, row = placed
-    return [position, row.slot, plain_row(row)]
+def _plain_placed(placed: tuple[int, int, Vector, Row]) -> list[Any]:
+    position, audience, delivered, row = placed
+    return [position, audience, delivered, row.slot, plain_row(row)]
 
 
 def _by_slot(value: Field) -> Field:
@@ -153,14 +140,14 @@ def _read_slot_set(reader: Reader) -> frozenset[int]:
 
 
 _SLOT_SET = Field(_read_slot_set, SLOTS.plain)
-_CLOSED = _by_slot(group(SLOT, VECTOR))
+_CLOSED = _by_slot(SLOT)
 _FINAL = _by_slot(record(Ending, SLOT, COUNTER, VECTOR))
-_VIEW = record(View, SLOTS, _CLOSED, _FINAL, _SLOT_SET, _SLOT_SET, FLAG, SLOT, SLOT, FLAG)
+_VIEW = record(View, SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG)
 
 
 def _read_durable_view(reader: Reader) -> View:
     view: View = _VIEW.read(reader)
-    _check_nested(reader, view.members, view.closed, view.final, view.dropped)
+    _check_nested(reader, view.members, view.closed, view.final)
     _check_nested(reader, view.closed, view.released)
     return view
 
@@ -180,10 +167,14 @@ _DURABLE_VIEW = Field(_read_durable_view, _VIEW.plain)
 _REPLACED = array(UINT64, limits.REPLACED_MAX)
 _HOST = record(HostEntry, NATURAL, UINT64, group(NATURAL, SLOT, COUNTER), FLAG, _REPLACED, Field(_read_taken))
 _ROWS = ascending(Field(_read_placed, _plain_placed), limits.ROWS_MAX, itemgetter(0))
-_HOSTS = ascending(_HOST, limits.SNAPSHOT_HOSTS_MAX, attrgetter("number"))
+_DUPLICATE = group(SLOT, COUNTER, NATURAL, NATURAL, UINT64, NATURAL, POSITION)
+_DUPLICATES = array(Field(lambda reader: Duplicate(*_DUPLICATE.read(reader)), _DUPLICATE.plain), limits.DUPLICATES_MAX)
+_HOSTS = distinct(_HOST, limits.SNAPSHOT_HOSTS_MAX, attrgetter("number"))
+_HOST_STATES = distinct(HOST_STATE, limits.SNAPSHOT_HOSTS_MAX, attrgetter("number"))
 _LAST = record(LastValue, NATURAL, group(NATURAL, NATURAL, NATURAL), SLOT, COUNTER, NATURAL, FLAG)
-_VALUES = ascending(group(_LAST, SPOOL_ITEM), limits.VALUES_MAX, lambda pair: pair[0].topic)
-_STREAMS = ascending(group(SLOT, COUNTER, COUNTER), STATIONS_MAX, itemgetter(0))
+_VALUES = distinct(group(_LAST, SPOOL_ITEM), limits.VALUES_MAX, lambda pair: pair[0].topic)
+_PROGRESS = (NATURAL, group(NATURAL, NATURAL), NATURAL)
+_REQUEST = record(frames.SnapshotReq, *_PROGRESS)
 
 GROUP_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     Layout(72, frames.Adopt, _IMAGE, PART, _SHIFT, _SHIFT),
@@ -191,18 +182,20 @@ GROUP_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     Layout(74, frames.Adopted, _KEY),
     Layout(75, frames.Reserve, MEMBER, UINT64),
     Layout(76, frames.Reserved, MEMBER, UINT64, FLAG, SLOT),
-    Layout(77, frames.SnapshotReq, NATURAL, NATURAL, NATURAL),
+    Layout(77, frames.SnapshotReq, *_PROGRESS),
     Layout(
         78,
         frames.Snapshot,
-        NATURAL,
-        NATURAL,
-        NATURAL,
+        _REQUEST,
+        _REQUEST,
         _ROWS,
+        _DUPLICATES,
         _HOSTS,
+        _HOST_STATES,
         _VALUES,
         FLAG,
-        _STREAMS,
+        VECTOR,
+        VECTOR,
         NATURAL,
         NATURAL,
         _DURABLE_VIEW,

@@ -18,16 +18,13 @@ from roamcast.transport.wire.fields import (
     HOST_ID,
     LIVE_PAST,
     LIVE_TAGS,
-    MESSAGE,
     NUMBERS,
     PART,
     SLOTS,
     SPOOL_ITEM,
-    VECTOR,
     ascending,
     plain_row,
     read_row,
-    record,
 )
 from roamcast.transport.wire.host import LIVE_KIND
 from roamcast.transport.wire.mail import MAIL_LAYOUTS
@@ -41,6 +38,7 @@ from roamcast.transport.wire.schema import (
     POSITION,
     SLOT,
     UINT64,
+    VECTOR,
     VERSION,
     Field,
     Layout,
@@ -50,6 +48,7 @@ from roamcast.transport.wire.schema import (
     integer,
     octets,
     optional,
+    record,
     sentence,
 )
 
@@ -57,7 +56,7 @@ from roamcast.transport.wire.schema import (
 class _BatchLayout(Layout[frames.DataBatch]):
     """DATA, which states the origin once, and the numbers of its log entries as differences."""
 
-    def read(self, reader: Reader) -> frames.DataBatch:
+    def read(self, reader: Reader, count: int) -> frames.DataBatch:
         origin = SLOT.read(reader)
         rows: list[Row] = []
         before = 0
@@ -70,7 +69,7 @@ class _BatchLayout(Layout[frames.DataBatch]):
 class _BodyLayout(Layout[frames.Body]):
     """BODY, which states the origin once for all its bodies."""
 
-    def read(self, reader: Reader) -> frames.Body:
+    def read(self, reader: Reader, count: int) -> frames.Body:
         origin = SLOT.read(reader)
         since = NATURAL.read(reader)
         bodies = tuple([SpoolItem(origin, n, item, len(item)) for n, item in _BODIES.read(reader)])
@@ -133,28 +132,18 @@ PEER: Final[Link[frames.StationFrame]] = Link(
         NATURAL,
         octets(0, limits.BODY_BYTES_MAX),
     ),
-    Layout(48, frames.HandoffReq, HOST_ID, NATURAL, NATURAL, POSITION, NATURAL, array(PART, limits.SPOOL_PARTS_MAX)),
-    Layout(49, frames.State, HOST_ID, NATURAL, VECTOR, VECTOR, NATURAL, MESSAGE, FLAG, NATURAL, PART, EXT),
+    Layout(48, frames.HandoffReq, HOST_ID, NATURAL, NATURAL, POSITION, FLAG, array(PART, limits.SPOOL_PARTS_MAX)),
+    Layout(49, frames.State, HOST_ID, NATURAL, FLAG, VECTOR, VECTOR, FLAG, NATURAL, NATURAL, PART, EXT),
     Layout(50, frames.SpoolPart, HOST_ID, NATURAL, PART, PART, array(SPOOL_ITEM, limits.SPOOL_ENTRIES_MAX)),
-    Layout(51, frames.HandoffNack, HOST_ID, NATURAL, NATURAL),
-    Layout(52, frames.Accept, HOST_ID, NATURAL),
-    Layout(53, frames.Released, HOST_ID, NATURAL),
-    Layout(54, frames.Cancel, HOST_ID, NATURAL, NATURAL),
-    Layout(55, frames.Query, HOST_ID, NATURAL),
-    Layout(56, frames.Probe, HOST_ID, NATURAL),
-    Layout(57, frames.NoRec, HOST_ID, NATURAL),
-    Layout(58, frames.Expire, HOST_ID, NATURAL, VECTOR),
-    Layout(59, frames.XAck, HOST_ID, NATURAL),
-    Layout(60, frames.Spooled, HOST_ID, NATURAL),
-    Layout(61, frames.Claimed, HOST_ID, NATURAL),
-    Layout(62, frames.Noted, HOST_ID, NATURAL),
-    Layout(63, frames.GroupQuery, HOST_ID, NATURAL),
+    Layout(51, frames.HandoffNack, HOST_ID, NATURAL, _CODE, NATURAL),
+    # 52 to 63 belonged to version 1 and must not be reused.
     Layout(84, Fragment, _FRAME_BYTES, _FRAME_BYTES, octets(1, limits.BODY_BYTES_MAX)),
     Layout(85, frames.Mark, NATURAL),
     Layout(86, frames.MarkEcho, NATURAL),
     *LAN_LAYOUTS,
     *MAIL_LAYOUTS,
     *GROUP_LAYOUTS,
+    version=frames.LINK_VERSION,
 )
 
 encode_peer = PEER.encode

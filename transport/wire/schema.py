@@ -1,7 +1,8 @@
 """Declarative frame layouts, from which both encoder and decoder follow.
 
 A frame is a CBOR array: its kind number, the fields of its dataclass in order, then up to eight elements of a newer
-minor version, which are skipped.
+minor version, which are skipped. Fields that a minor version has added are omitted while they and all later ones have
+their default values, so the frame is then the same as in the older version.
 
 - A `Field` describes one value: its type and limits.
 - A `Layout` describes one frame.
@@ -72,6 +73,16 @@ def group(*parts: Field) -> Field:
     return Field(read, lambda values: [part.plain(value) for part, value in zip(parts, values, strict=True)])
 
 
+def record(kind: type, *parts: Field) -> Field:
+    """Return a field for a dataclass, encoded as an array of exactly its fields in order."""
+    whole = group(*parts)
+    names = [field.name for field in fields(kind)]
+    return Field(
+        lambda reader: kind(*whole.read(reader)),
+        lambda value: whole.plain([getattr(value, name) for name in names]),
+    )
+
+
 def array(element: Field, maximum: int) -> Field:
     """Return a field for a tuple of limited length, encoded as an array."""
     return Field(
@@ -109,6 +120,14 @@ def _read_pairs(reader: Reader) -> tuple[tuple[int, int], ...]:
     return pairs
 
 
+def read_vector(reader: Reader) -> tuple[int, ...]:
+    """Read a vector with one counter per slot. Raises DecodeError."""
+    vector = tuple(reader.integers(reader.count(limits.STATIONS_MAX)))
+    if vector and not (min(vector) >= 0 and max(vector) <= limits.COUNTER_MAX):
+        raise reader.error("vector entry out of range")
+    return vector
+
+
 SLOT = integer(0, limits.SLOT_MAX)
 COUNTER = integer(0, limits.COUNTER_MAX)
 NATURAL = integer(0, limits.INT64_MAX)
@@ -116,34 +135,49 @@ POSITION = integer(limits.INT64_MIN, limits.INT64_MAX)
 UINT64 = integer(0, limits.UINT64_MAX)
 NAME = text(1, limits.NAME_BYTES_MAX)
 PAIRS = Field(_read_pairs, lambda pairs: [number for pair in sorted(pairs) for number in pair])
+VECTOR = Field(read_vector)
 FLAG = Field(lambda reader: reader.simple((FALSE, TRUE)) == TRUE)
 VERSION = group(integer(0, limits.VERSION_MAX), integer(0, limits.VERSION_MAX))
 
 
 class Layout(Generic[F]):
-    """The encoding of one frame: its kind number, its dataclass, and one `Field` per dataclass field, in order."""
+    """The encoding of one frame: its kind number, its dataclass, and one `Field` per dataclass field, in order.
 
-    def __init__(self, kind: int, frame: type[F], *parts: Field) -> None:
+    Args:
+        added: the trailing fields that a minor version has added, which may be absent.
+    """
+
+    def __init__(self, kind: int, frame: type[F], *parts: Field, added: tuple[Field, ...] = ()) -> None:
+        declared = fields(frame)  # type: ignore[arg-type]
         self.kind = kind
         self.frame = frame
-        self.parts = parts
-        self._names = [field.name for field in fields(frame)]  # type: ignore[arg-type]
-        ensure(len(self._names) == len(parts), f"{frame.__name__}: one layout part for each field")
+        self.parts = parts + added
+        self.required = len(parts)
+        self._names = [field.name for field in declared]
+        self._defaults = [field.default for field in declared]
+        ensure(len(self._names) == len(self.parts), f"{frame.__name__}: one layout part for each field")
 
-    def read(self, reader: Reader) -> F:
-        """Read the frame's fields. The cursor is just past the kind number."""
-        return self.frame(*[part.read(reader) for part in self.parts])
+    def read(self, reader: Reader, count: int) -> F:
+        """Read the frame's fields. The cursor is just past the kind number, which `count` elements follow."""
+        return self.frame(*[part.read(reader) for part in self.parts[:count]])
 
     def encode(self, frame: F) -> bytes:
         """Return the encoded frame."""
-        plain = [part.plain(getattr(frame, name)) for part, name in zip(self.parts, self._names, strict=True)]
-        return dumps([self.kind, *plain])
+        values = [getattr(frame, name) for name in self._names]
+        while len(values) > self.required and values[-1] == self._defaults[len(values) - 1]:
+            values.pop()
+        return dumps([self.kind, *[part.plain(value) for part, value in zip(self.parts, values, strict=False)]])
 
 
 class Link(Generic[F]):
-    """The codec of all frames that may travel in one direction on a connection."""
+    """The codec of all frames that may travel in one direction on a connection.
 
-    def __init__(self, bytes_max: int, *layouts: Layout[Any]) -> None:
+    Args:
+        version: this side's version, with which an unreadable handshake is compared.
+    """
+
+    def __init__(self, bytes_max: int, *layouts: Layout[Any], version: tuple[int, int] = PROTOCOL_VERSION) -> None:
+        self._version = version
         self.layouts = layouts
         self._bytes_max = bytes_max
         self._by_kind = {layout.kind: layout for layout in layouts}
@@ -176,20 +210,21 @@ class Link(Generic[F]):
             raise UnknownKind(reader.pos, f"frame of unknown kind {kind}")
         start = reader.pos
         try:
-            if count <= len(layout.parts):
-                raise reader.error(f"{count} elements, {1 + len(layout.parts)} expected")
-            frame: F = layout.read(reader)
+            if count <= layout.required:
+                raise reader.error(f"{count} elements, {1 + layout.required} expected")
+            frame: F = layout.read(reader, count - 1)
         except (DecodeError, *TRUNCATED):
             if VERSION in layout.parts:
-                _refuse_other_major(Reader(reader.data, start))
+                _refuse_other_major(Reader(reader.data, start), self._version)
             raise
-        reader.extras(count - 1 - len(layout.parts))
+        if count - 1 > len(layout.parts):
+            reader.extras(count - 1 - len(layout.parts))
         return frame
 
 
-def _refuse_other_major(reader: Reader) -> None:
+def _refuse_other_major(reader: Reader, own: tuple[int, int]) -> None:
     """Raise OtherVersion if an unreadable handshake is of another major version. Every handshake starts with that."""
     version = VERSION.read(reader)
-    if version[0] != PROTOCOL_VERSION[0]:
-        ours, theirs = (".".join(map(str, numbers)) for numbers in (PROTOCOL_VERSION, version))
+    if version[0] != own[0]:
+        ours, theirs = (".".join(map(str, numbers)) for numbers in (own, version))
         raise OtherVersion(reader.pos, f"unsupported protocol version {theirs}; this side speaks {ours}")
