@@ -3,12 +3,15 @@
 Every write of a running station becomes durable in one place: the COMMIT in `Store._commit`, called by `Store.commit`.
 
     store.py       `Store`, and read-only access for commands
-    opening.py     creating, checking and migrating the file; SQLite's durability settings
+    opening.py     creating and checking the file; SQLite's durability settings
     schema.sql     the tables
+    migration.py   converting older formats
     batch.py       the writes of one tick, coalesced into SQL statements
     loading.py     reading the state back at startup
+    backlog.py     writing and querying the backlog, which is never loaded as a whole
     columns.py     encoding values as columns; checksums.py adds row checksums
     collection.py  deleting garbage-collected log entries
+    space.py       limiting the file's growth on a nearly full disk, and shrinking it
     reserve.py     disk space set aside for a full disk
     failures.py    SQLite errors translated into `StoreError`
 

@@ -4,23 +4,25 @@ Nearly every message is accepted and delivered in the same tick, so its position
 Counters, custody records and hosts are written once, with their last value. The result equals applying the writes in
 order with `DurableState.apply`.
 
-Spool writes keep their relative order. Log entries are inserted before them, because a spool may copy a payload from
-its log entry. This module raises floors; collection.py deletes the rows below them. Nothing here commits: see
-`Store.commit`.
+Statements run in an order in which every copy finds its payload: log entries, backlog entries, bodies, spools and their
+payloads, and only then the trimming of the backlog. Spool writes keep their relative order. This module raises floors;
+collection.py deletes the rows below them. Nothing here commits: see `Store.commit`.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError, ensure
+from roamcast.middleware.model.backlog import BacklogEntry, Duplicate, PutBacklog, TrimBacklog
 from roamcast.middleware.model.config_records import DropEntry, LanWrite, PutAlive, PutEntry, PutFound, PutHistory
+from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, PutInvitation
-from roamcast.middleware.model.rows import MessageId, SpoolItem
+from roamcast.middleware.model.rows import STATION_KINDS, MessageId, SpoolItem
 from roamcast.middleware.model.writes import (
+    DropDuplicates,
     DropHeld,
     DropLast,
     DropRecord,
@@ -31,14 +33,16 @@ from roamcast.middleware.model.writes import (
     PlaceRow,
     PutBody,
     PutClock,
+    PutDuplicate,
     PutHeld,
     PutHost,
+    PutHostState,
     PutItems,
     PutLast,
-    PutLastSeq,
     PutRecord,
     PutReservation,
     PutRow,
+    PutSettled,
     PutStart,
     PutView,
     RecordImage,
@@ -50,56 +54,52 @@ from roamcast.middleware.model.writes import (
     SpoolTrim,
     Write,
 )
+from roamcast.mss_station.store.backlog import append_entries, trim_queues
 from roamcast.mss_station.store.columns import (
     HOST_COLUMNS,
     ITEM_COLUMNS,
-    LASTSEQ_COLUMNS,
     NUMBER_BITS,
-    NUMBER_MASK,
     RECORD_COLUMNS,
     ROW_COLUMNS,
-    SLOT_MAX,
     host_columns,
     item_columns,
+    message_id,
     message_key,
+    placeholders,
     record_columns,
     record_key,
-    signed,
-    stamp_blob,
+    row_columns,
 )
 from roamcast.mss_station.store.group import GroupWrite, write_group
 from roamcast.mss_station.store.lan import write_lan
 from roamcast.mss_station.store.mail import MAIL_WRITES, MailStoreWrite, write_mail
+from roamcast.mss_station.store.replicated import write_duplicates, write_host_states
 from roamcast.mss_station.store.retained import write_values
 from roamcast.mss_station.store.spools import KEY, SpoolWrite, write_spool
 from roamcast.mss_station.store.tail import DropTail, PutTail, TailWrite, write_tail
 
 StoreWrite = Write | MailStoreWrite | TailWrite
 
-INSERT_ROW: Final = f"INSERT INTO message ({ROW_COLUMNS}, {ITEM_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)"
-PUT_BODY: Final = "UPDATE message SET checksum = ?, item = ? WHERE id = ? AND checksum = ?"
+INSERT_ROW: Final = f"INSERT INTO message ({ROW_COLUMNS}, {ITEM_COLUMNS}) VALUES ({placeholders(ROW_COLUMNS)},?,?)"
+ENTRY_TABLES: Final = ("message", "backlog")
+"""The tables of log entries. An archived entry is in both until its `message` row is deleted."""
 PLACE_ROW: Final = "UPDATE message SET position = ? WHERE id = ?"
 PUT_STREAM: Final = (
-    "INSERT INTO stream (slot, stored, delivered, floor) VALUES (?,?,?,?) ON CONFLICT (slot) DO UPDATE SET"
+    "INSERT INTO stream (slot, stored, delivered, floor, settled) VALUES (?,?,?,?,?) ON CONFLICT (slot) DO UPDATE SET"
     " stored = max(stored, excluded.stored), delivered = max(delivered, excluded.delivered),"
-    " floor = max(floor, excluded.floor)"
+    " floor = max(floor, excluded.floor), settled = max(settled, excluded.settled)"
 )
 PUT_SELF: Final = (
     "UPDATE self SET last_position = max(last_position, ?), hlc = max(hlc, ?), starts = coalesce(?, starts)"
 )
-PUT_RECORD: Final = f"INSERT OR REPLACE INTO record ({RECORD_COLUMNS}) VALUES ({','.join('?' * 26)})"
-PUT_HELD: Final = (
-    f"INSERT OR REPLACE INTO held ({RECORD_COLUMNS}, {LASTSEQ_COLUMNS}, origin) VALUES ({','.join('?' * 30)})"
-)
-PUT_LASTSEQ: Final = (
-    f"INSERT OR REPLACE INTO record_lastseq (host, incarnation, arr, {LASTSEQ_COLUMNS}) VALUES (?,?,?,?,?,?)"
-)
-RAISE_LASTSEQ: Final = f"UPDATE record_lastseq SET lastseq = ?, last_slot = ?, last_n = ? WHERE {KEY}"
+PUT_RECORD: Final = f"INSERT OR REPLACE INTO record ({RECORD_COLUMNS}) VALUES ({placeholders(RECORD_COLUMNS)})"
+PUT_HELD: Final = f"INSERT OR REPLACE INTO held (origin, {RECORD_COLUMNS}) VALUES (?,{placeholders(RECORD_COLUMNS)})"
 PUT_HOST: Final = f"INSERT OR REPLACE INTO host ({HOST_COLUMNS}) VALUES (?,?,?,?,?,?,?,?)"
 PUT_ITEM: Final = f"INSERT OR REPLACE INTO spool_item (id, {ITEM_COLUMNS}) VALUES (?,?,?)"
-COPY_ITEM: Final = (
+COPY_ITEM: Final = tuple(
     f"INSERT OR IGNORE INTO spool_item (id, {ITEM_COLUMNS})"
-    f" SELECT id, {ITEM_COLUMNS} FROM message WHERE id = ? AND checksum >= 0"
+    f" SELECT id, {ITEM_COLUMNS} FROM {table} WHERE id = ? AND checksum >= 0"
+    for table in ENTRY_TABLES
 )
 
 
@@ -107,13 +107,15 @@ class Batch:
     """The coalesced writes of one transaction."""
 
     __slots__ = (
+        "_archived",
         "_bodies",
+        "_duplicates",
         "_held",
         "_hlc",
+        "_host_states",
         "_hosts",
         "_items",
         "_last_position",
-        "_lastseqs",
         "_lists",
         "_placed",
         "_records",
@@ -121,6 +123,7 @@ class Batch:
         "_spool",
         "_starts",
         "_streams",
+        "_trims",
         "_values",
     )
 
@@ -130,12 +133,16 @@ class Batch:
         self._placed: dict[int, int] = {}
         self._bodies: dict[int, bytes] = {}
         self._streams: dict[int, list[int]] = {}
-        """[stored, delivered, floor] by origin slot. 0 leaves the stored counter unchanged."""
+        """[stored, delivered, floor, settled] by origin slot. 0 leaves the stored counter unchanged."""
         self._last_position = 0
         self._hlc = 0
         self._starts: int | None = None
         self._records: dict[RecordKey, RecordImage | None] = {}
-        self._lastseqs: dict[RecordKey, tuple[int, MessageId]] = {}
+        self._archived: list[BacklogEntry] = []
+        self._trims: dict[int, int] = {}
+        """The last position to delete from the backlog, by audience."""
+        self._host_states: dict[int, HostState] = {}
+        self._duplicates: dict[MessageId, Duplicate | None] = {}
         self._held: dict[RecordKey, tuple[int, RecordImage] | None] = {}
         self._hosts: dict[int, HostEntry] = {}
         self._spool: list[SpoolWrite] = []
@@ -158,14 +165,21 @@ class Batch:
             connection.executemany(INSERT_ROW, self._rows.values())
         if self._placed:
             _change_each(connection, PLACE_ROW, [(position, key) for key, position in self._placed.items()])
+        if self._archived:
+            append_entries(connection, self._archived)
         if self._bodies:
-            parameters = [(*item_columns(item), key, -len(item)) for key, item in self._bodies.items()]
-            _change_each(connection, PUT_BODY, parameters)
+            self._write_bodies(connection)
         if self._spool:
             write_spool(connection, self._spool)
         if self._items:
             self._write_items(connection)
-        if self._records or self._lastseqs:
+        if self._trims:
+            trim_queues(connection, self._trims)
+        if self._host_states:
+            write_host_states(connection, self._host_states.values())
+        if self._duplicates:
+            write_duplicates(connection, self._duplicates)
+        if self._records:
             self._write_records(connection)
         if self._held:
             self._write_held(connection)
@@ -180,21 +194,32 @@ class Batch:
         if self._last_position or self._hlc or self._starts is not None:
             connection.execute(PUT_SELF, (self._last_position, self._hlc, self._starts))
 
+    def has_messages(self) -> bool:
+        """Return whether the writes add a message from a host to the log."""
+        return any(columns[3] not in STATION_KINDS for columns in self._rows.values())
+
     def floors(self) -> dict[int, int]:
         """Return the floors that the writes raise, by origin slot."""
         return {slot: counters[2] for slot, counters in self._streams.items() if counters[2]}
+
+    def _write_bodies(self, connection: sqlite3.Connection) -> None:
+        """Complete header-only entries wherever they are. The body of an entry that has been deleted is ignored."""
+        for key, item in self._bodies.items():
+            checksum, _ = item_columns(item)
+            for table in ENTRY_TABLES:
+                found = connection.execute(f"SELECT checksum FROM {table} WHERE id = ?", (key,)).fetchone()
+                if found is None or found[0] == checksum:
+                    continue
+                if found[0] != -len(item):
+                    raise InvariantError(f"the body of message {message_id(key)} does not match its stored entry")
+                connection.execute(f"UPDATE {table} SET checksum = ?, item = ? WHERE id = ?", (checksum, item, key))
 
     def _write_records(self, connection: sqlite3.Connection) -> None:
         for key, image in self._records.items():
             if image is None:
                 connection.execute(f"DELETE FROM record WHERE {KEY}", record_key(key))
-                connection.execute(f"DELETE FROM record_lastseq WHERE {KEY}", record_key(key))
             else:
                 connection.execute(PUT_RECORD, record_columns(image))
-                connection.execute(PUT_LASTSEQ, (*record_key(key), image.last_number, *image.last_id))
-        if self._lastseqs:
-            rows = [(last_number, *last_id, *record_key(key)) for key, (last_number, last_id) in self._lastseqs.items()]
-            _change_each(connection, RAISE_LASTSEQ, rows)
 
     def _write_held(self, connection: sqlite3.Connection) -> None:
         for key, held in self._held.items():
@@ -202,7 +227,7 @@ class Batch:
                 connection.execute(f"DELETE FROM held WHERE {KEY}", record_key(key))
             else:
                 origin, image = held
-                connection.execute(PUT_HELD, (*record_columns(image), image.last_number, *image.last_id, origin))
+                connection.execute(PUT_HELD, (origin, *record_columns(image)))
 
     def _write_items(self, connection: sqlite3.Connection) -> None:
         dropped = []
@@ -218,35 +243,19 @@ class Batch:
                 supplied.append((key, *item_columns(item.item)))
         connection.executemany("DELETE FROM spool_item WHERE id = ?", dropped)
         connection.executemany(PUT_ITEM, supplied)
-        if connection.executemany(COPY_ITEM, copied).rowcount < len(copied):
+        if sum(connection.executemany(statement, copied).rowcount for statement in COPY_ITEM) < len(copied):
             for key_only in copied:
                 found = connection.execute("SELECT 1 FROM spool_item WHERE id = ?", key_only).fetchone()
-                ensure(found, "a spooled message has no payload in the write, the log or the spool")
+                ensure(found, "a spooled message has no payload in the write, the log, the backlog or the spool")
 
     def _stream(self, slot: int) -> list[int]:
-        return self._streams.setdefault(slot, [0, 0, 0])
+        return self._streams.setdefault(slot, [0, 0, 0, 0])
 
     def _put_row(self, write: PutRow) -> None:
         row = write.row
         position = write.position
         slot, n = row.slot, row.n
-        item = row.item
-        if (item is None and not row.lean) or not (0 < n <= NUMBER_MASK and 0 <= slot <= SLOT_MAX):
-            raise InvariantError(f"log entry {slot, n} has no payload, or its id does not fit the key")
-        key = slot << NUMBER_BITS | n
-        self._rows[key] = [
-            key,
-            position,
-            row.hlc,
-            int(row.kind),
-            row.host,
-            signed(row.incarnation),
-            row.number,
-            *row.sender_cursor,
-            row.addressee,
-            stamp_blob(row.stamp),
-            *((-row.size, b"") if item is None else item_columns(item)),
-        ]
+        self._rows[slot << NUMBER_BITS | n] = row_columns(row, position)
         counters = self._streams.get(slot) or self._stream(slot)
         if n > counters[0]:
             counters[0] = n
@@ -282,25 +291,36 @@ class Batch:
         counters = self._stream(write.slot)
         counters[2] = max(counters[2], write.floor)
 
+    def _put_settled(self, write: PutSettled) -> None:
+        for slot, n in enumerate(write.vector):
+            if n:
+                counters = self._stream(slot)
+                counters[3] = max(counters[3], n)
+
+    def _put_backlog(self, write: PutBacklog) -> None:
+        if write.entries:
+            before = write.entries[0].position - 1  # earlier trims run later, and must spare these entries
+            self._trims = {audience: min(upto, before) for audience, upto in self._trims.items()}
+            self._archived += write.entries
+
+    def _trim_backlog(self, write: TrimBacklog) -> None:
+        self._trims[write.audience] = max(write.upto, self._trims.get(write.audience, 0))
+
+    def _put_host_state(self, write: PutHostState) -> None:
+        self._host_states[write.state.number] = write.state
+
+    def _put_duplicate(self, write: PutDuplicate) -> None:
+        self._duplicates[write.duplicate.slot, write.duplicate.n] = write.duplicate
+
+    def _drop_duplicates(self, write: DropDuplicates) -> None:
+        self._duplicates |= dict.fromkeys(write.ids)
+
     def _put_record(self, write: PutRecord) -> None:
-        key = write.image.key
-        self._records[key] = write.image
-        self._lastseqs.pop(key, None)
+        self._records[write.image.key] = write.image
 
     def _drop_record(self, write: DropRecord) -> None:
         self._records[write.key] = None
-        self._lastseqs.pop(write.key, None)
         self._spool.append(write)
-
-    def _put_lastseq(self, write: PutLastSeq) -> None:
-        key = write.key
-        if key in self._records:
-            image = self._records[key]
-            if image is None:
-                raise InvariantError(f"lastseq written for record {key} after it was dropped")
-            self._records[key] = replace(image, last_number=write.last_number, last_id=write.last_id)
-        else:
-            self._lastseqs[key] = write.last_number, write.last_id
 
     def _spool_add(self, write: SpoolAdd) -> None:
         self._spool.append(write)
@@ -361,7 +381,12 @@ GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     DropRows: Batch._drop_rows,
     PutRecord: Batch._put_record,
     DropRecord: Batch._drop_record,
-    PutLastSeq: Batch._put_lastseq,
+    PutSettled: Batch._put_settled,
+    PutBacklog: Batch._put_backlog,
+    TrimBacklog: Batch._trim_backlog,
+    PutHostState: Batch._put_host_state,
+    PutDuplicate: Batch._put_duplicate,
+    DropDuplicates: Batch._drop_duplicates,
     SpoolAdd: Batch._spool_add,
     SpoolTrim: Batch._spool_other,
     SpoolDrop: Batch._spool_other,

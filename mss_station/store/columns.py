@@ -8,27 +8,40 @@ from __future__ import annotations
 import json
 import struct
 import zlib
+from collections.abc import Sequence
 from functools import cache
 from itertools import chain
 from typing import Any, Final
 
+from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.rows import Kind, MessageId, Row, Vector
-from roamcast.middleware.model.writes import HostEntry, RecordImage, RecordKey
+from roamcast.middleware.model.writes import HostEntry, Legacy, RecordImage, RecordKey
 
 NUMBER_BITS: Final = 40
 NUMBER_MASK: Final = (1 << NUMBER_BITS) - 1
 SLOT_MAX: Final = (1 << 63 - NUMBER_BITS) - 1
 UNSIGNED_MASK: Final = (1 << 64) - 1
 
-ROW_COLUMNS: Final = "id, position, hlc, kind, host, incarnation, number, taken_epoch, taken_position, addressee, stamp"
-ITEM_COLUMNS: Final = "checksum, item"
-RECORD_COLUMNS: Final = (
-    "host, incarnation, arr, state, prev, link, t_vector, t_position, ready, le, sess, ep, base, base_c, closed, sdep,"
-    " moved_slot, moved_epoch, succ_ok, joining, gap, exp_acked, ephemeral, away_since, ext, shift"
+ROW_COLUMNS: Final = (
+    "id, position, hlc, kind, host, incarnation, number, taken_epoch, taken_position, addressee, stamp, timestamp"
 )
-LASTSEQ_COLUMNS: Final = "lastseq, last_slot, last_n"
-_IMAGE_NAMES: Final = f"{RECORD_COLUMNS}, {LASTSEQ_COLUMNS}".split(", ")
+ITEM_COLUMNS: Final = "checksum, item"
+HEADER_COLUMNS: Final = f"{ROW_COLUMNS}, length(item), checksum"
+"""The columns that `row` decodes. SQLite finds the length of a blob without reading it."""
+RECORD_COLUMNS: Final = (
+    "host, incarnation, arr, last_epoch, session_epoch, highest_epoch, base, base_cursor, sent, past, moved_slot,"
+    " moved_epoch, joining, gap, tokens, ephemeral, away_since, shift, legacy"
+)
+_RECORD_NAMES: Final = RECORD_COLUMNS.split(", ")
 HOST_COLUMNS: Final = "number, incarnation, stamp_order, stamp_slot, stamp_n, gone, replaced, taken"
+
+_KINDS: Final = {int(kind): kind for kind in Kind}
+_STAMP_PAIR: Final = struct.Struct("<IQ")
+
+
+def placeholders(names: str) -> str:
+    """Return one SQL placeholder for each of the comma-separated column names."""
+    return ",".join("?" * (names.count(",") + 1))
 
 
 def message_key(slot: int, n: int) -> int:
@@ -83,35 +96,64 @@ def stamp_blob(stamp: tuple[tuple[int, int], ...]) -> bytes:
 
 def stamp(blob: bytes) -> tuple[tuple[int, int], ...]:
     """Decode the result of `stamp_blob`."""
-    flat = _stamp_struct(len(blob) // 12).unpack(blob)
-    return tuple(zip(flat[::2], flat[1::2], strict=True))
+    return tuple(_STAMP_PAIR.iter_unpack(blob))
+
+
+def row_columns(entry: Row, position: int | None) -> list[int | bytes | None]:
+    """Return ROW_COLUMNS and ITEM_COLUMNS for a log entry.
+
+    Raises:
+        InvariantError: The entry lacks its payload without being header-only, or its id does not fit the key.
+    """
+    slot, n, payload = entry.slot, entry.n, entry.item
+    if (payload is None and not entry.lean) or not (0 < n <= NUMBER_MASK and 0 <= slot <= SLOT_MAX):
+        raise InvariantError(f"log entry {slot, n} has no payload, or its id does not fit the key")
+    taken_epoch, taken_position = entry.sender_cursor
+    return [
+        slot << NUMBER_BITS | n,
+        position,
+        entry.hlc,
+        int(entry.kind),
+        entry.host,
+        signed(entry.incarnation),
+        entry.number,
+        taken_epoch,
+        taken_position,
+        entry.addressee,
+        stamp_blob(entry.stamp),
+        entry.timestamp,
+        -entry.size if payload is None else zlib.crc32(payload),
+        payload or b"",
+    ]
 
 
 def row(columns: tuple[Any, ...]) -> Row:
-    """Decode a log entry from ROW_COLUMNS, followed by its payload's size and checksum. The payload is not loaded.
+    """Decode a log entry from HEADER_COLUMNS. The payload is not loaded.
 
     A negative checksum marks a header-only entry, and is the negated size of the payload at other stations.
     """
-    key, position, hlc, kind, host, incarnation, number, taken_e, taken_c, addressee, stamp_bytes, size, crc = columns
-    slot, n = message_id(key)
+    key, position, hlc, kind, host, incarnation, number, epoch, cursor, addressee, pairs, timestamp, size, crc = columns
+    slot, n = key >> NUMBER_BITS, key & NUMBER_MASK
     lean = crc < 0
     if lean and size:
         raise ValueError(f"message ({slot}, {n}) is marked as header-only but has a payload")
-    return Row(
-        slot=slot,
-        n=n,
-        stamp=stamp(stamp_bytes),
-        hlc=hlc,
-        kind=Kind(kind),
-        host=host,
-        incarnation=unsigned(incarnation),
-        number=number,
-        sender_cursor=(taken_e, taken_c),
-        addressee=addressee,
-        item=None if lean else item_unread(slot, n, size, crc),
-        size=-crc if lean else size,
-        position=position,
-        lean=lean,
+    return Row(  # positional arguments, because this runs for every entry that is read
+        slot,
+        n,
+        stamp(pairs),
+        hlc,
+        _KINDS[kind] if kind in _KINDS else Kind(kind),
+        host,
+        incarnation & UNSIGNED_MASK,
+        number,
+        (epoch, cursor),
+        addressee,
+        None if lean or size else item(slot, n, crc, b""),
+        -crc if lean else size,
+        position,
+        lean,
+        None,
+        timestamp,
     )
 
 
@@ -133,69 +175,64 @@ def item_unread(slot: int, n: int, size: int, checksum: int) -> bytes | None:
 
 
 def record_columns(image: RecordImage) -> tuple[Any, ...]:
-    """Return RECORD_COLUMNS for a custody record. `lastseq` and `last_id` have their own table."""
-    moved_slot, moved_epoch = image.moved_to or (None, None)
+    """Return RECORD_COLUMNS for a custody record."""
     return (
         *record_key(image.key),
-        image.state,
-        image.prev,
-        image.link,
-        vector_blob(image.arrival_vector),
-        image.arrival_position,
-        image.ready,
         image.last_epoch,
         image.session_epoch,
         image.highest_epoch,
         vector_blob(image.base),
         image.base_cursor,
-        image.closed,
-        vector_blob(image.send_floor),
-        moved_slot,
-        moved_epoch,
-        image.successor_spooled,
+        image.sent,
+        vector_blob(image.past),
+        *(image.moved_to or (None, None)),
         image.join,
         image.gap,
-        image.expiry_acked,
+        image.tokens,
         image.ephemeral,
         image.away_since,
-        json.dumps([[name, value.hex()] for name, value in image.extensions]),
         image.shift,
+        None if image.legacy is None else _legacy_text(image.legacy),
     )
 
 
-def record_image(columns: tuple[Any, ...]) -> RecordImage:
-    """Decode a custody record from RECORD_COLUMNS and LASTSEQ_COLUMNS."""
-    column = dict(zip(_IMAGE_NAMES, columns, strict=True))
-    if column["lastseq"] is None:
-        raise ValueError(f"record {columns[:3]} has no lastseq")
+def record_image(columns: Sequence[Any]) -> RecordImage:
+    """Decode a custody record from RECORD_COLUMNS."""
+    column = dict(zip(_RECORD_NAMES, columns, strict=True))
     return RecordImage(
         host_id=(column["host"], unsigned(column["incarnation"])),
         arrival_epoch=column["arr"],
-        state=column["state"],
-        prev=column["prev"],
-        link=bool(column["link"]),
-        arrival_vector=vector(column["t_vector"]),
-        arrival_position=column["t_position"],
-        ready=bool(column["ready"]),
-        last_epoch=column["le"],
-        session_epoch=column["sess"],
-        highest_epoch=column["ep"],
+        last_epoch=column["last_epoch"],
+        session_epoch=column["session_epoch"],
+        highest_epoch=column["highest_epoch"],
         base=vector(column["base"]),
-        base_cursor=column["base_c"],
-        closed=bool(column["closed"]),
-        last_number=column["lastseq"],
-        last_id=(column["last_slot"], column["last_n"]),
-        send_floor=vector(column["sdep"]),
+        base_cursor=column["base_cursor"],
+        sent=column["sent"],
+        past=vector(column["past"]),
         moved_to=None if column["moved_slot"] is None else (column["moved_slot"], column["moved_epoch"]),
-        successor_spooled=bool(column["succ_ok"]),
-        join=int(column["joining"]),
+        join=column["joining"],
         gap=bool(column["gap"]),
-        expiry_acked=bool(column["exp_acked"]),
+        tokens=bool(column["tokens"]),
         ephemeral=bool(column["ephemeral"]),
         away_since=column["away_since"],
-        extensions=tuple((name, bytes.fromhex(value)) for name, value in json.loads(column["ext"])),
         shift=column["shift"],
+        legacy=None if column["legacy"] is None else _legacy(column["legacy"]),
     )
+
+
+def _legacy_text(legacy: Legacy) -> str:
+    pairs = [[name, value.hex()] for name, value in legacy.extensions]
+    return json.dumps([legacy.sole, legacy.expired, legacy.last_number, pairs])
+
+
+def _legacy(text: str) -> Legacy:
+    sole, expired, last_number, pairs = json.loads(text)
+    return Legacy(sole, expired, last_number, extensions(pairs))
+
+
+def extensions(pairs: Sequence[Sequence[str]]) -> tuple[tuple[str, bytes], ...]:
+    """Decode `Legacy.extensions` from (name, hexadecimal bytes) pairs."""
+    return tuple((name, bytes.fromhex(value)) for name, value in pairs)
 
 
 def host_columns(entry: HostEntry) -> tuple[Any, ...]:

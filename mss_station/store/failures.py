@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import re
 import sqlite3
+import struct
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
-from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.errors import Error, InvariantError
 from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, StoreUnwritable
 from roamcast.mss_station.store.reserve import free_bytes
+
+T = TypeVar("T")
 
 FULL_BELOW_BYTES: Final = 1 << 20
 """With less free space, an "I/O error" counts as a full disk (shared memory, delayed allocation, quotas)."""
@@ -21,7 +25,7 @@ NO_TEXT: Final = "Could not decode to UTF-8"
 """Python's message, without an SQLite error code, for a corrupt text value."""
 
 OTHER_SCHEMA: Final = re.compile(
-    r"no such (column|table)|table \S+ has (no column|\d+ columns)|ON CONFLICT clause does not match"
+    r"no such (column|table|index)|table \S+ has (no column|\d+ columns)|ON CONFLICT clause does not match"
 )
 """SQLite's messages for a statement that does not match the tables, which means that the schema is corrupt."""
 
@@ -29,6 +33,18 @@ REJOIN_REMEDY: Final = (
     "declare the station lost at another station (mss-station stations retire DIR ID --lost) and let it join again "
     "(mss-station join DIR TOKEN --rejoin, or join in a new directory)"
 )
+
+
+def translate_errors(path: Path, work: Callable[[], T]) -> T:
+    """Return the result of `work`, translating SQLite and decoding errors of the store at `path` into StoreError."""
+    try:
+        return work()
+    except Error:
+        raise
+    except sqlite3.Error as error:
+        raise failure(error, path) from error
+    except (ValueError, TypeError, struct.error) as error:
+        raise damaged(path, str(error)) from error
 
 
 def failure(error: sqlite3.Error, path: Path) -> Exception:

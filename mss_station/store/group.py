@@ -48,20 +48,19 @@ def load_group(connection: sqlite3.Connection, state: DurableState) -> None:
 
 
 def _view_text(view: View) -> str:
-    closed = [[slot, *end] for slot, end in sorted(view.closed.items())]
+    closed = sorted(view.closed.items())
     final = [[slot, end.successor, end.cut, end.floor] for slot, end in sorted(view.final.items())]
-    sets = [view.members, closed, final, sorted(view.released), sorted(view.dropped)]
+    sets = [view.members, closed, final, sorted(view.released)]
     return json.dumps([*sets, view.serving, view.sponsor, view.retiring, view.handing_over])
 
 
 def _view(text: str) -> View:
-    members, closed, final, released, dropped, *rest = json.loads(text)
+    members, closed, final, released, *rest = json.loads(text)
     return View(
         tuple(members),
-        {slot: (successor, tuple(hold)) for slot, successor, hold in closed},
+        dict(closed),
         {slot: Ending(successor, cut, tuple(floor)) for slot, successor, cut, floor in final},
         frozenset(released),
-        frozenset(dropped),
         *rest,
     )
 

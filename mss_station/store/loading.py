@@ -1,51 +1,52 @@
-"""Loading of the whole store into a `DurableState`."""
+"""Loading of the store into a `DurableState`."""
 
 from __future__ import annotations
 
 import sqlite3
 from typing import Final
 
-from roamcast.middleware.model.rows import SpoolItem
+from roamcast.middleware.model.backlog import Backlog
+from roamcast.middleware.model.rows import CONTROL_KINDS, SpoolItem
 from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.group import load_group
 from roamcast.mss_station.store.lan import load_lan
+from roamcast.mss_station.store.replicated import load_duplicates, load_host_states
 from roamcast.mss_station.store.retained import load_values
 
-SELECT_ROWS: Final = (
-    f"SELECT {columns.ROW_COLUMNS}, length(item), checksum FROM message WHERE id BETWEEN ? AND ? ORDER BY id"
-)
+SELECT_ROWS: Final = f"SELECT {columns.HEADER_COLUMNS} FROM message WHERE id BETWEEN ? AND ? ORDER BY id"
+ROW_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM message WHERE id = ?"
 
 
-def load_state(connection: sqlite3.Connection) -> DurableState:
-    """Load everything except payloads: log entries and spooled messages have their size, and `item` is None.
+def load_state(connection: sqlite3.Connection, backlog: Backlog) -> DurableState:
+    """Load everything except the backlog and payloads: entries have their size, and `item` is None.
 
-    Empty payloads, which control entries have, are loaded. An empty spool has no key in `spools`.
+    Empty payloads are loaded, and so are those of undelivered control entries, which the core decodes at delivery.
+    An empty spool has no key in `spools`.
 
     Raises:
         sqlite3.Error, ValueError, struct.error: The store is corrupt.
     """
-    state = DurableState()
+    state = DurableState(backlog=backlog)
     state.starts, state.last_position, state.hlc = connection.execute(
         "SELECT starts, last_position, hlc FROM self"
     ).fetchone()
-    for slot, stored, delivered, floor in connection.execute("SELECT slot, stored, delivered, floor FROM stream"):
-        state.streams[slot] = Stream(stored, delivered, floor)
+    for slot, *counters in connection.execute("SELECT slot, stored, delivered, floor, settled FROM stream"):
+        state.streams[slot] = Stream(*counters)
     for slot, stream in sorted(state.streams.items()):
         keys = (columns.message_key(slot, stream.floor + 1), columns.message_key(slot, columns.NUMBER_MASK))
         for values in connection.execute(SELECT_ROWS, keys):
             row = columns.row(values)
+            if row.position is None and row.kind in CONTROL_KINDS:
+                row.item = columns.item(slot, row.n, *connection.execute(ROW_ITEM, values[:1]).fetchone())
             state.rows[row.id] = row
-    for values in connection.execute(
-        f"SELECT {columns.RECORD_COLUMNS}, {columns.LASTSEQ_COLUMNS}"
-        " FROM record LEFT JOIN record_lastseq USING (host, incarnation, arr) ORDER BY host, incarnation, arr"
-    ):
+    for values in connection.execute(f"SELECT {columns.RECORD_COLUMNS} FROM record ORDER BY host, incarnation, arr"):
         image = columns.record_image(values)
         state.records[image.key] = image
     for origin, *rest in connection.execute(
-        f"SELECT origin, {columns.RECORD_COLUMNS}, {columns.LASTSEQ_COLUMNS} FROM held ORDER BY host, incarnation, arr"
+        f"SELECT origin, {columns.RECORD_COLUMNS} FROM held ORDER BY host, incarnation, arr"
     ):
-        image = columns.record_image(tuple(rest))
+        image = columns.record_image(rest)
         state.held[image.key] = origin, image
     for host, incarnation, arrival_epoch, pos, message, topic, sub in connection.execute(
         "SELECT host, incarnation, arr, pos, message, topic, sub FROM spool ORDER BY host, incarnation, arr, pos"
@@ -58,6 +59,8 @@ def load_state(connection: sqlite3.Connection) -> DurableState:
     for values in connection.execute(f"SELECT {columns.HOST_COLUMNS} FROM host ORDER BY number"):
         entry = columns.host_entry(values)
         state.hosts[entry.number] = entry
+    state.host_states = load_host_states(connection)
+    state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)
     state.lan = load_lan(connection)

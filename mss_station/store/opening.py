@@ -1,16 +1,14 @@
-"""Creating, checking, migrating and connecting to a store. A store that is refused is never changed."""
+"""Creating, checking and connecting to a store. A store that is refused is never changed."""
 
 from __future__ import annotations
 
 import logging
 import os
-import re
 import sqlite3
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from importlib.resources import files
 from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import quote
@@ -25,29 +23,18 @@ from roamcast.mss_station.errors import (
 )
 from roamcast.mss_station.store.columns import signed, unsigned
 from roamcast.mss_station.store.failures import REJOIN_REMEDY, damaged
+from roamcast.mss_station.store.migration import OLDER_VERSIONS, SCHEMA, SCHEMA_VERSION, migrate
 from roamcast.transport.durable_files import sync_folder
 
 STORE_NAME: Final = "station.db"
 APPLICATION_ID: Final = 0x526F616D
 """ASCII "Roam". It is in the SQLite header, where `file` and other tools find it."""
-SCHEMA_VERSION: Final = 4
-SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
-MAIL_TABLES: Final = re.findall(r"^CREATE TABLE mail_.*?^\)[^;]*;", SCHEMA, re.MULTILINE | re.DOTALL)
-MIGRATIONS: Final = {
-    1: ("CREATE TABLE log_tail (id INTEGER PRIMARY KEY, events BLOB NOT NULL)",),
-    2: ("DELETE FROM log_tail",),  # the encoding changed; no release wrote format 2 events
-    3: (
-        "ALTER TABLE spool ADD COLUMN topic INTEGER NOT NULL DEFAULT 0",
-        "ALTER TABLE spool ADD COLUMN sub INTEGER NOT NULL DEFAULT 0",
-        "CREATE TABLE last_value (topic INTEGER PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL,"
-        " third INTEGER NOT NULL, message INTEGER NOT NULL, position INTEGER NOT NULL, cleared INTEGER NOT NULL,"
-        " checksum INTEGER NOT NULL)",
-        *MAIL_TABLES,
-    ),
-}
-"""The statements that migrate each format to the next."""
 
 BUSY_TIMEOUT_MS: Final = 250
+WAL_KEPT_BYTES: Final = 8 << 20
+"""The size to which a checkpoint shrinks a larger write-ahead log. The reserve must have room for its content."""
+FULL_CHECK_BYTES: Final = 64 << 20
+"""The size up to which a store is checked as a whole. In a larger one, the backlog is checked as it is read."""
 
 Durability = Literal["power", "process"]
 """The failure that a committed transaction survives: a power loss, or only a crash of the process."""
@@ -76,29 +63,19 @@ def connect(path: Path, mode: Literal["ro", "rw"]) -> sqlite3.Connection:
 def connect_for_writing(path: Path, durability: Durability) -> sqlite3.Connection:
     """Return the station's connection, after migrating the store. Raises sqlite3.Error, StoreUnwritable."""
     connection = connect(path, "rw")
-    mode = connection.execute("PRAGMA journal_mode = WAL").fetchone()[0]
-    if mode != "wal":
-        connection.close()
-        raise StoreUnwritable(f"{path}: a write-ahead log is not possible here; use a local file system")
-    _migrate(connection)
-    set_durability(connection, durability)
-    connection.execute("PRAGMA fullfsync = ON")
-    connection.execute("PRAGMA secure_delete = OFF")
-    connection.execute("PRAGMA wal_autocheckpoint = 1000")
-    connection.execute(f"PRAGMA journal_size_limit = {64 << 20}")
+    try:
+        if connection.execute("PRAGMA journal_mode = WAL").fetchone()[0] != "wal":
+            raise StoreUnwritable(f"{path}: a write-ahead log is not possible here; use a local file system")
+        connection.execute("PRAGMA fullfsync = ON")
+        connection.execute("PRAGMA secure_delete = OFF")
+        connection.execute("PRAGMA wal_autocheckpoint = 1000")
+        connection.execute(f"PRAGMA journal_size_limit = {WAL_KEPT_BYTES}")
+        migrate(connection)
+        set_durability(connection, durability)
+    except BaseException:
+        connection.close()  # rolls back an unfinished migration
+        raise
     return connection
-
-
-def _migrate(connection: sqlite3.Connection) -> None:
-    """Migrate an older store to the current format, in one transaction per step."""
-    version = connection.execute("PRAGMA user_version").fetchone()[0]
-    while version in MIGRATIONS:
-        connection.execute("BEGIN IMMEDIATE")
-        for statement in MIGRATIONS[version]:
-            connection.execute(statement)
-        version += 1
-        connection.execute(f"PRAGMA user_version = {version}")
-        connection.execute("COMMIT")
 
 
 def set_durability(connection: sqlite3.Connection, durability: Durability) -> None:
@@ -128,7 +105,7 @@ def reading(path: Path) -> Iterator[sqlite3.Connection]:
 
 
 def examine(path: Path, identity: StationIdentity) -> None:
-    """Check that the file is an intact store of a supported format and of this station. This reads the whole file.
+    """Check that the file is an intact store of a supported format and of this station.
 
     A warning is logged if other users can read the file, because it contains the messages.
 
@@ -137,9 +114,7 @@ def examine(path: Path, identity: StationIdentity) -> None:
         sqlite3.Error: It could not be read.
     """
     with reading(path) as connection:
-        problem = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
-        if problem != "ok":
-            raise damaged(path, problem)
+        _check_pages(connection, path)
         columns = connection.execute("SELECT station_id, slot, generation FROM self").fetchone()
         if columns is None:
             raise damaged(path, "it has no station identity")
@@ -152,6 +127,18 @@ def examine(path: Path, identity: StationIdentity) -> None:
         )
     if os.name == "posix" and stat.S_IMODE(path.stat().st_mode) & 0o077:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)
+
+
+def _check_pages(connection: sqlite3.Connection, path: Path) -> None:
+    """Run SQLite's structural check. It omits a large store's backlog, whose size must not delay the start."""
+    scopes = ["1"]  # the whole file, up to the first problem
+    if path.stat().st_size > FULL_CHECK_BYTES:
+        tables = "SELECT quote(name) FROM sqlite_master WHERE type = 'table' AND name != 'backlog'"
+        scopes = ["sqlite_master", *(name for (name,) in connection.execute(tables))]  # the first covers free pages
+    for scope in scopes:
+        problem = connection.execute(f"PRAGMA quick_check({scope})").fetchone()[0]
+        if problem != "ok":
+            raise damaged(path, problem)
 
 
 def _examine_header(path: Path) -> None:
@@ -177,7 +164,7 @@ def _examine_header(path: Path) -> None:
 def _examine_format(path: Path, application: int, version: int) -> None:
     if application != APPLICATION_ID:
         raise StoreForeign(f"{path}: an SQLite file of another program. Move it away and restore the station's store")
-    if version != SCHEMA_VERSION and version not in MIGRATIONS:
+    if version != SCHEMA_VERSION and version not in OLDER_VERSIONS:
         newer = "newer than" if version > SCHEMA_VERSION else "not known to"
         raise StoreVersion(
             f"{path}: store format {version} is {newer} this release, which uses format {SCHEMA_VERSION}. Run the "

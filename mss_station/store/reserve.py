@@ -15,7 +15,7 @@ RESERVE_MARGIN_BYTES: Final = 2 << 20
 """Space that must remain free after creating the reserve, so that it does not fill the disk itself."""
 
 
-def free_bytes(directory: Path) -> int:
+def free_bytes(directory: Path | str) -> int:
     """Return the bytes available to this user on the volume of `directory`."""
     volume = os.statvfs(directory)
     return volume.f_bavail * volume.f_frsize

@@ -1,5 +1,5 @@
--- The store of a station, format 4: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
--- delivery log. A change to a table needs a new SCHEMA_VERSION and an entry in MIGRATIONS (opening.py).
+-- The store of a station, format 5: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- delivery log. A change to a table needs a new SCHEMA_VERSION and a step in migration.py.
 --
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
 -- same bits. Blobs are little-endian: a vector has 8 bytes per slot; a `stamp` (vector timestamp) has a 4-byte slot and
@@ -17,12 +17,14 @@ CREATE TABLE self (
     alive INTEGER NOT NULL              -- local time at which the configuration was last known to be up to date
 );
 
--- Per origin, the highest message number stored, delivered and garbage-collected. The counters outlive the messages.
+-- Per origin, the highest message number stored, delivered, removed from the log, and delivered at every station.
+-- The counters outlive the messages.
 CREATE TABLE stream (
     slot INTEGER PRIMARY KEY,
     stored INTEGER NOT NULL,
     delivered INTEGER NOT NULL,
-    floor INTEGER NOT NULL
+    floor INTEGER NOT NULL,
+    settled INTEGER NOT NULL DEFAULT 0
 );
 
 -- The message log.
@@ -39,87 +41,103 @@ CREATE TABLE message (
     addressee INTEGER NOT NULL,
     stamp BLOB NOT NULL,
     checksum INTEGER NOT NULL,          -- negative: header-only entry with an empty `item`; the negated payload size
-    item BLOB NOT NULL                  -- last, so that reading the other columns does not load its pages
+    item BLOB NOT NULL,                 -- reading the columns before it does not load its pages
+    timestamp INTEGER NOT NULL DEFAULT 0  -- last, so that migration need not rewrite the table; 0 occupies no bytes
+);
+
+-- Delivered entries that have left the log and are still needed (`BacklogEntry` in middleware/model/backlog.py).
+-- The columns from `id` on are as in `message`.
+CREATE TABLE backlog (
+    position INTEGER PRIMARY KEY,
+    audience INTEGER NOT NULL,
+    cut BLOB NOT NULL,
+    queue_rank INTEGER NOT NULL,
+    queue_offset INTEGER NOT NULL,
+    id INTEGER NOT NULL,
+    hlc INTEGER NOT NULL,
+    kind INTEGER NOT NULL,
+    host INTEGER NOT NULL,
+    incarnation INTEGER NOT NULL,
+    number INTEGER NOT NULL,
+    taken_epoch INTEGER NOT NULL,
+    taken_position INTEGER NOT NULL,
+    addressee INTEGER NOT NULL,
+    stamp BLOB NOT NULL,
+    timestamp INTEGER NOT NULL,
+    checksum INTEGER NOT NULL,
+    item BLOB NOT NULL
+);
+CREATE UNIQUE INDEX backlog_by_id ON backlog (id);
+CREATE INDEX backlog_by_audience ON backlog (audience);  -- each index entry ends with the position
+
+-- The replicated state of each host (`HostState` in middleware/model/host_state.py).
+CREATE TABLE host_state (
+    number INTEGER PRIMARY KEY,
+    checksum INTEGER NOT NULL,          -- the CRC-32 of `content`
+    content BLOB NOT NULL               -- JSON, encoded by `pack_state`
+);
+
+-- Log entries that repeat a message which its sender had sent through another station (`Duplicate`).
+CREATE TABLE duplicate (
+    id INTEGER PRIMARY KEY,
+    position INTEGER NOT NULL,
+    host INTEGER NOT NULL,
+    incarnation INTEGER NOT NULL,
+    number INTEGER NOT NULL,
+    audience INTEGER NOT NULL,
+    checksum INTEGER NOT NULL
 );
 
 -- Custody records. The columns are the fields of `RecordImage` (middleware/model/writes.py).
 CREATE TABLE record (
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,
-    arr INTEGER NOT NULL,
-    state TEXT NOT NULL,
-    prev INTEGER,
-    link INTEGER NOT NULL,
-    t_vector BLOB NOT NULL,
-    t_position INTEGER NOT NULL,
-    ready INTEGER NOT NULL,
-    le INTEGER NOT NULL,
-    sess INTEGER NOT NULL,
-    ep INTEGER NOT NULL,
+    arr INTEGER NOT NULL,               -- the arrival epoch
+    last_epoch INTEGER NOT NULL,
+    session_epoch INTEGER NOT NULL,
+    highest_epoch INTEGER NOT NULL,
     base BLOB NOT NULL,
-    base_c INTEGER NOT NULL,
-    closed INTEGER NOT NULL,
-    sdep BLOB NOT NULL,
+    base_cursor INTEGER NOT NULL,
+    sent INTEGER NOT NULL,
+    past BLOB NOT NULL,
     moved_slot INTEGER,
     moved_epoch INTEGER,
-    succ_ok INTEGER NOT NULL,
     joining INTEGER NOT NULL,
     gap INTEGER NOT NULL,
-    exp_acked INTEGER NOT NULL,
+    tokens INTEGER NOT NULL,
     ephemeral INTEGER NOT NULL,
     away_since INTEGER NOT NULL,
-    ext TEXT NOT NULL,                  -- JSON: [[name, hexadecimal bytes], ...]
     shift INTEGER NOT NULL,
+    legacy TEXT,                        -- JSON: [sole, expired, last number, [[name, hexadecimal bytes], ...]]
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
--- The part of a custody record that changes with every message from its host. A narrow table keeps a tick to few pages.
-CREATE TABLE record_lastseq (
-    host INTEGER NOT NULL,
-    incarnation INTEGER NOT NULL,
-    arr INTEGER NOT NULL,
-    lastseq INTEGER NOT NULL,
-    last_slot INTEGER NOT NULL,
-    last_n INTEGER NOT NULL,
-    PRIMARY KEY (host, incarnation, arr)
-) WITHOUT ROWID;
-
--- Complete custody records that this station holds as the successor of a retiring one. Their spools are in `spool`.
+-- Custody records that this station holds as the successor of a retiring one. Their spools are in `spool`.
 CREATE TABLE held (
     origin INTEGER NOT NULL,            -- slot of the retiring station
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,
     arr INTEGER NOT NULL,
-    state TEXT NOT NULL,
-    prev INTEGER,
-    link INTEGER NOT NULL,
-    t_vector BLOB NOT NULL,
-    t_position INTEGER NOT NULL,
-    ready INTEGER NOT NULL,
-    le INTEGER NOT NULL,
-    sess INTEGER NOT NULL,
-    ep INTEGER NOT NULL,
+    last_epoch INTEGER NOT NULL,
+    session_epoch INTEGER NOT NULL,
+    highest_epoch INTEGER NOT NULL,
     base BLOB NOT NULL,
-    base_c INTEGER NOT NULL,
-    closed INTEGER NOT NULL,
-    sdep BLOB NOT NULL,
+    base_cursor INTEGER NOT NULL,
+    sent INTEGER NOT NULL,
+    past BLOB NOT NULL,
     moved_slot INTEGER,
     moved_epoch INTEGER,
-    succ_ok INTEGER NOT NULL,
     joining INTEGER NOT NULL,
     gap INTEGER NOT NULL,
-    exp_acked INTEGER NOT NULL,
+    tokens INTEGER NOT NULL,
     ephemeral INTEGER NOT NULL,
     away_since INTEGER NOT NULL,
-    ext TEXT NOT NULL,
     shift INTEGER NOT NULL,
-    lastseq INTEGER NOT NULL,
-    last_slot INTEGER NOT NULL,
-    last_n INTEGER NOT NULL,
+    legacy TEXT,
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
--- The messages kept for absent hosts, per custody record.
+-- The replay list of each custody record: the messages that its host receives before those of the log and the backlog.
 CREATE TABLE spool (
     host INTEGER NOT NULL,
     incarnation INTEGER NOT NULL,

@@ -15,6 +15,7 @@ from roamcast.mss_station.store.batch import Batch, StoreWrite
 
 SnapshotWrite = PutStreams | DropSnapshot
 SNAPSHOT_WRITES: Final = frozenset({PutStreams, DropSnapshot})
+SNAPSHOT_TABLES: Final = ("message", "backlog", "stream", "host", "host_state", "duplicate", "last_value", "spool_item")
 
 
 def steps(writes: Sequence[StoreWrite]) -> list[Batch | SnapshotWrite]:
@@ -40,6 +41,6 @@ def write_snapshot(connection: sqlite3.Connection, write: SnapshotWrite) -> None
             connection.executemany(statement, streams)
             connection.execute("UPDATE self SET last_position = ?, hlc = ?", (last_position, hlc))
         case DropSnapshot():
-            for table in ("message", "stream", "host", "last_value", "spool_item"):
+            for table in SNAPSHOT_TABLES:
                 connection.execute(f"DELETE FROM {table}")
             connection.execute("UPDATE self SET last_position = 0")

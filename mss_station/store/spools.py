@@ -1,4 +1,4 @@
-"""The spool table: the messages that are kept for each absent host."""
+"""The spool table: the replay list of each custody record."""
 
 from __future__ import annotations
 

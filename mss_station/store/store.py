@@ -10,42 +10,55 @@ reader can delay that, which `wal_bytes` shows.
 
 **A full disk.** `commit` raises StoreFull. The driver then calls `release_reserve`, stops accepting messages, and uses
 the freed space to commit acknowledgements and garbage collection. Deleted rows leave free pages, which new rows use
-before the file grows. `restore_reserve` recreates the reserve, shrinking the file if necessary.
+before the file grows, and `housekeep` returns those that stay unused. space.py keeps room for the write-ahead log, so
+that deletions can always commit. `restore_reserve` recreates the reserve, shrinking the file if necessary.
 """
 
 from __future__ import annotations
 
 import gc
 import sqlite3
-import struct
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, TypeVar
 
-from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import LanImage, PutFound, PutHistory
 from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.errors import StoreFull, StoreNotCommitted
 from roamcast.mss_station.store import columns, opening
+from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.batch import Batch, StoreWrite
 from roamcast.mss_station.store.collection import RowCollector
-from roamcast.mss_station.store.failures import damaged, failure
+from roamcast.mss_station.store.failures import failure, translate_errors
 from roamcast.mss_station.store.lan import load_found, load_history, load_lan, load_past
 from roamcast.mss_station.store.loading import load_state
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
+from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.tail import PutTail, load_tail
 
 T = TypeVar("T")
 
-ROW_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM message WHERE id = ? AND checksum >= 0"
 COUNT_FOUND: Final = "SELECT count(*) FROM lan_found"
+FIND_ITEM: Final = (
+    " UNION ALL ".join(
+        f"SELECT {columns.ITEM_COLUMNS} FROM {table} WHERE id = ?1{condition}"
+        for table, condition in (
+            ("message", " AND checksum >= 0"),
+            ("backlog", " AND checksum >= 0"),
+            ("spool_item", ""),
+        )
+    )
+    + " LIMIT 1"
+)
 SHRINK_PAGES: Final = 512
-SPOOL_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM spool_item WHERE id = ?"
+"""The pages that one call of `restore_reserve` returns to the volume."""
+STEP_INTERVAL: Final = 10_000
+"""The microseconds between two steps of `housekeep`."""
 
 
 class Store:
@@ -58,6 +71,8 @@ class Store:
         self._path = directory / STORE_NAME
         self._connection = connection
         self._reserve = Reserve(directory)
+        self._space = Space(connection, self._path, self._reserve)
+        self._backlog = StoredBacklog(connection, self._path)
 
     @classmethod
     def create(cls, directory: Path, identity: StationIdentity) -> None:
@@ -68,12 +83,12 @@ class Store:
             StoreFull, StoreUnwritable: It cannot be created.
         """
         path = directory / STORE_NAME
-        _translate_errors(path, lambda: opening.create(path, identity))
+        translate_errors(path, lambda: opening.create(path, identity))
         Reserve(directory).restore()
 
     @classmethod
     def open(cls, directory: Path, identity: StationIdentity, *, durability: Durability = "power") -> Self:
-        """Check the whole file, migrate it if necessary, and open it. The caller holds the directory's lock.
+        """Check the file, migrate it if necessary, and open it. The caller holds the directory's lock.
 
         On a full disk the reserve is released, so that the station can start.
 
@@ -88,19 +103,21 @@ class Store:
             return opening.connect_for_writing(path, durability)
 
         try:
-            connection = _translate_errors(path, attempt)
+            connection = translate_errors(path, attempt)
         except StoreFull:
             if not Reserve(directory).release():
                 raise
-            connection = _translate_errors(path, attempt)
-        return _translate_errors(path, lambda: cls(directory, connection))
+            connection = translate_errors(path, attempt)
+        return translate_errors(path, lambda: cls(directory, connection))
 
     def set_durability(self, durability: Durability) -> None:
         """Set the durability of later commits. Raises StoreUnwritable, StoreBusy."""
-        _translate_errors(self._path, lambda: opening.set_durability(self._connection, durability))
+        translate_errors(self._path, lambda: opening.set_durability(self._connection, durability))
 
     def load(self) -> DurableState:
         """Return the committed state, with `item` set to None for non-empty payloads (see `load_item`).
+
+        The state's `backlog` is not a copy: it reads the committed backlog until the store is closed.
 
         Raises:
             StoreDamaged: The content is corrupt.
@@ -108,7 +125,7 @@ class Store:
         collecting = gc.isenabled()
         gc.disable()  # with a million new objects and no garbage, collections would take a third of the time
         try:
-            return _translate_errors(self._path, lambda: load_state(self._connection))
+            return translate_errors(self._path, lambda: load_state(self._connection, self._backlog))
         finally:
             if collecting:
                 gc.freeze()  # the loaded objects are long-lived, so exclude them from later collections
@@ -116,18 +133,18 @@ class Store:
 
     def load_tail(self) -> list[PutTail]:
         """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""
-        return _translate_errors(self._path, lambda: load_tail(self._connection))
+        return translate_errors(self._path, lambda: load_tail(self._connection))
 
     def load_mail(self, own: int) -> MailImage:
         """Return all station mail, including bodies. `own` is this station's slot. Raises as `load`."""
-        return _translate_errors(self._path, lambda: load_mail(self._connection, own))
+        return translate_errors(self._path, lambda: load_mail(self._connection, own))
 
     def load_mail_lost(self) -> dict[int, tuple[int, ...]]:
         """Return the numbers of lost station mail not yet reported, by addressee. Raises as `load`."""
-        return _translate_errors(self._path, lambda: load_mail_lost(self._connection))
+        return translate_errors(self._path, lambda: load_mail_lost(self._connection))
 
     def load_item(self, slot: int, n: int) -> bytes | None:
-        """Return the payload of message (slot, n) from the log or the spools, or None if neither has it.
+        """Return the payload of message (slot, n) from the log, the backlog or the spools, or None if none has it.
 
         After a large garbage collection, a collected payload may remain readable for a few ticks.
 
@@ -136,12 +153,11 @@ class Store:
             StoreUnwritable, StoreBusy: The payload could not be read.
         """
         key = (columns.message_key(slot, n),)
-        execute = self._connection.execute
         try:
-            found = execute(ROW_ITEM, key).fetchone() or execute(SPOOL_ITEM, key).fetchone()
+            found = self._connection.execute(FIND_ITEM, key).fetchone()
         except sqlite3.Error as error:
             raise failure(error, self._path) from error
-        return _translate_errors(self._path, lambda: columns.item(slot, n, *found)) if found else None
+        return translate_errors(self._path, lambda: columns.item(slot, n, *found)) if found else None
 
     def commit(self, writes: Sequence[StoreWrite]) -> None:
         """Make all writes of a tick durable in one transaction.
@@ -159,7 +175,7 @@ class Store:
     def remove_dropped(self) -> bool:
         """Delete up to 1000 garbage-collected rows, as every `commit` does.
 
-        Call this when there are no other writes, especially on a full disk, where only the deletion frees space.
+        `housekeep` calls this, so that the deletion also finishes when there are no other writes.
 
         Returns:
             Whether more rows remain to be deleted.
@@ -171,12 +187,43 @@ class Store:
             self._commit([Batch(())])
         return self._collector.is_behind()
 
+    def housekeep(self, now: int) -> int:
+        """Take one short step of deleting garbage-collected rows, or of returning unused pages to the volume.
+
+        Call this between ticks. A step that cannot be committed is left for a later call.
+
+        Args:
+            now: A monotonic time in microseconds.
+
+        Returns:
+            The time at which the next call is due, at most a second later.
+
+        Raises:
+            StoreDamaged: The file is corrupt.
+        """
+        try:
+            busy = self.remove_dropped() or translate_errors(self._path, lambda: self._space.shrink_gradually(now))
+        except StoreNotCommitted:
+            busy = False
+        return now + (STEP_INTERVAL if busy else SAMPLE_INTERVAL)
+
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
+        try:
+            self._transact(parts)
+        except StoreFull:
+            # Emptying the write-ahead log frees its space, which may be enough.
+            if not (self.wal_bytes() and self.checkpoint()):
+                raise
+            self._transact(parts)
+
+    def _transact(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
         connection = self._connection
         collector = self._collector
         floors: dict[int, int] = {}
         deleted: dict[int, int] = {}
         try:
+            if self._space.needs_limit():
+                self._space.limit_growth(any(isinstance(part, Batch) and part.has_messages() for part in parts))
             connection.execute("BEGIN IMMEDIATE")
             for part in parts:
                 if isinstance(part, Batch):
@@ -210,15 +257,7 @@ class Store:
         Raises:
             StoreFull, StoreUnwritable: The log could not be copied and is unchanged.
         """
-        return _translate_errors(self._path, self._checkpoint)
-
-    def _checkpoint(self) -> bool:
-        self._connection.execute("PRAGMA busy_timeout = 0")
-        try:
-            busy: int = self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
-        finally:
-            self._connection.execute(f"PRAGMA busy_timeout = {opening.BUSY_TIMEOUT_MS}")
-        return busy == 0
+        return translate_errors(self._path, self._space.truncate_wal)
 
     def has_reserve(self) -> bool:
         """Return whether the reserve file exists at its full size."""
@@ -241,19 +280,15 @@ class Store:
             return True
         if self._reserve.missing_bytes() <= self.unused_bytes():
             try:
-                _translate_errors(self._path, self._shrink)
+                translate_errors(self._path, lambda: self._space.shrink(SHRINK_PAGES))
+                self.checkpoint()
             except StoreNotCommitted:
                 return False
         return self._reserve.restore()
 
-    def _shrink(self) -> None:
-        # `execute` would stop this pragma after the first page.
-        self._connection.executescript(f"PRAGMA incremental_vacuum({SHRINK_PAGES})")
-        self._checkpoint()
-
     def found_count(self) -> int:
         """Return the number of configuration entries in lost+found (see `read_found`)."""
-        return _translate_errors(self._path, lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
+        return translate_errors(self._path, lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
 
     def free_space(self) -> int:
         """Return the free bytes on the store's volume, not counting `unused_bytes`."""
@@ -264,20 +299,16 @@ class Store:
         return self._size_of(STORE_NAME)
 
     def wal_bytes(self) -> int:
-        """Return the write-ahead log's size in bytes: about 4 MiB, or up to 64 MiB after an external reader."""
+        """Return the write-ahead log's size in bytes: 4 to 8 MiB, or more while an external reader is active."""
         return self._size_of(STORE_NAME + "-wal")
 
     def unused_bytes(self) -> int:
         """Return the bytes in free pages of the database, which new rows use first."""
-        return _translate_errors(self._path, lambda: self._pragma("freelist_count") * self._pragma("page_size"))
+        return translate_errors(self._path, self._space.unused_bytes)
 
     def close(self) -> None:
         """Checkpoint and close the database. Committed writes are durable even without this call."""
         self._connection.close()
-
-    def _pragma(self, name: str) -> int:
-        value: int = self._connection.execute(f"PRAGMA {name}").fetchone()[0]
-        return value
 
     def _size_of(self, name: str) -> int:
         try:
@@ -333,16 +364,4 @@ def _read_only(directory: Path, read: Callable[[sqlite3.Connection], T]) -> T:
         with opening.reading(path) as connection:
             return read(connection)
 
-    return _translate_errors(path, attempt)
-
-
-def _translate_errors(path: Path, work: Callable[[], T]) -> T:
-    """Return the result of `work`, translating SQLite and decoding errors into StoreError."""
-    try:
-        return work()
-    except Error:
-        raise
-    except sqlite3.Error as error:
-        raise failure(error, path) from error
-    except (ValueError, TypeError, struct.error) as error:
-        raise damaged(path, str(error)) from error
+    return translate_errors(path, attempt)

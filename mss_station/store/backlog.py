@@ -1,0 +1,133 @@
+"""The backlog table: its writes, and the `Backlog` through which a core queries it.
+
+Rows are keyed by position, so archiving appends to the table. One index orders them by id, and one by audience.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.model.backlog import BacklogEntry
+from roamcast.middleware.model.rows import Vector
+from roamcast.mss_station.store import columns
+from roamcast.mss_station.store.columns import HEADER_COLUMNS, ITEM_COLUMNS, NUMBER_MASK, ROW_COLUMNS, message_key
+from roamcast.mss_station.store.failures import translate_errors
+
+QUEUE_COLUMNS: Final = "audience, cut, queue_rank, queue_offset"
+ALL_COLUMNS: Final = f"{QUEUE_COLUMNS}, {ROW_COLUMNS}, {ITEM_COLUMNS}"
+INSERT_ENTRY: Final = f"INSERT INTO backlog ({ALL_COLUMNS}) VALUES ({columns.placeholders(ALL_COLUMNS)})"
+COPY_ENTRY: Final = (
+    f"INSERT INTO backlog ({ALL_COLUMNS})"
+    f" SELECT ?,?,?,?, {ROW_COLUMNS.replace(' position,', ' ?,')}, {ITEM_COLUMNS} FROM message WHERE id = ?"
+)
+TRIM: Final = "DELETE FROM backlog INDEXED BY backlog_by_audience WHERE audience = ? AND position <= ?"
+
+SELECT: Final = f"SELECT {QUEUE_COLUMNS}, {HEADER_COLUMNS} FROM backlog"
+BY_AUDIENCE: Final = f"{SELECT} INDEXED BY backlog_by_audience"
+FIRST_OF_NEXT: Final = f"{BY_AUDIENCE} WHERE audience > ? ORDER BY audience, position LIMIT 1"
+LAST_OF_AUDIENCE: Final = f"{BY_AUDIENCE} WHERE audience = ? ORDER BY position DESC LIMIT 1"
+OF_AUDIENCE: Final = f"{BY_AUDIENCE} WHERE audience = ? AND position > ? ORDER BY position LIMIT ?"
+OF_STREAM: Final = f"{SELECT} WHERE id BETWEEN ? AND ? ORDER BY id LIMIT ?"
+FOLLOWING: Final = f"{SELECT} WHERE position > ? ORDER BY position LIMIT ?"
+CUT_AT: Final = "SELECT cut FROM backlog WHERE position <= ? ORDER BY position DESC LIMIT 1"
+PAYLOAD: Final = f"SELECT {ITEM_COLUMNS} FROM backlog WHERE id = ? AND checksum >= 0"
+
+BELOW_ALL_AUDIENCES: Final = -(1 << 63)
+
+
+def append_entries(connection: sqlite3.Connection, entries: Sequence[BacklogEntry]) -> None:
+    """Insert entries inside the caller's transaction. Those that are in the log are copied from it within SQLite.
+
+    Raises:
+        sqlite3.Error: A statement failed.
+        InvariantError: An entry has no payload, neither in the write nor in the log.
+    """
+    copies = [(*_queue_columns(entry), entry.position, message_key(entry.row.slot, entry.row.n)) for entry in entries]
+    if connection.executemany(COPY_ENTRY, copies).rowcount == len(entries):
+        return
+    found = connection.execute("SELECT position, id FROM backlog WHERE position >= ?", (entries[0].position,))
+    copied = set(found)
+    supplied = [
+        (*_queue_columns(entry), *columns.row_columns(entry.row, entry.position))
+        for entry, copy in zip(entries, copies, strict=True)
+        if copy[-2:] not in copied
+    ]
+    connection.executemany(INSERT_ENTRY, supplied)
+
+
+def trim_queues(connection: sqlite3.Connection, trims: Mapping[int, int]) -> None:
+    """Delete each audience's entries up to a position, inside the caller's transaction. Raises sqlite3.Error."""
+    connection.executemany(TRIM, trims.items())
+
+
+def _queue_columns(entry: BacklogEntry) -> tuple[int, bytes, int, int]:
+    return entry.audience, columns.vector_blob(entry.cut), entry.rank, entry.offset
+
+
+def _entry(values: tuple[Any, ...]) -> BacklogEntry:
+    return BacklogEntry(values[5], columns.row(values[4:]), values[0], columns.vector(values[1]), values[2], values[3])
+
+
+class StoredBacklog:
+    """The `Backlog` of an open store. Entries are returned without their payloads, unless these are empty.
+
+    Every query raises StoreDamaged if it meets corrupt data, and StoreUnwritable or StoreBusy if it cannot read.
+    """
+
+    def __init__(self, connection: sqlite3.Connection, path: Path) -> None:
+        """Read through `connection`. Errors name `path`."""
+        self._connection = connection
+        self._path = path
+
+    def _entries(self, query: str, *parameters: int) -> list[BacklogEntry]:
+        execute = self._connection.execute
+        return translate_errors(self._path, lambda: list(map(_entry, execute(query, parameters).fetchall())))
+
+    def ends(self) -> list[tuple[BacklogEntry, BacklogEntry]]:
+        """See `Backlog.ends`. This takes two index searches per audience, whatever the length of its queue."""
+        ends = []
+        audience = BELOW_ALL_AUDIENCES
+        while first := self._entries(FIRST_OF_NEXT, audience):
+            audience = first[0].audience
+            ends.append((first[0], self._entries(LAST_OF_AUDIENCE, audience)[0]))
+        return ends
+
+    def of_audience(self, audience: int, after: int, limit: int) -> list[BacklogEntry]:
+        """See `Backlog.of_audience`."""
+        return self._entries(OF_AUDIENCE, audience, after, limit)
+
+    def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
+        """See `Backlog.of_stream`."""
+        start = message_key(slot, 0)
+        return self._entries(OF_STREAM, start + max(first, 0), start + NUMBER_MASK, limit)
+
+    def following(self, after: int, limit: int) -> list[BacklogEntry]:
+        """See `Backlog.following`."""
+        return self._entries(FOLLOWING, after, limit)
+
+    def cut_at(self, position: int) -> Vector:
+        """See `Backlog.cut_at`."""
+
+        def read() -> Vector:
+            found = self._connection.execute(CUT_AT, (position,)).fetchone()
+            return columns.vector(found[0]) if found else ()
+
+        return translate_errors(self._path, read)
+
+    def payload(self, slot: int, n: int) -> bytes:
+        """See `Backlog.payload`."""
+
+        def read() -> bytes:
+            found = self._connection.execute(PAYLOAD, (message_key(slot, n),)).fetchone()
+            if found is None:
+                raise InvariantError(f"the backlog has no payload of message ({slot}, {n})")
+            return columns.item(slot, n, *found)
+
+        return translate_errors(self._path, read)
+
+    def committed(self, writes: Sequence[object]) -> None:
+        """Ignore `writes`: the store has executed them."""
