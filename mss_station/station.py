@@ -9,8 +9,9 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import Final, Self
 
+from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity
@@ -20,6 +21,7 @@ from roamcast.mss_station.config.keys import read_host_keys, recover
 from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
+from roamcast.mss_station.config.schema import log_key
 from roamcast.mss_station.errors import StoreError, StoreWentBack
 from roamcast.mss_station.log.heads import HeadPublisher, read_heads
 from roamcast.mss_station.log.uploader import Uploader
@@ -35,6 +37,7 @@ from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, LocalConfig, group_setting, open_store, record_start
 from roamcast.mss_station.runtime.commit import Committer
+from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.clusters import ClusterMonitor
@@ -53,6 +56,9 @@ from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.sockets.station import HOSTS, STATIONS
+
+LINGER_MS: Final = 250
+"""The time for which the last frames of a station that has sent its hosts away may stay queued in its sockets."""
 
 _log = logging.getLogger("roamcast.station")
 
@@ -157,11 +163,16 @@ class Station:
                 datadir.mark_rolled_back(self._path, str(error))
                 raise
 
-    def stop(self) -> None:
-        """Make `run` finish its current tick and return. Safe at any time, from any thread or a signal handler."""
+    def stop(self, *, flush: bool = True) -> None:
+        """Make `run` finish its current tick and return. Safe at any time, from any thread or a signal handler.
+
+        Args:
+            flush: With `settings/failover` on, first send the attached hosts to other stations, and wait up to two
+                seconds for a peer to store this station's messages. A later call with False ends that wait.
+        """
         self._stopping = True
         if self._engine is not None:
-            self._engine.loop.stop()
+            self._engine.stop(flush=flush)
 
     def send(self, station: str, body: bytes, timeout: float | None = None) -> int:
         """Send station mail to the program at another station of the group, or at this one.
@@ -268,7 +279,7 @@ class Station:
             own=own,
             signer=signer,
             tail=store.load_tail(),
-            heads=lambda: read_heads(replicator.entries),
+            heads=lambda: read_heads(_log_entries(own.id, registry, replicator)),
             clock=self._clock,
             metrics=metrics,
             keep=lambda: int(group_setting(registry, "logs-keep")),
@@ -348,10 +359,10 @@ class Station:
     def _build_engine(self, state: _State, loop: EventLoop, network: _Network, mail: MailService) -> Engine:
         spacing = self._local.config.spacing_us
         return Engine(
-            path=self._path,
             loop=loop,
             store=state.store,
             committer=Committer(state.store, state.starts, self._metrics, self._kill, self._clock.wall),
+            disk=DiskGuard(self._path, state.store, self._metrics),
             log=state.log,
             registry=state.registry,
             current=state.current,
@@ -384,7 +395,7 @@ class Station:
             keys_of=registry.keys,
             metrics=metrics,
         )
-        stack.callback(dialer.close)
+        stack.callback(_close_connections, engine, dialer, listeners)
         dialer.set_peers(registry.stations())
 
         own_record = OwnRecord(
@@ -463,6 +474,19 @@ def _report_faults(registry: ConfigRegistry, metrics: Metrics) -> None:
     transient = frozenset(registry.early_faults())
     for text in registry.faults:
         metrics.notice(Notice("warning" if text in transient else "alarm", "configuration_fault", {"text": text}))
+
+
+def _log_entries(own: str, registry: ConfigRegistry, replicator: ConfigReplicator) -> dict[str, Entry]:
+    """Return the configuration entries that hold the stations' log heads, without reading those of the hosts."""
+    keys = map(log_key, (own, *(record.id for record in registry.members())))
+    return {key: replicator.entries[key] for key in keys if key in replicator.entries}
+
+
+def _close_connections(engine: Engine, dialer: Dialer, listeners: Listeners) -> None:
+    """Close the connections to peers. After a flush, let queued frames to hosts and peers leave first."""
+    linger_ms = LINGER_MS if engine.has_sent_hosts_away else 0
+    listeners.hosts.linger = linger_ms
+    dialer.close(linger_ms)
 
 
 def _close_log(log: DeliveryLog, store: Store) -> None:

@@ -13,7 +13,7 @@ from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates, check_serving
-from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.errors import StoreNotCommitted, UsageError
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
@@ -79,6 +79,8 @@ class CommandHandlers:
         except Error as error:
             is_usage_error = isinstance(error, KeyFileError | UsageError)
             client.answer({"ok": False, "error": str(error), "wrong_use": is_usage_error})
+            if isinstance(error, StoreNotCommitted) and self._engine.has_open_tick:
+                raise  # the core may be half changed, so the engine must discard the tick
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
             client.answer({"ok": False, "error": f"the request is malformed ({type(error).__name__})"})
 

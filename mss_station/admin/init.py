@@ -23,21 +23,30 @@ def own_entry(path: Path, wall: int) -> Entry:
     """Return the self-signed record of the station in `path`, dated `wall` (UTC microseconds). Raises KeyFileError."""
     info = read_station(path).info
     value = schema.station_value(wanted_record(path, info, None))
-    entry = Entry(schema.station_key(info.id), Version(wall, 0, info.id, secrets.randbits(64)), value)
+    return _signed_entry(path, info, schema.station_key(info.id), value, wall)
+
+
+def _signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: int) -> Entry:
+    entry = Entry(key, Version(wall, 0, info.id, secrets.randbits(64)), value)
     return replace(entry, signature=Signer(read_signing_key(path), info.group).sign(entry))
 
 
-def create_first_store(path: Path, wall: int) -> None:
+def create_first_store(path: Path, wall: int, *, failover: bool = False) -> None:
     """Create the store of a group's first station in `path`, at the time `wall` (UTC microseconds).
+
+    With `failover`, the group starts with that setting on.
 
     Raises:
         KeyFileError: `path` is not a station directory.
         StoreError: The store already exists or cannot be created.
     """
     info = read_station(path).info
+    entries = [own_entry(path, wall)]
+    if failover:
+        entries.append(_signed_entry(path, info, schema.FAILOVER_KEY, schema.setting_value("on"), wall))
     with DirectoryLock(path):
         Store.create(path, _identity(info))
-        _put(path, info, _entry_writes((own_entry(path, wall),), wall))
+        _put(path, info, _entry_writes(tuple(entries), wall))
 
 
 def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry, ...], wall: int) -> None:

@@ -20,11 +20,11 @@ import zmq
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
+from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, prepare, prepare_rejoin
 from roamcast.mss_station.config.keys import recover
-from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
+from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import SchemaError, StoreError
@@ -126,7 +126,7 @@ def join(
                 draft,
                 joined.slot,
                 joined.group,
-                lambda info: fill(info, sponsor.slot, joined.entries),
+                lambda info: fill(info, sponsor.slot, _verified_entries(token, joined)),
                 station.binds if isinstance(station, NewStation) else None,
             )
         except KeyboardInterrupt:
@@ -172,6 +172,8 @@ def check_answer(token: Token, draft: Draft, joined: Joined) -> StationRecord:
         raise JoinError(f"{token.sponsor} answered for group {joined.group!r}, or sent a record twice")
     records: dict[str, StationRecord] = {}
     for entry in joined.entries:
+        if entry.key == FAILOVER_KEY:
+            continue
         if entry.value is None or not entry.key.startswith(STATIONS):
             raise JoinError(f"{token.sponsor} sent {entry.key!r}, which is not a station record")
         try:
@@ -196,6 +198,16 @@ def check_answer(token: Token, draft: Draft, joined: Joined) -> StationRecord:
     return sponsor
 
 
+def _verified_entries(token: Token, joined: Joined) -> tuple[Entry, ...]:
+    """Return the entries of a checked answer, without the failover setting unless its signature can be verified."""
+    entries = {entry.key: entry for entry in joined.entries}
+    return tuple(
+        entry
+        for entry in joined.entries
+        if entry.key != FAILOVER_KEY or verify(entry, token.group, author_keys(entry, entries))
+    )
+
+
 class _JoinClient:
     """The exchange with the sponsor, over as many connections as it takes."""
 
@@ -203,7 +215,7 @@ class _JoinClient:
         self._token = token
         self._join = encode_join(
             Join(
-                PROTOCOL_VERSION,
+                LINK_VERSION,
                 draft.id,
                 draft.generation,
                 draft.hosts,

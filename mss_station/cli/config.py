@@ -122,7 +122,7 @@ def add_parsers(commands: Commands) -> None:
 
 def get(options: argparse.Namespace) -> str:
     """Return the value of one entry, or the default of a setting that has no entry."""
-    _, image, _ = read_configuration(options.dir)
+    _, image, registry = read_configuration(options.dir)
     key = options.key
     entry = _existing_entries(image).get(key)
     if entry is not None:
@@ -133,9 +133,10 @@ def get(options: argparse.Namespace) -> str:
     setting = _setting_of(key)
     if setting is None:
         raise SchemaError(f"there is no entry {key!r}; {config_text.key_hint(key)}")
+    default = registry.default(setting.name)
     if options.json:
-        return json.dumps({"key": key, "value": setting.default, "default": True})
-    return f"{setting.show(setting.default)} (default)"
+        return json.dumps({"key": key, "value": default, "default": True})
+    return f"{setting.show(default)} (default)"
 
 
 def list_entries(options: argparse.Namespace) -> str:
@@ -166,7 +167,7 @@ def _settings_json(registry: ConfigRegistry) -> str:
         {
             "name": setting.name,
             "value": registry.value(setting.name),
-            "default": setting.default,
+            "default": registry.default(setting.name),
             "kind": setting.kind.value,
             "wanted": setting.wanted,
             "about": setting.about,
@@ -183,7 +184,7 @@ def _settings_table(registry: ConfigRegistry) -> str:
         value = registry.value(setting.name)
         shown = "" if value is None else _shorten(setting.show(value))
         description = f"{setting.about} Must be {setting.wanted}."
-        rows.append([setting.name, shown, setting.show(setting.default), description])
+        rows.append([setting.name, shown, setting.show(registry.default(setting.name)), description])
     return format_table(["setting", "value", "default", "description"], rows)
 
 
@@ -284,7 +285,8 @@ def _report(options: argparse.Namespace, version: Version) -> str:
     if outcome.entry.value is not None:
         headline = f"{key} is {config_text.shown(outcome.entry)}"
     elif setting is not None:
-        headline = f"{key} is reset to {setting.show(setting.default)}"
+        _, _, registry = read_configuration(options.dir)
+        headline = f"{key} is reset to {setting.show(registry.default(setting.name))}"
     else:
         is_permission = key.count("/") == 2
         headline = f"{key} is deleted" + (": every host has this permission" if is_permission else "")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import itertools
 import logging
 import os
 import signal
@@ -34,7 +35,9 @@ def add_parsers(commands: Commands) -> None:
         run,
         "Run a station in the foreground.",
         "The station logs to standard error. It exits with code 0 on SIGTERM or SIGINT and when its retirement is "
-        "complete, and with code 3 if it cannot start or continue.",
+        "complete, and with code 3 if it cannot start or continue. With settings/failover on, the signal first sends "
+        "the hosts to other stations and waits up to 2 s for a peer to store this station's messages; a second signal "
+        "ends that wait.",
         example="/var/lib/s1",
         directory="Directory of the station, created by `init` or `join`.",
         json=None,
@@ -61,8 +64,9 @@ def run(options: argparse.Namespace) -> int:
     except ValueError as error:
         raise UsageError(str(error)) from error
     with station:
+        signals = itertools.count()
         for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda *_: station.stop())
+            signal.signal(number, lambda *_: station.stop(flush=next(signals) == 0))
         try:
             station.run()
         except RetirementDone as done:

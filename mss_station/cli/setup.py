@@ -19,6 +19,7 @@ from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
+from roamcast.mss_station.config.settings import failover_advice
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID, VALID_MAX
@@ -51,6 +52,12 @@ def add_parsers(commands: Commands) -> None:
         help=f"Index of the station in vector timestamps, 1 to {SLOT_MAX} (default 1). A slot is never reused.",
     )
     parser.add_argument("--group", required=True, help=f"Name of the group: {NAME_RULE}.")
+    parser.add_argument(
+        "--failover",
+        action="store_true",
+        help="Turn settings/failover on: hosts resume at another station while their own is down. Recommended for a "
+        "group that will have three or more stations.",
+    )
     _add_addresses(parser, required=True)
 
     parser = add_command(
@@ -152,7 +159,7 @@ def init(options: argparse.Namespace) -> str:
         stations=stations,
         binds=binds,
     )
-    create_first_store(directory, Clock().wall())
+    create_first_store(directory, Clock().wall(), failover=options.failover)
     return f"created station {config.info.id} in {directory}, the first station of group {config.info.group}"
 
 
@@ -194,6 +201,9 @@ def join_group(options: argparse.Namespace) -> str:
         wall=wall,
         progress=lambda text: sys.stderr.write(f"{text}\n"),
     ).info
+    _, _, registry = read_configuration(directory)
+    if (advice := failover_advice(1 + len(registry.stations()), registry.settings().failover)) is not None:
+        sys.stderr.write(f"{advice}\n")
     return (
         f"station {info.id} joined group {info.group} in slot {info.slot}; start it with: mss-station run {directory}"
     )

@@ -54,6 +54,8 @@ class HostRegistry:
         """Hosts that may attach, by public key."""
         self.shadowed: dict[str, str] = {}
         """The fault text of each shadowed record, by name."""
+        self.highest: dict[int, int] = {}
+        """The highest host number that any record has had, by the slot that assigned it."""
         self._records: dict[str, HostRecord] = {}
         self._claims: dict[int | str, set[str]] = {}
         """The names that claim each host number and key hash."""
@@ -71,6 +73,8 @@ class HostRegistry:
                 del self._claims[claim]
         if record is not None:
             self._records[name] = record
+            slot = record.number >> 32
+            self.highest[slot] = max(self.highest.get(slot, 0), record.number)
             for claim in _claims(record):
                 self._claims.setdefault(claim, set()).add(name)
                 affected |= self._claims[claim]
@@ -83,6 +87,11 @@ class HostRegistry:
         if not names:
             del self._revoked[digest]
         return self._reevaluate(self._claims.get(digest, ()))
+
+    def rivals(self, record: HostRecord) -> list[HostRecord]:
+        """Return the live and revoked hosts of other names that have the number or the key of `record`."""
+        names = {name for claim in _claims(record) for name in self._claims.get(claim, ())} - {record.name}
+        return [self._records[name] for name in sorted(names) if name not in self.shadowed]
 
     def _reevaluate(self, names: Iterable[str]) -> list[HostChange]:
         changes: list[HostChange] = []

@@ -22,7 +22,7 @@ from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.clusters import ClusterRegistry
 from roamcast.mss_station.config.hosts import Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
-from roamcast.mss_station.config.settings import ORDERED_PAIRS, SETTINGS, Plain, contradictions, core_settings
+from roamcast.mss_station.config.settings import ORDERED_PAIRS, SETTINGS, Plain, contradictions, core_settings, defaults
 from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.files import StationInfo
@@ -245,6 +245,18 @@ class ConfigRegistry:
         """Return the revoked hosts, sorted by number."""
         return sorted(self._hosts.out.values(), key=lambda host: host.number)
 
+    def is_revoked(self, name: str) -> bool:
+        """Return whether the host with this name is revoked."""
+        return name in self._hosts.out
+
+    def rivals(self, record: HostRecord) -> list[HostRecord]:
+        """Return the hosts of other names, including revoked ones, that have the number or the key of `record`."""
+        return self._hosts.rivals(record)
+
+    def highest_host_number(self, slot: int) -> int:
+        """Return the highest number that a host enrolled at `slot` has had in this registry; 0 if there was none."""
+        return self._hosts.highest.get(slot, 0)
+
     # ---- stations ----
 
     def _apply_station(self, key: str, value: bytes | None) -> list[Change]:
@@ -380,6 +392,10 @@ class ConfigRegistry:
     def value(self, name: str) -> Plain | None:
         """Return the value of the setting `name`, or None if it is not set and its default applies."""
         return self._values.get(name)
+
+    def default(self, name: str) -> Plain:
+        """Return the value that the setting `name` has while it is not set. It can depend on other settings."""
+        return defaults(self._values)[name]
 
     def _slot_of(self, id: str) -> int | None:
         if id == self._own.id:

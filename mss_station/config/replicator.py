@@ -199,6 +199,7 @@ class ConfigReplicator:
             return
         self._node = make_node(self._own, image.lan, self._signer)
         self._started = False
+        self._writes.clear()
         self._failed.clear()
         self._sends.clear()
         self._waiting.clear()

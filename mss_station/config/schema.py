@@ -33,6 +33,7 @@ STATIONS: Final = "stations/"
 HOSTS: Final = "hosts/"
 REVOKED: Final = "revoked/"
 SETTINGS: Final = "settings/"
+FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
 
 ACTIVE: Final = "active"

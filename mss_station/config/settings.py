@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
-from roamcast.middleware.model.settings import DAY, MIB, MS, SECOND, Settings
+from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MIB, MS, SECOND, Settings
 from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.units import DURATIONS, SIZES, format_number, read_number
@@ -29,6 +29,12 @@ Plain = int | str
 KIB: Final = 1 << 10
 GIB: Final = 1 << 30
 YEAR: Final = 366 * DAY
+AUTO: Final = "auto"
+FAILOVER_HEARTBEAT: Final = SECOND
+FAILOVER_MISSED_HEARTBEATS: Final = 3
+"""With failover on, a peer is down after this many heartbeats. Send windows and gateways wait for it until then."""
+FAILOVER_STATIONS_MIN: Final = 3
+"""The smallest group that can lose a station and still store two copies."""
 AT_ONCE: Final = "takes effect at each station as soon as it arrives there"
 AT_START: Final = "takes effect at the next start of each station, unless its station.toml overrides it"
 
@@ -55,12 +61,13 @@ class Setting:
     about: str
     """Description for operators, in complete sentences."""
     default: Plain
+    """The default with failover off; see `defaults`."""
     least: int = 1
     """The smallest valid number, in microseconds for a duration."""
     most: int = INT64_MAX
     """The largest valid number."""
     words: tuple[str, ...] = ()
-    """The valid keywords of a setting of `Kind.WORD`."""
+    """The valid keywords. A setting of another kind than `Kind.WORD` accepts them besides numbers."""
     effect: str = AT_ONCE
     """Text that explains when a change takes effect."""
     field: str = ""
@@ -78,11 +85,11 @@ class Setting:
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
         bounds = f"of at least {least}" if self.most == INT64_MAX else f"from {least} to {most}"
         units = f" (units: {', '.join(UNITS[self.kind])})" if self.kind in UNITS else ""
-        return f"{what} {bounds}{units}"
+        return f"{what} {bounds}{units}" + "".join(f", or {word}" for word in self.words)
 
     def check(self, value: Any) -> Plain:
         """Return `value` if it is valid for this setting. Raises SchemaError."""
-        if self.kind is Kind.WORD:
+        if self.kind is Kind.WORD or value in self.words:
             valid = value in self.words
         elif self.kind is Kind.CLUSTERS:
             valid = isinstance(value, str)
@@ -97,7 +104,7 @@ class Setting:
 
     def read(self, text: str) -> Plain:
         """Parse and validate a value that was entered as text. Raises SchemaError."""
-        if self.kind is Kind.WORD:
+        if self.kind is Kind.WORD or text in self.words:
             return self.check(text)
         if self.kind is Kind.CLUSTERS:
             return str(read_clusters(text))
@@ -129,31 +136,51 @@ SETTINGS: Final = {
     setting.name: setting
     for setting in (
         _core("message-bytes-max", Kind.BYTES, "Largest message body that a host may send.", 1, BODY_BYTES_MAX),
-        _core(
+        Setting(
+            "failover",
+            Kind.WORD,
+            "Whether a host resumes at another station while its own is down. Turning it on changes the defaults of "
+            "copies, heartbeat and down-after, and Message.id of a message that is resent in a failover can differ "
+            "between hosts. Recommended from three stations on.",
+            "off",
+            words=("off", "on"),
+        ),
+        Setting(
             "copies",
             Kind.COUNT,
-            "Number of stations that must store a message before it is acknowledged to its sender or delivered.",
+            "Number of stations that must store a message before it is acknowledged to its sender or delivered. With "
+            "auto, it is 2 in a group of three or more stations, even while some are down, and otherwise 1. With "
+            "failover on, the default is auto.",
+            Settings().copies,
             1,
             2,
+            words=(AUTO,),
+            field="copies",
         ),
         _core(
             "lean-bodies",
             Kind.BYTES,
             "Size from which a direct message's body is stored only at its origin and where its recipient is expected, "
             "which saves traffic and disk space. A recipient that has moved gets it one round trip later, and it is "
-            "lost if those stations are lost. With 0, or with copies set to 2, every station stores every body.",
+            "lost if those stations are lost. With 0, or with two copies, every station stores every body.",
             0,
             BODY_BYTES_MAX,
             field="lean_bytes",
         ),
         _core("window-entries", Kind.COUNT, "Maximum number of unacknowledged messages sent to one host.", 1, 1 << 16),
         _core("window-bytes", Kind.BYTES, "Maximum size of unacknowledged messages sent to one host.", KIB, GIB),
-        _core("spool-grace", Kind.DURATION, "Time that a host is absent before its messages move to a spool.", MS, DAY),
+        _core(
+            "spool-grace",
+            Kind.DURATION,
+            "Age at which a message that a host or a station still needs moves from memory to the backlog on disk.",
+            MS,
+            DAY,
+        ),
         _core(
             "spool-bytes-max",
             Kind.BYTES,
-            "Maximum size of the spool of one absent host. Beyond it, the host's messages are discarded and it gets a "
-            "Discontinuity.",
+            "Maximum size of the backlog of one host, attached or absent. Beyond it, the host's messages are discarded "
+            "and it gets a Discontinuity.",
             KIB,
         ),
         _core(
@@ -173,12 +200,15 @@ SETTINGS: Final = {
         _core(
             "retain-bytes",
             Kind.BYTES,
-            "Size of a station's message log at which senders must wait. They also wait when less than a tenth of the "
-            "disk is free.",
+            "Size of a station's message log, without the backlog, at which senders must wait. They also wait when "
+            "only a tenth of the disk is free.",
             MIB,
         ),
         _core(
-            "retain-rows", Kind.COUNT, "Number of entries in a station's message log at which senders must wait.", 1_000
+            "retain-rows",
+            Kind.COUNT,
+            "Number of entries in a station's message log, without the backlog, at which senders must wait.",
+            1_000,
         ),
         _core(
             "attach-interval",
@@ -204,11 +234,19 @@ SETTINGS: Final = {
         _core(
             "heartbeat",
             Kind.DURATION,
-            "Interval at which an idle station sends a heartbeat to its peers. At most down-after.",
+            "Interval at which an idle station sends a heartbeat to its peers. At most down-after. With failover on, "
+            "the default is 1s.",
             100 * MS,
             DAY,
         ),
-        _core("down-after", Kind.DURATION, "Time after which a silent station is considered down.", 200 * MS, DAY),
+        _core(
+            "down-after",
+            Kind.DURATION,
+            "Time after which a silent station is considered down. With failover on, the default is three heartbeats, "
+            "from 3s to 15s.",
+            200 * MS,
+            DAY,
+        ),
         _core(
             "clock-settle",
             Kind.DURATION,
@@ -343,20 +381,39 @@ def _sharing_words(name: str) -> list[str]:
     return [other for other in SETTINGS if words & set(other.split("-"))][:3]
 
 
+def defaults(values: Mapping[str, Plain]) -> dict[str, Plain]:
+    """Return the default of every setting, given the settings that have `values`. Failover changes three defaults."""
+    found = {name: definition.default for name, definition in SETTINGS.items()}
+    if values.get("failover") == "on":
+        heartbeat = max(int(values.get("heartbeat", 0)), FAILOVER_HEARTBEAT)
+        down_after = min(FAILOVER_MISSED_HEARTBEATS * heartbeat, int(found["down-after"]))
+        found |= {"copies": AUTO, "heartbeat": FAILOVER_HEARTBEAT, "down-after": down_after}
+    return found
+
+
+def failover_advice(stations: int, is_on: bool) -> str | None:
+    """Return the recommendation to turn failover on in a group with this many members, or None if there is none."""
+    if is_on or stations < FAILOVER_STATIONS_MIN:
+        return None
+    return (
+        "failover is off, so the hosts of a station that is down must wait for it; to let them carry on at the other "
+        "stations: mss-station config set DIR settings/failover on"
+    )
+
+
 def contradictions(values: Mapping[str, Plain]) -> list[tuple[str, str]]:
     """Return the ORDERED_PAIRS that `values` violate, using the default for a setting without a value."""
-    effective = {name: values.get(name, definition.default) for name, definition in SETTINGS.items()}
+    effective = {**defaults(values), **values}
     return [(low, high) for low, high in ORDERED_PAIRS if effective[low] > effective[high]]  # type: ignore[operator]
 
 
 def check_pairs(values: Mapping[str, Plain], changed: str) -> None:
     """Raise SchemaError if the new value of `changed` contradicts another setting."""
+    effective = {**defaults(values), **values}
     for low, high in contradictions(values):
-        if changed in (low, high):
-            low_value, high_value = (
-                SETTINGS[name].show(values.get(name, SETTINGS[name].default)) for name in (low, high)
-            )
-            remedy = f"lower settings/{low}" if changed == high else f"raise settings/{high}"
+        if changed in (low, high) or (changed, low) == ("failover", "heartbeat"):
+            low_value, high_value = (SETTINGS[name].show(effective[name]) for name in (low, high))
+            remedy = f"raise settings/{high}" if changed == low else f"lower settings/{low}"
             raise SchemaError(f"{low} must not be above {high}, but {low_value} is above {high_value}; {remedy} first")
 
 
@@ -366,7 +423,9 @@ def core_settings(values: Mapping[str, Plain]) -> Settings:
     If concurrent writes have made a pair contradictory, both of its settings use their defaults.
     """
     ignored = {name for pair in contradictions(values) for name in pair}
-    chosen: dict[str, Any] = {
-        SETTINGS[name].field: value for name, value in values.items() if SETTINGS[name].field and name not in ignored
-    }
-    return Settings(**chosen)
+    valid = {name: value for name, value in values.items() if name not in ignored}
+    effective = defaults(valid) | valid
+    chosen: dict[str, Any] = {SETTINGS[name].field: value for name, value in effective.items() if SETTINGS[name].field}
+    if effective["copies"] == AUTO:
+        chosen["copies"] = AUTO_COPIES
+    return Settings(**chosen, failover=effective["failover"] == "on")

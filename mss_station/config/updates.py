@@ -124,7 +124,7 @@ class Updates:
 
     def revoke(self, name: str) -> Version | None:
         """Revoke a host (`hosts revoke`). Return None if it is already revoked."""
-        if name in [record.name for record in self._registry.revoked()]:
+        if self._registry.is_revoked(name):
             return None
         record = self._registry.named(name)
         if record is None:
@@ -141,10 +141,9 @@ class Updates:
             numbers: Further host numbers that are or have been in use.
         """
         check_host(name, key)
-        records = [*self._registry.hosts(), *self._registry.revoked()]
-        used = [number for number in (*(record.number for record in records), *numbers) if number >> 32 == slot]
-        counter = 1 + max((number & UINT32_MAX for number in used), default=0)
-        record = HostRecord(name, slot << 32 | counter, key, slot)
+        highest = max(self._registry.highest_host_number(slot), slot << 32)
+        highest = max((number for number in numbers if number > highest and number >> 32 == slot), default=highest)
+        record = HostRecord(name, slot << 32 | (highest & UINT32_MAX) + 1, key, slot)
         check_host_record(self._registry, record)
         if self._value(schema.host_key(name)) is not None:
             raise SchemaError(
@@ -182,11 +181,9 @@ def check_serving(view: View) -> None:
 
 def check_host_record(registry: ConfigRegistry, record: HostRecord) -> None:
     """Raise SchemaError if the name is revoked or in use, or another host has the same number or key."""
-    if record.name in [other.name for other in registry.revoked()]:
+    if registry.is_revoked(record.name):
         raise SchemaError(f"host {record.name!r} was revoked; enrol it again under a new name")
-    for other in [*registry.hosts(), *registry.revoked()]:
-        same = other.number == record.number
-        if other.name == record.name and not same:
-            raise SchemaError(f"host {record.name!r} is already enrolled")
-        if other.name != record.name and (same or other.key == record.key):
-            raise SchemaError(f"the number or key of {record.name!r} belongs to {other.name!r}")
+    if (enrolled := registry.named(record.name)) is not None and enrolled.number != record.number:
+        raise SchemaError(f"host {record.name!r} is already enrolled")
+    if rivals := registry.rivals(record):
+        raise SchemaError(f"the number or key of {record.name!r} belongs to {rivals[0].name!r}")

@@ -18,7 +18,7 @@ from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.address_cycle import AddressCycle
-from roamcast.transport.sockets.monitor import NOT_NOW, UNKNOWN_KEY, WRONG_KEY, LinkMonitor
+from roamcast.transport.sockets.monitor import CLOSED, NOT_NOW, UNKNOWN_KEY, UNREACHABLE, WRONG_KEY, LinkMonitor
 from roamcast.transport.sockets.station import connect_live, connect_peer
 
 REFUSED: Final = (UNKNOWN_KEY, WRONG_KEY, NOT_NOW)
@@ -106,6 +106,7 @@ class Dialer:
         self._metrics = metrics
         self._known: dict[int, _Peer] = {}
         loop.every_second(self.retry)
+        loop.after_poll(self.redial_returned)
 
     def set_peers(self, stations: Sequence[StationInfo]) -> None:
         """Connect to exactly these peers. Reconnect to any whose endpoint has changed or whose key was withdrawn."""
@@ -137,6 +138,16 @@ class Dialer:
                 del self._peers.failures[slot]
                 self._try_next_address(peer)
 
+    def redial_returned(self) -> None:
+        """Redial the peers that have just connected to this station, instead of waiting for libzmq's backoff."""
+        while self._peers.returned:
+            peer = self._known.get(self._peers.returned.pop())
+            if peer is None or peer.connection is None:
+                continue
+            has_failed = self._peers.reasons.get(peer.slot) in (CLOSED, UNREACHABLE)
+            if has_failed and peer.connection.monitor.reason == UNREACHABLE:  # no handshake is under way
+                self._connect_to(peer, peer.connection.address)
+
     def reconnect(self) -> None:
         """Replace all connections, after this station's keys have changed."""
         self._peers.pubsub.close_publisher()
@@ -151,10 +162,10 @@ class Dialer:
             for peer in self._known.values()
         }
 
-    def close(self) -> None:
-        """Close all connections."""
+    def close(self, linger_ms: int = 0) -> None:
+        """Close all connections. Frames that are queued on a main connection may leave for `linger_ms`."""
         for peer in self._known.values():
-            self._disconnect(peer)
+            self._disconnect(peer, linger_ms)
         self._known.clear()
 
     def _endpoint(self, info: StationInfo) -> str:
@@ -216,7 +227,7 @@ class Dialer:
         self._loop.add_reader(monitor.socket, lambda: self._peers.watch_dealer(slot, clock.now()))
         self._loop.add_reader(dealer, lambda: self._peers.drain_dealer(slot, clock.now(), clock.wall(), self._feed))
 
-    def _disconnect(self, peer: _Peer) -> None:
+    def _disconnect(self, peer: _Peer, linger_ms: int = 0) -> None:
         closed = peer.connection
         if closed is None:
             return
@@ -228,5 +239,5 @@ class Dialer:
         self._loop.remove(closed.monitor.socket)
         self._loop.remove(closed.dealer)
         closed.monitor.close()
-        closed.dealer.close(0)
+        closed.dealer.close(linger_ms)
         closed.live.close(0)

@@ -20,7 +20,7 @@ QUEUE_RETRY: Final = 10 * MS
 
 
 class PeerSender:
-    """The sending side of a connection to a peer that speaks version 1.2. Discard it when the connection ends."""
+    """The sending side of a connection to a peer. Discard it when the connection ends."""
 
     def __init__(self, dealer: zmq.Socket[bytes], round_trip: int) -> None:
         self.in_transit = InTransit(round_trip)

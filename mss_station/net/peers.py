@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import errno
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeGuard, TypeVar
 
 import zmq
@@ -46,7 +46,7 @@ from roamcast.mss_station.net.peer_sender import PeerSender, write
 from roamcast.mss_station.net.pubsub import PublishPort
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
-from roamcast.transport.sockets.monitor import CLOSED, UP, LinkMonitor
+from roamcast.transport.sockets.monitor import CLOSED, UNREACHABLE, UP, LinkMonitor
 from roamcast.transport.wire.peer import PEER, decode_peer, encode_peer
 
 NOBLOCK: Final = int(zmq.NOBLOCK)
@@ -100,6 +100,10 @@ class PeerPort:
         """By slot: the measured round trip, for the peers in `_senders`."""
         self.transferring: set[int] = set()
         """The peers from which bulk data has arrived. The engine empties this set."""
+        self.lost: set[int] = set()
+        """The peers whose connection has closed or was refused. The engine empties this set."""
+        self.returned: set[int] = set()
+        """The peers that have opened a new connection to this station. The dialer empties this set."""
         self.rollback_reason: str | None = None
         """The reason to stop, once a peer has shown that this station's store was rolled back."""
         self.dismissal: str | None = None
@@ -114,7 +118,7 @@ class PeerPort:
         self._channels: dict[int, bytes] = {}
         """By slot: the ROUTER channel of the peer's latest Link."""
         self._senders: dict[int, PeerSender] = {}
-        """By slot, for linked peers that understand fragments and marks."""
+        """By slot, for the linked peers."""
         self._flush_at: dict[int, int] = {}
         """By slot: when the sender has work to do. Idle senders are absent."""
         self._arriving: dict[int, tuple[bytes, Reassembly]] = {}
@@ -144,6 +148,11 @@ class PeerPort:
         linked, self._newly_linked = self._newly_linked, []
         return linked
 
+    def have_running_peers_answered(self, slots: Sequence[int]) -> bool:
+        """Return whether one of the peers `slots` is linked, and all unlinked ones refuse connections."""
+        unlinked = [slot for slot in slots if not self.links.is_linked(slot)]
+        return len(unlinked) < len(slots) and all(self.reasons.get(slot) == UNREACHABLE for slot in unlinked)
+
     def _drop_sender(self, slot: int) -> None:
         """Forget the frames in transit on a connection that has ended, so that they can be retransmitted."""
         for by_slot in (self._senders, self._flush_at, self._echoes, self.round_trips):
@@ -152,11 +161,9 @@ class PeerPort:
     def _linked(self, slot: int) -> None:
         self._newly_linked.append(slot)
         self._drop_sender(slot)
-        if self.links.takes_fragments(slot):
-            sender = PeerSender(self._dealers[slot], self.links.first_round_trip(slot))
-            self._senders[slot] = sender
-            self._flush_at[slot] = 0
-            self.round_trips[slot] = sender.in_transit.round_trip
+        sender = self._senders[slot] = PeerSender(self._dealers[slot], self.links.first_round_trip(slot))
+        self._flush_at[slot] = 0
+        self.round_trips[slot] = sender.in_transit.round_trip
 
     def dismiss(self, slot: int, station: str) -> None:
         """Inform a station that its membership has ended, on its own connection, without waiting for its next Link."""
@@ -268,6 +275,7 @@ class PeerPort:
         self._perform(self.links.introduced(channel, user, frame, now, wall), now)
         if is_new and (slot := self.links.slot_of(channel)) is not None:
             self._channels[slot] = channel
+            self.returned.add(slot)
             self.pubsub.peer_reconnected(slot)
 
     def _decode(self, data: bytes, slot: int | None, channel: bytes | None) -> StationFrame | None:
@@ -312,8 +320,10 @@ class PeerPort:
             if change == UP:
                 self.reasons.pop(slot, None)
                 self.failures.pop(slot, None)
+                self.lost.discard(slot)
                 self.links.connected(slot, now)
                 continue
+            self.lost.add(slot)
             self.links.disconnected(slot)
             if change != CLOSED:
                 self.failures[slot] = change

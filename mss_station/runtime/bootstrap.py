@@ -12,7 +12,7 @@ from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, PutStart, PutView, Write
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry, Directory
-from roamcast.mss_station.config.settings import SETTINGS, Plain
+from roamcast.mss_station.config.settings import Plain
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.errors import StoreFull
@@ -71,7 +71,7 @@ def open_store(path: Path, config: StationConfig) -> Iterator[Opened]:
 def group_setting(registry: ConfigRegistry, name: str) -> Plain:
     """Return the value of the group setting `name`, or its default."""
     value = registry.value(name)
-    return SETTINGS[name].default if value is None else value
+    return registry.default(name) if value is None else value
 
 
 def record_start(opened: Opened, slot: int) -> int:

@@ -64,7 +64,7 @@ class Dispatcher:
         self._kill = kill
         self._load_item = load_item
         self._loaded: dict[tuple[int, int], bytes | None] = {}
-        """The payloads read in this tick. Many spools may need the same message."""
+        """The payloads read in this tick. Many hosts may need the same message."""
         self._opened_at = 0
         self._live_frames = 0
         self.store_rolled_back = False
@@ -123,7 +123,8 @@ class Dispatcher:
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(entries) * len(effect.channels))
         channels = cast(Sequence[bytes], effect.channels)
-        self._hosts.deliver(channels, encode_msg(effect.prev, effect.last, entries), effect.prev)
+        data = encode_msg(effect.prev, effect.last, entries, skipped=effect.skipped, clock=effect.clock)
+        self._hosts.deliver(channels, data, effect.prev)
 
     def _send_host(self, effect: SendHost) -> None:
         self._hosts.deliver((cast(bytes, effect.channel),), encode_down(effect.frame))
@@ -161,8 +162,8 @@ class Dispatcher:
     def _with_items(self, frame: PeerFrame) -> PeerFrame | None:
         """Return a copy of `frame` with evicted payloads read back from the store, or `frame` if none is evicted.
 
-        The tick that produced the frame may also have collected a payload, because every station has it or its
-        custody record is gone. Batches omit such entries. A part of a spool or snapshot would have a hole, so the
+        The tick that produced the frame may also have collected a payload, because no station or host needs it
+        any more. Batches omit such entries. A part of a spool or snapshot would have a hole, so the
         result is None and the peer asks again.
         """
         match frame:
@@ -180,9 +181,12 @@ class Dispatcher:
                 filled = tuple((position, replace(entry, item=self._item(entry))) for position, entry in spool)
                 return None if any(entry.item is None for _, entry in filled) else replace(frame, entries=filled)
             case Snapshot(rows=placed, values=values):
-                entries_at = tuple((at, row if row.lean else replace(row, item=self._item(row))) for at, row in placed)
+                entries_at = tuple(
+                    (at, audience, cut, row if row.lean else replace(row, item=self._item(row)))
+                    for at, audience, cut, row in placed
+                )
                 retained = tuple((value, replace(entry, item=self._item(entry))) for value, entry in values)
-                lacks_entry = any(row.item is None and not row.lean for _, row in entries_at)
+                lacks_entry = any(row.item is None and not row.lean for *_, row in entries_at)
                 lacks_retained = any(entry.item is None for _, entry in retained)
                 return None if lacks_entry or lacks_retained else replace(frame, rows=entries_at, values=retained)
             case _:

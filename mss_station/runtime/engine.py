@@ -2,8 +2,8 @@
 
 The first input opens a tick. The tick closes when it is full, or when the tick spacing has passed since the previous
 one. All its writes go into one transaction, and nothing is sent before that transaction is durable. If the commit
-fails, the core and the participants are rebuilt from the store. The tick's input was never acknowledged, so hosts and
-peers retransmit it. See docs/internals/station-runtime.md.
+or a read of the store fails, the core and the participants are rebuilt from the store. The tick's input was never
+acknowledged, so hosts and peers retransmit it. See docs/internals/station-runtime.md.
 
 Times are monotonic microseconds unless named `wall` (UTC microseconds).
 """
@@ -11,15 +11,14 @@ Times are monotonic microseconds unless named `wall` (UTC microseconds).
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from pathlib import Path
+from dataclasses import dataclass
 from typing import Any, Final, cast
 
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Effect, Persist, Renew
 from roamcast.middleware.model.host_frames import NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
-from roamcast.middleware.model.settings import MS, Settings
+from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.peer_link.core import REMEDY
@@ -34,11 +33,11 @@ from roamcast.mss_station.net.peers import PeerInput, PeerPort
 from roamcast.mss_station.net.pubsub import claims_request
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, prime_core
 from roamcast.mss_station.runtime.commit import CLOSED, RESERVE, Committer, WaitingHosts
+from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.item_budget import ItemBudget
 from roamcast.mss_station.runtime.participant import Participant
 from roamcast.mss_station.store import Store, StoreWrite
-from roamcast.mss_station.system.datadir import log_limit
 from roamcast.mss_station.system.loop import Callback, EventLoop
 
 INPUTS_MAX: Final = 512
@@ -51,6 +50,8 @@ HOST_READ_MAX: Final = 5 * MS
 """The longest time spent reading host frames per poll."""
 SPACING_MAX: Final = 20 * MS
 """The upper bound on the tick spacing, which grows with the number of attached hosts."""
+FLUSH_MAX: Final = 2 * SECOND
+"""The longest time that a stopping station waits for its peers to store its entries."""
 
 
 @dataclass(slots=True)
@@ -72,7 +73,6 @@ class Engine:
     It must not keep a reference to the core, because a reload replaces it.
 
     Args:
-        path: The station directory. Free space on its disk limits the message log.
         replicator: Configuration replication, which is the first participant.
         participants: The other participants, in the order in which they are called.
         spacing_per_host: Microseconds of tick spacing for each attached host. A tick costs one send per host, so
@@ -82,10 +82,10 @@ class Engine:
     def __init__(
         self,
         *,
-        path: Path,
         loop: EventLoop,
         store: Store,
         committer: Committer,
+        disk: DiskGuard,
         log: DeliveryLog,
         registry: ConfigRegistry,
         current: CurrentCore,
@@ -106,7 +106,7 @@ class Engine:
         self.is_linked = False
         """Whether enough peers have answered since the start that this station may assign message numbers."""
 
-        self._path = path
+        self._disk = disk
         self._store = store
         self._log = log
         self._registry = registry
@@ -131,8 +131,12 @@ class Engine:
         self._primed = False
         """Whether the current core has received the configuration."""
         self._reload_requested = False
-        self._log_stall: str | None = None
-        """The delivery log's `stall_reason` as last passed to the core."""
+        self._backpressure: str | None = None
+        """The `_backpressure_reason` as last passed to the core."""
+        self._housekeep_at = 0
+        self._stop_requested = False
+        self._stop_at: int | None = None
+        """The latest time at which `run` returns, once the core has begun to send its hosts away."""
 
         self._begin_log()
         dispatcher.on(Renew, self._request_reload)
@@ -140,8 +144,10 @@ class Engine:
         loop.add_reader(peers.socket, self._read_peers)
         loop.add_reader(hosts.socket, self._read_hosts, last=True)
         loop.after_poll(self._check_not_rolled_back)
+        loop.after_poll(self._housekeep)
         loop.before_poll(self._flush_output)
         loop.add_deadline(self._next_deadline)
+        loop.add_deadline(lambda: self._housekeep_at)
         loop.every_second(self._check_disk)
 
     def run(self) -> None:
@@ -150,8 +156,7 @@ class Engine:
         Raises:
             StoreWentBack, StationRetired, StoreUnusable, InvariantError: The station must stop.
         """
-        while self._read():
-            batch = self._decide()
+        while (batch := self._next_batch()) is not None:
             committed = self._commit(batch)  # messages become durable here
             sent = committed and self._send(batch)
             for callback in batch.callbacks:
@@ -159,6 +164,34 @@ class Engine:
             if not sent or self._reload_requested:
                 self._reload(rolled_back=not sent)
             self._schedule_timers()
+            if self._stop_at is not None and self._primed and self.core.has_flushed:
+                self.loop.stop()
+
+    def stop(self, *, flush: bool) -> None:
+        """Make `run` return. Safe from any thread or a signal handler.
+
+        With `flush` and failover on, the station first sends its hosts away, and serves its peers until they have its
+        entries or `FLUSH_MAX` has passed. Otherwise it only finishes the open tick.
+        """
+        if flush and self.settings.failover:
+            self._stop_requested = True
+            self.loop.wake()
+        else:
+            self.loop.stop()
+
+    @property
+    def has_sent_hosts_away(self) -> bool:
+        """Whether a stop with `flush` has begun, so that the frames queued in the sockets should still leave."""
+        return self._stop_at is not None
+
+    def _next_batch(self) -> Batch | None:
+        """Read input and close the tick. Return None once stopped. A tick that cannot read the backlog is discarded."""
+        while True:
+            try:
+                return self._decide() if self._read() else None
+            except StoreNotCommitted as error:
+                self.committer.read_failed(error, self.clock.now())
+                self._reload(rolled_back=True)
 
     # ---- interface for services ----
 
@@ -166,6 +199,11 @@ class Engine:
     def core(self) -> StationCore:
         """The current core."""
         return self._current.core
+
+    @property
+    def has_open_tick(self) -> bool:
+        """Whether the core may have changed since the last commit."""
+        return self._tick_open
 
     def open_tick(self) -> None:
         """Open a tick unless one is open. Call this before passing input to the core or a participant."""
@@ -206,7 +244,7 @@ class Engine:
         """Apply new settings to the core and the host port."""
         self.settings = settings
         self.hosts.configure(settings)
-        self._configure_core()
+        self.core.configure(settings)
 
     def every_second(self, callback: Callback) -> None:
         """Register a timer that may open a tick. It is skipped while the store accepts no commits."""
@@ -241,11 +279,13 @@ class Engine:
     def _advance(self, now: int) -> bool:
         """Handle link events and deadlines after a poll. Return whether the open tick must close."""
         self.peers.run_timers(now, self.clock.wall())
+        if self._stop_requested:
+            self._continue_stopping(now)
         if self.committer.state == CLOSED:
             self.hosts.feed_live(now, self._ask_to_wait)
             self._waiting_hosts.repeat(now, self.settings.wait_interval)
             return False
-        self._handle_new_links(now)
+        self._handle_links(now)
         if not self._tick_open:
             due = (self._timer_at, self.hosts.next_report(now))
             if self._primed and not any(at is not None and at <= now for at in due):
@@ -253,6 +293,14 @@ class Engine:
             self.open_tick()
         self.hosts.feed_live(self._opened_at, self._feed_host)
         return self._inputs >= INPUTS_MAX or now >= self._close_at
+
+    def _continue_stopping(self, now: int) -> None:
+        if self.committer.state == CLOSED or (self._stop_at is not None and now >= self._stop_at):
+            self.loop.stop()
+        elif self._stop_at is None:
+            self.open_tick()
+            self._stop_at = now + FLUSH_MAX
+            self.core.stop()
 
     def _next_deadline(self) -> int | None:
         """Return when `_advance` or `_flush_output` has work even without input."""
@@ -263,7 +311,7 @@ class Engine:
         if not self._primed:
             return 0
         hosts_at = self.hosts.next_report(self.clock.now())
-        due = (self._timer_at, hosts_at, self.peers.next_deadline(), self._log.next_deadline())
+        due = (self._timer_at, hosts_at, self.peers.next_deadline(), self._log.next_deadline(), self._stop_at)
         return min((at for at in due if at is not None), default=None)
 
     def _read_peers(self) -> None:
@@ -284,7 +332,11 @@ class Engine:
 
     def _feed_host(self, channel: bytes, number: int, frame: UpFrame) -> None:
         self.open_tick()
-        self._current.core.receive_host(channel, number, frame)
+        core = self._current.core
+        core.receive_host(channel, number, frame)
+        if core.stored_bytes > self._disk.log_limit:
+            self._disk.stop_intake()
+            self._update_backpressure()
 
     def _ask_to_wait(self, channel: bytes, number: int, frame: UpFrame) -> None:
         self._waiting_hosts.add(channel, self.clock.now(), self.settings.wait_interval)
@@ -303,18 +355,28 @@ class Engine:
         else:
             self._current.core.receive_peer(slot, cast(PeerFrame, frame))
 
-    def _handle_new_links(self, now: int) -> None:
+    def _handle_links(self, now: int) -> None:
+        while self.peers.lost:
+            self.open_tick()
+            self.core.peer_lost(self.peers.lost.pop())
         for slot in self.peers.pop_newly_linked():
             self.open_tick()
             for participant in self._participants:
                 participant.peer_linked(slot, self.peers.links.ahead(slot))
             # The peer has missed earlier CLAIMS frames, so act as if it had asked for a full one.
             self.core.receive_peer(slot, claims_request(self._current.slot))
-        if not self.is_linked and self.peers.links.may_number(now):
+        if not self.is_linked and self._may_number(now):
             self.is_linked = True
             self.open_tick()
             self.core.set_linked()
             self.loop.wake()  # services may hold requests that waited for this
+
+    def _may_number(self, now: int) -> bool:
+        """Return whether the rollback check is over. With failover on, it does not wait for peers that are stopped."""
+        if self.peers.links.may_number(now):
+            return True
+        slots = [info.slot for info in self._registry.stations()]
+        return self.settings.failover and self.peers.have_running_peers_answered(slots)
 
     def _check_not_rolled_back(self) -> None:
         if self.peers.rollback_reason is not None:
@@ -326,9 +388,12 @@ class Engine:
         prime_core(self._registry, core)
         for callback in self._on_first_tick:
             callback()
-        core.set_uplinks(self._backpressure_reason())
+        self._backpressure = self._backpressure_reason()
+        core.set_uplinks(self._backpressure)
         if self.is_linked:
             core.set_linked()
+        if self._stop_at is not None:
+            core.stop()
 
     # ---- decide, commit, send ----
 
@@ -413,6 +478,7 @@ class Engine:
         self._reload_requested = False
         # A handler may have opened the next tick already. Its input went to the discarded core.
         self._tick_open = False
+        self._inputs = 0
         for discarded in self._pop_callbacks():
             discarded(False)
 
@@ -422,19 +488,27 @@ class Engine:
 
     # ---- disk ----
 
+    def _housekeep(self) -> None:
+        """Let the store delete collected rows and shrink its file, in short steps."""
+        if (now := self.clock.now()) >= self._housekeep_at:
+            self._housekeep_at = self._store.housekeep(now)
+
     def _check_disk(self) -> None:
-        """Retry a failed store, and update the core's backpressure and size limit."""
-        if self.committer.probe(self.clock.now()) or self._log_stall != self._log.stall_reason:
-            self._log_stall = self._log.stall_reason
-            self.open_tick()
-            self.core.set_uplinks(self._backpressure_reason())
+        """Retry a failed store, measure the free space, and update the core's backpressure."""
+        recovered = self.committer.probe(self.clock.now())
+        if self.committer.state == CLOSED:
+            return
+        self._disk.measure(self.core.stored_bytes, self.core.backlog_bytes)
+        self._update_backpressure()
+        if recovered:
             self._waiting_hosts.release()
-        self._configure_core()
+
+    def _update_backpressure(self) -> None:
+        if (reason := self._backpressure_reason()) != self._backpressure:
+            self.open_tick()
+            self._backpressure = reason
+            self.core.set_uplinks(reason)
 
     def _backpressure_reason(self) -> str | None:
         """Return why messages from hosts cannot be stored, or None if they can."""
-        return self.committer.reason or self._log.stall_reason
-
-    def _configure_core(self) -> None:
-        limit = log_limit(self._path, self.core.stored_bytes, self.settings.retain_bytes)
-        self.core.configure(replace(self.settings, retain_bytes=limit))
+        return self.committer.reason or self._log.stall_reason or self._disk.reason

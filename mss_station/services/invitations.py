@@ -15,7 +15,6 @@ from dataclasses import replace
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.middleware.model.invitations import (
     DropInvitation,
     Invitation,
@@ -26,6 +25,7 @@ from roamcast.middleware.model.invitations import (
 )
 from roamcast.middleware.model.join_frames import Join, JoinRefused
 from roamcast.middleware.model.settings import DAY, SECOND
+from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.config.schema import ENDED, StationRecord
 from roamcast.mss_station.system.files import HEX32, StationInfo, check_station
 from roamcast.transport.errors import KeyFileError
@@ -34,6 +34,7 @@ from roamcast.transport.limits import INT64_MAX, SLOT_MAX
 from roamcast.transport.wire.invitation import Token, utc
 
 OPEN_MAX: Final = 16
+UPGRADE_FIRST: Final = "upgrade the older side, then run the command again"
 VALID: Final = 3_600 * SECOND
 VALID_MAX: Final = 7 * DAY
 USED_GRACE: Final = DAY
@@ -95,9 +96,9 @@ class Invitations:
     def check(self, key: str, join: Join, wall: int) -> JoinRefused | None:
         """Return the refusal of a Join that is malformed or has no valid invitation under `key`, else None."""
         invitation = self._image.invitations.get(key)
-        if join.version[0] != PROTOCOL_VERSION[0]:
-            ours, theirs = (".".join(map(str, version)) for version in (PROTOCOL_VERSION, join.version))
-            text = f"the joining station uses protocol version {theirs}; the sponsor uses {ours}"
+        if join.version[0] != LINK_VERSION[0]:
+            ours, theirs = (".".join(map(str, version)) for version in (LINK_VERSION, join.version))
+            text = f"the joining station uses protocol version {theirs}; the sponsor uses {ours}; {UPGRADE_FIRST}"
             return JoinRefused("version", text, False)
         if invitation is None or wall >= self._end(invitation):
             return JoinRefused("expired", "the invitation has expired; ask for a new token", False)

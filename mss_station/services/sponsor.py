@@ -20,6 +20,7 @@ from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.invitations import CannotInvite, Invitations, record_of, refusal
 from roamcast.mss_station.system.control import Json
+from roamcast.transport.limits import STATIONS_MAX
 from roamcast.transport.wire.invitation import Token
 
 
@@ -140,8 +141,10 @@ class Sponsor:
         """Return the answer to `join`: its admission, or the members that have yet to confirm its slot."""
         if (record := self._record(join.generation)) is not None:
             entries = self._engine.replicator.entries
-            stations = [entry for key, entry in sorted(entries.items()) if key.startswith(schema.STATIONS)]
-            return Joined(record.slot, self._local.config.info.group, tuple(stations))
+            keys = sorted(key for key in entries if key.startswith(schema.STATIONS))
+            if self._registry.settings().failover and len(keys) < STATIONS_MAX:
+                keys.append(schema.FAILOVER_KEY)  # `join` would otherwise recommend it
+            return Joined(record.slot, self._local.config.info.group, tuple(entries[key] for key in keys))
         if unconfirmed := self._unconfirmed(join.generation):
             return JoinRefused("confirming", _waiting_text(unconfirmed), True)
         return None  # the slot was confirmed in this tick, and the admission is committed in the next

@@ -94,24 +94,6 @@ class PeersSeen:
 
 FREE_SHARE: Final = 10
 """One part in this many of the disk is kept free."""
-LOG_BYTES_MIN: Final = 64 << 20
-"""Space that the message log may use even if other files have filled the disk."""
-
-
-def log_limit(directory: Path, held_bytes: int, configured: int) -> int:
-    """Return the number of bytes that the message log may hold, given that a tenth of the disk stays free.
-
-    Args:
-        directory: The station's directory.
-        held_bytes: The current size of the message log.
-        configured: The limit from the setting retain-bytes.
-    """
-    try:
-        usage = shutil.disk_usage(directory)
-    except OSError:
-        return configured
-    room = held_bytes + usage.free - usage.total // FREE_SHARE
-    return min(configured, max(room, LOG_BYTES_MIN))
 
 
 def has_room(directory: Path) -> bool:

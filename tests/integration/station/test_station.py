@@ -241,7 +241,7 @@ def test_a_peer_of_another_major_version_is_refused(make_group: MakeGroup) -> No
     context = new_context()
     dealer, monitor = connect_peer(context, card.stations, keys, card.key)
     dealer.setsockopt(28, 10_000)
-    dealer.send(encode_peer(Link((2, 0), "g", "s2", 2, 1, 1, 1, 0, 0, 0, 0)))
+    dealer.send(encode_peer(Link((1, 2), "g", "s2", 2, 1, 1, 1, 0, 0, 0, 0)))
     assert dealer.poll(10_000)
     refusal = decode_peer(dealer.recv())
     assert isinstance(refusal, Refusal) and refusal.code == "version"

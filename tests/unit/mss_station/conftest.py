@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 import zmq
 
+from roamcast.transport.sockets.monitor import UNREACHABLE
+
 
 class Part:
     """A received message part with the properties of its connection."""
@@ -91,6 +93,7 @@ class Monitor:
         self.events: list[str] = []
         self.closed = False
         self.socket = object()
+        self.reason = UNREACHABLE
 
     def changes(self) -> list[str]:
         events, self.events = self.events, []

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.settings import DAY, SECOND, Settings
+from roamcast.middleware.model.settings import AUTO_COPIES, DAY, SECOND, Settings
 from roamcast.mss_station.config.settings import (
     LOG_LEVELS,
     ORDERED_PAIRS,
@@ -17,6 +17,7 @@ from roamcast.mss_station.config.settings import (
     check_pairs,
     contradictions,
     core_settings,
+    failover_advice,
     setting,
 )
 from roamcast.mss_station.errors import SchemaError
@@ -54,6 +55,8 @@ def test_every_setting_is_described() -> None:
         ("window-entries", "7", 7),
         ("log-level", "debug", "debug"),
         ("spacing-us", "0", 0),
+        ("copies", "auto", "auto"),
+        ("copies", "2", 2),
     ],
 )
 def test_a_value_is_read(name: str, text: str, value: Any) -> None:
@@ -72,6 +75,8 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
         ("mail-inbox-bytes", "99999999999999", r"a size from 1MiB to 1GiB"),
         ("mail-bytes", "2GiB", "not 2GiB"),
         ("log-level", "loud", "one of debug, info, warning, error, not 'loud'"),
+        ("copies", "0", "a whole number from 1 to 2, or auto, not 0"),
+        ("copies", "all", "or auto, not 'all'"),
         ("durability", "none", "one of power, process"),
     ],
 )
@@ -98,6 +103,37 @@ def test_replicated_values_are_validated(value: Any) -> None:
 def test_an_unknown_name_is_refused_with_suggestions(name: str, message: str) -> None:
     with pytest.raises(SchemaError, match=message):
         setting(name)
+
+
+@pytest.mark.parametrize(
+    ("values", "copies", "heartbeat_s", "down_after_s"),
+    [
+        ({}, 1, 5, 15),
+        ({"copies": "auto"}, AUTO_COPIES, 5, 15),
+        ({"failover": "on"}, AUTO_COPIES, 1, 3),
+        ({"failover": "on", "copies": 1, "down-after": 20 * SECOND}, 1, 1, 20),
+        ({"failover": "on", "heartbeat": 2 * SECOND}, AUTO_COPIES, 2, 6),
+        ({"failover": "on", "heartbeat": 10 * SECOND}, AUTO_COPIES, 10, 15),
+        ({"failover": "on", "heartbeat": 10 * SECOND, "down-after": SECOND}, AUTO_COPIES, 1, 3),
+    ],
+)
+def test_failover_changes_only_the_defaults(
+    values: dict[str, Any], copies: int, heartbeat_s: int, down_after_s: int
+) -> None:
+    assert core_settings(values) == Settings(
+        failover="failover" in values, copies=copies, heartbeat=heartbeat_s * SECOND, down_after=down_after_s * SECOND
+    )
+
+
+def test_failover_stays_on_while_a_setting_needs_its_defaults() -> None:
+    check_pairs({"failover": "on", "down-after": 2 * SECOND}, "down-after")
+    with pytest.raises(SchemaError, match="5s is above 2s; lower settings/heartbeat first"):
+        check_pairs({"failover": "off", "down-after": 2 * SECOND}, "failover")
+
+
+def test_failover_is_recommended_from_three_stations_on() -> None:
+    assert "settings/failover on" in str(failover_advice(3, False))
+    assert failover_advice(2, False) is None and failover_advice(3, True) is None
 
 
 def test_two_settings_may_not_contradict_each_other() -> None:

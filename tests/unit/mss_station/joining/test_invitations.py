@@ -6,13 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.middleware.model.invitations import DropInvitation, InvitationImage, InvitationWrite, PutInvitation
 from roamcast.middleware.model.join_frames import Join, JoinRefused
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.config.schema import LOST, RETIRED, StationRecord
 from roamcast.mss_station.services.invitations import (
     OPEN_MAX,
+    UPGRADE_FIRST,
     USED_GRACE,
     VALID,
     VALID_MAX,
@@ -28,7 +29,7 @@ from roamcast.transport.wire.invitation import Token
 NOW = 1_764_300_000 * SECOND
 KEY, OTHER = generate().public, generate().public
 SPONSOR = StationInfo("hill", 1, "fleet", 9, "tcp://10.0.0.1:7001", "tcp://10.0.0.1:7002", generate().public, "aa" * 32)
-JOIN = Join(PROTOCOL_VERSION, "dale", 77, "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002", KEY, KEY, "bb" * 32)
+JOIN = Join(LINK_VERSION, "dale", 77, "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002", KEY, KEY, "bb" * 32)
 HILL = StationRecord("hill", 1, 9, SPONSOR.hosts, SPONSOR.stations, (SPONSOR.key,), (SPONSOR.signing_key,))
 DALE = StationRecord("dale", 4, 77, JOIN.hosts, JOIN.stations, (KEY,), (JOIN.signing_key,))
 
@@ -129,9 +130,9 @@ def test_a_token_is_good_for_a_week_at_most(sponsor: Sponsor) -> None:
 
 def test_another_protocol_version_is_refused_with_both_versions(sponsor: Sponsor) -> None:
     token = sponsor.issue()
-    refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(9, 0)), NOW)
+    refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(1, 1)), NOW)
     assert refused == JoinRefused(
-        "version", "the joining station uses protocol version 9.0; the sponsor uses 1.1", False
+        "version", f"the joining station uses protocol version 1.1; the sponsor uses 2.0; {UPGRADE_FIRST}", False
     )
 
 

@@ -15,7 +15,7 @@ from roamcast.middleware.peer_link.effects import Identity, Member, SayLink
 from roamcast.mss_station.net.dialer import PAUSE, Dialer
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
+from roamcast.transport.sockets.monitor import CLOSED, NO_HANDSHAKE, UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
 from tests.unit.mss_station.peer_rig import make_peer_port
 
 DALE = StationInfo("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")
@@ -35,6 +35,9 @@ class Loop:
         self.watched.append(polled)
 
     def every_second(self, callback: Callable[[], object]) -> None:
+        pass
+
+    def after_poll(self, callback: Callable[[], object]) -> None:
         pass
 
     def run_timers_soon(self) -> None:
@@ -109,6 +112,24 @@ def test_peers_come_and_go(make_wires: Callable[..., Wires]) -> None:
     assert [link["id"] for link in wires.peers.links.status(0)] == ["creek"]
     wires.dialer.close()
     assert wires.closed() == [True, True] and wires.loop.watched == []
+
+
+@pytest.mark.parametrize(
+    ("event", "handshake", "dialled"),
+    [(CLOSED, False, 2), (UNREACHABLE, False, 2), (UNREACHABLE, True, 1), (UP, False, 1), (UNKNOWN_KEY, False, 1)],
+)
+def test_a_returning_peer_is_redialled_only_during_the_backoff(
+    make_wires: Callable[..., Wires], event: str, handshake: bool, dialled: int
+) -> None:
+    wires = make_wires()
+    wires.dialer.set_peers([DALE])
+    wires.report(DALE.slot, event)
+    assert wires.peers.lost == (set() if event == UP else {DALE.slot})
+    if handshake:
+        wires.made[-1][3].reason = NO_HANDSHAKE
+    wires.peers.returned.add(DALE.slot)
+    wires.dialer.redial_returned()
+    assert len(wires.made) == dialled and not wires.peers.returned
 
 
 def test_a_peer_that_has_moved_is_redialled(make_wires: Callable[..., Wires]) -> None:

@@ -14,6 +14,7 @@ from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import (
+    LINK_VERSION,
     Link,
     LiveCast,
     LiveClock,
@@ -79,7 +80,7 @@ class Port:
         assert self.answered(their_link()) == []
 
 
-def their_link(version: tuple[int, int] = (1, 0)) -> Link:
+def their_link(version: tuple[int, int] = LINK_VERSION) -> Link:
     return Link(version, "g", "s2", 2, 102, 9, 4, 0, 0, 0, 0)
 
 
@@ -178,7 +179,7 @@ def test_a_report_that_the_store_was_rolled_back_stops_the_station(port: Port) -
 
 
 def test_a_retired_station_is_refused_and_its_frames_are_ignored(port: Port) -> None:
-    port.arrive(Link((1, 0), "g", "s9", 9, 109, 9, 4, 0, 0, 0, 0), user="station:s9")
+    port.arrive(Link(LINK_VERSION, "g", "s9", 9, 109, 9, 4, 0, 0, 0, 0), user="station:s9")
     port.arrive(FRAME, user="station:s9")
     assert port.drain() == []
     assert port.answers() == [Refusal("retired", "the group has retired s9"), NoLink()]
@@ -234,7 +235,7 @@ def test_a_removed_dealer_is_not_used(port: Port) -> None:
 # ---- joining stations ----
 
 KEY, NEW = "k" * 40, b"\0newc"
-JOIN = Join((1, 0), "s4", 77, "tcp://10.0.0.4:1", "tcp://10.0.0.4:2", KEY, KEY, "a" * 64)
+JOIN = Join(LINK_VERSION, "s4", 77, "tcp://10.0.0.4:1", "tcp://10.0.0.4:2", KEY, KEY, "a" * 64)
 
 
 def send_as_joiner(port: Port, *parts: bytes, channel: bytes = NEW, key: str = KEY, now: int = 0) -> int:

@@ -179,7 +179,7 @@ def test_missed_rows_are_fetched_once(network: Network, count: int, size: int) -
 
 
 def test_the_timers_alone_flood_the_link(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("roamcast.middleware.peer_link.core.LINK_VERSION", (1, 1))
+    monkeypatch.setattr("roamcast.middleware.peer_link.in_transit.InTransit.without_copies", lambda self, frame: frame)
     network.run(7)
     network.miss(1, LARGEST)
     with pytest.raises(AssertionError, match="too many bytes"):

@@ -28,7 +28,17 @@ from roamcast.middleware.model.host_frames import Left, LiveMsg, Msg, Pong
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.rows import Item, Kind, Row, SpoolItem
 from roamcast.middleware.model.settings import Settings
-from roamcast.middleware.model.station_frames import AdoptPart, Body, DataBatch, Link, LiveCast, Snapshot, SpoolPart
+from roamcast.middleware.model.station_frames import (
+    LINK_VERSION,
+    AdoptPart,
+    Body,
+    DataBatch,
+    Link,
+    LiveCast,
+    Snapshot,
+    SnapshotReq,
+    SpoolPart,
+)
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import LastValue
 from roamcast.middleware.peer_link.core import Links
@@ -53,6 +63,12 @@ def row(n: int, *, dropped: bool = False) -> Row:
     return Row(1, n, (), 9, Kind.BROADCAST, 1, 5, n, (1, 0), 0, None if dropped else item(n), len(item(n)), n)
 
 
+def snapshot_of(rows: tuple[tuple[int, Row], ...], values: tuple[tuple[LastValue, SpoolItem], ...] = ()) -> Snapshot:
+    """Return the last part of a snapshot with these (position, entry) pairs and retained messages."""
+    placed = tuple((position, 0, (0, one.n), one) for position, one in rows)
+    return Snapshot(SnapshotReq(0), SnapshotReq(3), placed, (), (), (), values, True, (0, 2), (), 3, 9, View((1, 2)))
+
+
 class Bench:
     """A dispatcher on fake sockets. Peer 2 is linked, and `link` adds others. `stored` is the store's contents."""
 
@@ -75,7 +91,7 @@ class Bench:
 
     def link(self, slot: int, connection: tuple[Any, Any]) -> None:
         self.peers.add(slot, *connection)
-        connection[0].arrive(encode_peer(Link((1, 0), "g", f"s{slot}", slot, slot, 1, 1, 9, 0, 0, 0)))
+        connection[0].arrive(encode_peer(Link(LINK_VERSION, "g", f"s{slot}", slot, slot, 1, 1, 9, 0, 0, 0)))
         self.peers.drain_dealer(slot, 0, 0, lambda slot, frame: None)
 
     def load(self, slot: int, n: int) -> bytes | None:
@@ -109,6 +125,12 @@ def test_effects_are_performed_in_order(bench: Bench) -> None:
     assert A in bench.hosts.dropped
     assert bench.metrics.counters["reject.bad-ack"] == bench.metrics.counters["notice.something"] == 1
     assert bench.metrics.counters["deliveries"] == 4
+
+
+def test_the_resume_token_fields_reach_the_host(bench: Bench) -> None:
+    bench.perform(Deliver([A], 0, 3, [(2, row(2, dropped=True))], ((1, 2, 7), (3, 3, 4)), 99))
+    message = decode_down(bench.router.sent[0][1])
+    assert isinstance(message, Msg) and (message.skipped, message.clock) == (((1, 2, 7), (3, 3, 4)), 99)
 
 
 def test_a_pending_message_without_a_payload_is_an_invariant_error(bench: Bench) -> None:
@@ -184,10 +206,10 @@ def test_a_part_for_a_successor_goes_whole_or_not_at_all(bench: Bench) -> None:
 def test_a_snapshot_with_a_row_that_is_gone_is_not_sent(bench: Bench) -> None:
     """A missing entry would leave a hole. Without an answer, the peer requests the whole part again."""
     placed = ((1, row(1)), (3, row(2, dropped=True)))
-    snapshot = Snapshot(0, 0, 0, placed, (), (), True, ((1, 2, 0),), 3, 9, View((1, 2)))
+    snapshot = snapshot_of(placed)
     bench.perform(SendPeer(2, snapshot))
     sent = decode_peer(bench.dealer.sent[-1])
-    assert isinstance(sent, Snapshot) and [one.item for _, one in sent.rows] == [item(1), item(2)]
+    assert isinstance(sent, Snapshot) and [one.item for *_, one in sent.rows] == [item(1), item(2)]
     assert placed[1][1].item is None
     del bench.stored[1, 2]
     bench.perform(SendPeer(2, snapshot))
@@ -200,7 +222,7 @@ def test_a_snapshot_with_a_collected_retained_message_is_not_sent(bench: Bench) 
         (LastValue(topic, (9, 1, 0), 1, n, n, False), SpoolItem(1, n, given, size))
         for topic, n, given, size in ((5, 4, b"", 0), (6, 3, None, len(item(3))))
     ]
-    snapshot = Snapshot(0, 0, 0, (), (), tuple(values), True, ((1, 2, 0),), 3, 9, View((1, 2)))
+    snapshot = snapshot_of((), tuple(values))
     bench.perform(SendPeer(2, snapshot))
     sent = decode_peer(bench.dealer.sent[-1])
     assert isinstance(sent, Snapshot) and [kept.item for _, kept in sent.values] == [b"", item(3)]
@@ -235,11 +257,10 @@ def test_header_only_entries_are_sent_unchanged(bench: Bench) -> None:
     batch = decode_peer(bench.dealer.sent[-1])
     assert isinstance(batch, DataBatch)
     assert [(one.item, one.size, one.lean) for one in batch.rows] == [(item(1), len(item(1)), False), (None, 70, True)]
-    view = View((1, 2), serving=False)
-    bench.perform(SendPeer(2, Snapshot(0, 0, 0, ((2, header),), (), (), False, (), 0, 0, view)))
+    bench.perform(SendPeer(2, snapshot_of(((2, header),))))
     part = decode_peer(bench.dealer.sent[-1])
     assert isinstance(part, Snapshot)
-    assert part.rows[0][1].lean
+    assert part.rows[0][3].lean
     assert bench.reads == [1]
 
 

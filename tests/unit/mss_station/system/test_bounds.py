@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import logging
-import shutil
-from pathlib import Path
 
 import pytest
 
@@ -13,7 +11,6 @@ from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.writes import PutRow, PutStart
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.runtime.item_budget import ROW_BYTES, ItemBudget
-from roamcast.mss_station.system.datadir import LOG_BYTES_MIN, log_limit
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import KEYS_MAX, Metrics
 
@@ -51,14 +48,6 @@ def test_the_drop_list_keeps_the_newest() -> None:
     assert [name in dropped for name in (b"a", b"b", b"c", b"d")] == [True, False, True, True]
     assert len(dropped) == 3
     assert [dropped.take_answer(b"d"), dropped.take_answer(b"d"), dropped.take_answer(b"a")] == [True, False, False]
-
-
-def test_the_log_leaves_a_tenth_of_the_disk_free(tmp_path: Path) -> None:
-    total = shutil.disk_usage(tmp_path).total
-    assert log_limit(tmp_path, 0, 1) == 1
-    assert log_limit(tmp_path, 0, 2 * total) <= max(LOG_BYTES_MIN, 0.91 * total)
-    assert log_limit(tmp_path, total, 3 * total) >= total - total // 10
-    assert log_limit(tmp_path, -2 * total, total) == min(total, LOG_BYTES_MIN)
 
 
 def test_a_flood_of_one_event_makes_one_line(caplog: pytest.LogCaptureFixture) -> None:

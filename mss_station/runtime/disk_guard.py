@@ -1,0 +1,77 @@
+"""The limit on messages from hosts that keeps a tenth of the disk free. Sizes are in bytes.
+
+The free tenth is for everything that shrinks the backlog or must not wait: sessions, acknowledgements, garbage
+collection, and the entries of other stations, which carry the acknowledgements of their hosts.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from roamcast.middleware.model.settings import MIB
+from roamcast.mss_station.errors import StoreNotCommitted
+from roamcast.mss_station.store import Store
+from roamcast.mss_station.system.datadir import FREE_SHARE
+from roamcast.mss_station.system.metrics import Metrics
+from roamcast.transport.limits import INT64_MAX
+
+DISK_LOW: Final = (
+    "the station's disk is nearly full; free or add disk space, let absent hosts fetch their backlog, start the "
+    "stations that are down, or lower settings/spool-bytes-max"
+)
+
+SMALL_STORE_BYTES: Final = 64 * MIB
+SMALL_STORE_FREE_BYTES: Final = 128 * MIB
+"""A station that holds less than `SMALL_STORE_BYTES` keeps at most this much free: other files have filled its disk."""
+MOVE_COPIES: Final = 2
+"""The further copies of a payload while it moves to the backlog: one in the database, one in the write-ahead log."""
+RESUME_SHARE: Final = 100
+RESUME_BYTES_MAX: Final = 16 * MIB
+"""Intake resumes when one part in `RESUME_SHARE` of the disk, or this much, is available for messages."""
+
+
+class DiskGuard:
+    """The decision whether the disk of the station directory `path` has room for messages from hosts."""
+
+    def __init__(self, path: Path, store: Store, metrics: Metrics) -> None:
+        self._path = path
+        self._store = store
+        self._metrics = metrics
+        self.reason: str | None = None
+        """The reason why hosts must wait, with its remedy; None while there is room."""
+        self.log_limit = INT64_MAX
+        """The size of the message log that uses up the room found by the last `measure`."""
+
+    def measure(self, log_bytes: int, backlog_bytes: int) -> None:
+        """Update `reason` and `log_limit`, given the committed sizes. If the disk cannot be measured, keep both."""
+        with suppress(OSError, StoreNotCommitted):
+            room, needed = self._room(log_bytes, backlog_bytes)
+            if room < needed and self._store.wal_bytes():
+                self._store.checkpoint()  # the write-ahead log keeps the size of the largest transaction
+                room, needed = self._room(log_bytes, backlog_bytes)
+            if room < needed:
+                self.stop_intake()
+                return
+            if self.reason is not None:
+                self._metrics.line(logging.WARNING, "disk_has_room", "messages from hosts are accepted again")
+            self.reason = None
+            self.log_limit = log_bytes + room // (1 + MOVE_COPIES)
+
+    def stop_intake(self) -> None:
+        """Make hosts wait until a `measure` finds room."""
+        self.reason = DISK_LOW
+        self.log_limit = INT64_MAX
+        self._metrics.line(logging.WARNING, "disk_low", f"messages from hosts are not accepted: {DISK_LOW}")
+
+    def _room(self, log_bytes: int, backlog_bytes: int) -> tuple[int, int]:
+        """Return the space available for messages, and the space that intake needs to continue or to resume."""
+        usage = shutil.disk_usage(self._path)
+        kept_free = usage.total // FREE_SHARE
+        if log_bytes + backlog_bytes < SMALL_STORE_BYTES:
+            kept_free = min(kept_free, SMALL_STORE_FREE_BYTES)
+        room = usage.free + self._store.unused_bytes() - kept_free - MOVE_COPIES * log_bytes
+        return room, 1 if self.reason is None else min(usage.total // RESUME_SHARE, RESUME_BYTES_MAX)
