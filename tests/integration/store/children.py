@@ -8,6 +8,7 @@ from __future__ import annotations
 import multiprocessing
 import os
 import signal
+import sqlite3
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -29,7 +30,7 @@ from roamcast.middleware.model.writes import (
     PutStreams,
     PutView,
 )
-from roamcast.mss_station.store import Store
+from roamcast.mss_station.store import StationIdentity, Store, opening
 from roamcast.mss_station.system.datadir import DirectoryLock
 from tests.unit.mss_station.store.conftest import IDENTITY
 from tests.unit.mss_station.store.ticks import KEY, RECORD, make_tick
@@ -104,6 +105,23 @@ def commit_ticks(directory: Path, kill_tick: int, kill_statement: int, reports: 
         if tick == kill_tick:
             lock.release()
             sys.exit("there is no such statement")
+
+
+def migrate(directory: Path, identity: StationIdentity, kill_at: str) -> None:
+    """Open an older store, and die at the first SQL statement of its migration that starts with `kill_at`."""
+    convert = opening.migrate
+
+    def trace(statement: str) -> None:
+        if statement.startswith(kill_at):
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    def convert_and_die(connection: sqlite3.Connection) -> None:
+        connection.execute("PRAGMA cache_size = 1")  # uncommitted pages spill into the write-ahead log
+        connection.set_trace_callback(trace)
+        convert(connection)
+
+    opening.migrate = convert_and_die
+    Store.open(directory, identity)
 
 
 def row(n: int) -> Row:

@@ -15,7 +15,6 @@ import pytest
 
 from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.writes import (
-    DurableState,
     PutStart,
 )
 from roamcast.mss_station.errors import (
@@ -23,6 +22,7 @@ from roamcast.mss_station.errors import (
     StoreUnwritable,
 )
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
+from tests.unit.mss_station.store.conftest import is_empty
 from tests.unit.mss_station.store.test_faults import rows
 from tests.unit.mss_station.store.test_refusals import contents
 
@@ -41,12 +41,13 @@ print("free", flush=True)
 """
 
 
-def test_disk_full_on_a_small_volume(tmp_path: Path) -> None:
+@pytest.mark.parametrize("child", ["full_disk.py", "full_backlog.py"])
+def test_disk_full_on_a_small_volume(tmp_path: Path, child: str) -> None:
     mount = f'mount -t tmpfs -o size=24m none "{tmp_path}"'
     enter = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
     if not shutil.which("unshare") or subprocess.run([*enter, mount], capture_output=True).returncode:
         pytest.skip("no volume of one's own can be mounted here")
-    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, str(CHILDREN / "full_disk.py"), str(tmp_path)]
+    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, str(CHILDREN / child), str(tmp_path)]
     run = subprocess.run(script, capture_output=True, text=True, timeout=120)
     assert run.stdout == "fine\n", run.stderr
 
@@ -133,6 +134,6 @@ def test_a_file_that_cannot_be_written(open_to_all: Path, identity: StationIdent
         with Store.open(open_to_all, identity) as store:
             with pytest.raises(StoreUnwritable):
                 store.commit([PutStart(1)])
-            assert store.load() == DurableState()
+            assert is_empty(store)
 
     assert in_unprivileged_child(work) == 0

@@ -17,15 +17,16 @@ from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, LastValue, PutRecord, Stream
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_found, read_history, read_lan
-from tests.integration.store.children import commit_snapshot, committing, exit_code, running
+from tests.integration.store.children import commit_snapshot, committing, exit_code, migrate, running
 from tests.unit.mss_station.store import ticks
+from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner
 from tests.unit.mss_station.store.test_lan import in_use
 from tests.unit.mss_station.store.test_snapshot import JOINING, core_over
 
 LOG_NAME = STORE_NAME + "-wal"
-STATEMENTS = 50
+STATEMENTS = 55
 """Number of SQL statements in a tick, including BEGIN and COMMIT."""
-SNAPSHOT_STATEMENTS = 20
+SNAPSHOT_STATEMENTS = 23
 """The same for the last part of a snapshot."""
 
 
@@ -70,9 +71,13 @@ def check(directory: Path, identity: StationIdentity, reported: int) -> None:
         assert all(
             row.position == row.n and len(store.load_item(*row.id) or b"") == 3000 for row in image.rows.values()
         )
-        assert (
-            image.last_position == image.hlc == stored == sum(record.last_number for record in image.records.values())
-        )
+        assert image.last_position == image.hlc == stored
+        assert [state.floor for state in image.host_states.values()] == ([(0, stored)] if stored else [])
+        assert list(image.duplicates) == ([(1, stored)] if stored else [])
+        archived = [n for n in (stored - 93, stored - 90) if n > 0]
+        assert [entry.position for entry in image.backlog.following(0, 9)] == archived
+        assert all(image.backlog.payload(1, n) == bytes(3000) for n in archived)
+        assert not archived or image.streams[1].settled == stored
         lines = [(n, 1, n, n % 5 + 1, (1, n)) for n in range(3, stored + 1, 3)]
         assert image.spools.get(ticks.KEY, []) == lines
         last = LastValue(stored, (stored, 1, 0), 1, stored - 1, stored - 1, False)
@@ -131,6 +136,24 @@ def test_killed_inside_the_last_part_of_a_snapshot(directory: Path, identity: St
             assert list(image.last) == [7] and list(image.items) == [(2, 3)]
             assert list(image.hosts) == [7] and image.last_position == 4 and image.hlc == 3
             assert not core_over(image).is_joining
+
+
+@pytest.mark.parametrize("version", [1, 4])
+def test_killed_during_a_migration(tmp_path: Path, version: int) -> None:
+    """The store keeps its old format and content until the commit, and the next start migrates it."""
+    recorded = older_store(version, tmp_path)
+    identity, before = owner(recorded), dump(recorded)
+    undisturbed = copy_store(recorded, tmp_path / "undisturbed")
+    Store.open(undisturbed, identity).close()
+    after = dump(undisturbed)
+    points = ("DROP TABLE held", "INSERT OR REPLACE INTO record", "UPDATE stream", "COMMIT", "PRAGMA synchronous")
+    for point in points:
+        directory = copy_store(recorded, tmp_path / point)
+        with running(migrate, directory, identity, point) as child:
+            assert exit_code(child) == -signal.SIGKILL
+        assert dump(copy_store(directory, directory / "copy")) == (after if point == points[-1] else before), point
+        Store.open(directory, identity).close()
+        assert dump(directory) == after, point
 
 
 def test_a_read_sees_one_whole_commit(directory: Path) -> None:

@@ -3,14 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.rows import Kind, Row
+from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.store import StationIdentity, Store
 
 IDENTITY = StationIdentity("north", 1, 0xF00D_F00D_F00D_F00D)
+
+
+def content(store: Store) -> DurableState:
+    """Return the store's state with a copy of its backlog, so that it can be compared with another."""
+    state = store.load()
+    return replace(state, backlog=MemoryBacklog(state.backlog.following(0, 1 << 30)))
+
+
+def is_empty(store: Store) -> bool:
+    return content(store) == DurableState()
 
 
 @pytest.fixture

@@ -63,7 +63,7 @@ def test_log_is_bounded_and_shrinks_after_a_reader_outside(
         reader.execute("COMMIT")
         store.commit(rows(make_row, 901, 901, 10))
         store.commit(rows(make_row, 902, 902, 10))
-        assert store.wal_bytes() <= 64 * MIB, "it shrinks by itself"
+        assert store.wal_bytes() <= 8 * MIB, "it shrinks by itself"
         assert store.checkpoint()
         assert store.wal_bytes() == 0
         reader.close()
@@ -95,6 +95,6 @@ def test_settings_of_the_connection(
             "synchronous": synchronous,
             "journal_mode": "wal",
             "wal_autocheckpoint": 1000,
-            "journal_size_limit": 64 * MIB,
+            "journal_size_limit": 8 * MIB,
             "busy_timeout": 250,
         }

@@ -28,8 +28,8 @@ from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
 from roamcast.transport.wire.host_fast import encode_item
 from tests.unit.mss_station.store import ticks
 
-RECORD: RecordImage = replace(ticks.RECORD, state="open", arrival_epoch=7, last_number=40, shift=12)
-VIEW = View((1, 2, 3), {2: (3, (0, 9)), 3: (0, ())}, {2: Ending(3, 9, (4, 0))}, frozenset([3]), frozenset([2]))
+RECORD: RecordImage = replace(ticks.RECORD, arrival_epoch=7, sent=40, shift=12)
+VIEW = View((1, 2, 3), {2: 3, 3: 0}, {2: Ending(3, 9, (4, 0))}, frozenset([3]))
 INVITATION = Invitation("k" * 40, 4, 1_000_000, JoiningIdentity((1 << 64) - 1, "s" * 40))
 
 

@@ -3,33 +3,70 @@
 from __future__ import annotations
 
 import dataclasses
+import random
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.model.backlog import Backlog, BacklogEntry, MemoryBacklog, PutBacklog
 from roamcast.middleware.model.config_records import HISTORY_MAX, LanImage
-from roamcast.middleware.model.rows import SpoolItem
+from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import (
     DropRows,
     DurableState,
     PlaceRow,
     PutItems,
-    PutLastSeq,
     PutRow,
     PutStart,
     SpoolAdd,
     Write,
 )
 from roamcast.mss_station.store import StationIdentity, Store, read_found, read_history, read_lan
-from tests.unit.mss_station.store.workload import LAN_KEYS, Joining, Workload
+from tests.unit.mss_station.store.conftest import is_empty
+from tests.unit.mss_station.store.workload import AUDIENCES, LAN_KEYS, SLOTS, Joining, Workload
+
+ALL = 1 << 30
+UNKNOWN_ENTRY = BacklogEntry(7, Row(2, 2, (), 1, Kind.BROADCAST, 1, 1, 1, (0, 0), 0, None, 4, 7), 0, (), 0, 0)
+
+
+def header(row: Row) -> Row:
+    """Return the entry as the store loads it."""
+    needed = row.position is None and row.kind in CONTROL_KINDS
+    return row if needed else dataclasses.replace(row, item=None if row.size else b"")
+
+
+def headers(backlog: Backlog) -> list[BacklogEntry]:
+    return [entry._replace(row=header(entry.row)) for entry in backlog.following(0, ALL)]
+
+
+def check_backlog(stored: Backlog, model: MemoryBacklog, rng: random.Random) -> None:
+    """Compare every query, with arguments at, next to and beyond the entries."""
+    entries = headers(model)
+    expected = MemoryBacklog(entries)
+    assert stored.following(0, ALL) == entries
+    assert list(stored.ends()) == expected.ends()
+    sample = rng.sample(entries, min(2, len(entries)))
+    limit = rng.choice((1, 3, ALL))
+    for position in (0, 1 << 62, *(entry.position + step for entry in sample for step in (-1, 0, 1))):
+        assert stored.following(position, limit) == expected.following(position, limit)
+        assert stored.cut_at(position) == expected.cut_at(position)
+        for audience in AUDIENCES:
+            assert stored.of_audience(audience, position, limit) == expected.of_audience(audience, position, limit)
+    for first in (0, 1 << 40, *(entry.row.n + step for entry in sample for step in (0, 1))):
+        for slot in range(SLOTS):
+            assert stored.of_stream(slot, first, limit) == expected.of_stream(slot, first, limit)
+    for entry in entries:
+        if not entry.row.lean:
+            assert stored.payload(*entry.row.id) == model.payload(*entry.row.id)
 
 
 def stored_form(image: DurableState) -> dict[str, Any]:
     """Return the image as `load` does: without payloads, and without empty spools."""
     form = {field.name: getattr(image, field.name) for field in dataclasses.fields(DurableState)}
-    form["rows"] = {i: dataclasses.replace(row, item=None if row.size else b"") for i, row in image.rows.items()}
+    form["rows"] = {i: header(row) for i, row in image.rows.items()}
+    form["backlog"] = headers(image.backlog)
     form["items"] = {i: dataclasses.replace(it, item=None if it.size else b"") for i, it in image.items.items()}
     form["spools"] = {key: spool for key, spool in image.spools.items() if spool}
     form["lan"] = LanImage(dict(image.lan.entries), image.lan.alive, [], dict(image.lan.history))
@@ -40,7 +77,10 @@ def stored_form(image: DurableState) -> dict[str, Any]:
 
 def check(store: Store, directory: Path, workload: Any) -> set[str]:
     """Compare the store with the model, and return the names of the fields that are not empty."""
-    loaded, expected = stored_form(store.load()), stored_form(workload.image)
+    image = store.load()
+    loaded, expected = stored_form(image), stored_form(workload.image)
+    assert image.rows == expected["rows"], "only the payloads of undelivered control entries are loaded"
+    check_backlog(image.backlog, workload.image.backlog, workload.rng)
     for name, value in expected.items():
         assert loaded[name] == value, name
     lan = workload.image.lan
@@ -50,13 +90,9 @@ def check(store: Store, directory: Path, workload: Any) -> set[str]:
     assert read_found(directory) == lan.found and store.found_count() == len(lan.found)
     for key in LAN_KEYS:
         assert read_history(directory, key) == [line for _, line in sorted(lan.history.get(key, {}).items())]
+    kept = {*workload.complete(), *workload.image.items}
     for message, item in workload.bytes_of.items():
-        kept = message in workload.image.rows or message in workload.image.items
-        assert store.load_item(*message) == (item if kept else None), message
-    (orphans,) = store._connection.execute(
-        "SELECT (SELECT count(*) FROM record_lastseq) - (SELECT count(*) FROM record)"
-    ).fetchone()
-    assert orphans == 0
+        assert store.load_item(*message) == (item if message in kept else None), message
     return {name for name, value in expected.items() if value}
 
 
@@ -100,7 +136,8 @@ def test_same_as_the_image_of_a_joining_station(
         if step % 4 == 0:
             seen |= check(store, directory, workload)
     store.close()
-    assert known_seed is None or seen >= {"rows", "streams", "last_position", "hlc", "hosts", "view", "last", "items"}
+    fields = "rows streams last_position hlc hosts view last items backlog host_states duplicates"
+    assert known_seed is None or seen >= set(fields.split())
 
 
 def test_a_tick_may_accept_spool_and_drop_one_row(directory: Path, identity: StationIdentity, make_row: Any) -> None:
@@ -120,7 +157,7 @@ def test_a_tick_may_accept_spool_and_drop_one_row(directory: Path, identity: Sta
     "second",
     [
         pytest.param(PlaceRow(1, 2, 2, 5), id="place a row that is not there"),
-        pytest.param(PutLastSeq((1, 1, 1), 1, (1, 1)), id="lastseq of no record"),
+        pytest.param(PutBacklog((UNKNOWN_ENTRY,)), id="backlog entry from nowhere"),
         pytest.param(SpoolAdd((1, 1, 1), ((1, 2, 2, 0, (0, 0)),), (SpoolItem(2, 2, None, 1),)), id="item from nowhere"),
         pytest.param(PutItems((SpoolItem(2, 2, None, 1),)), id="last value from nowhere"),
         pytest.param(
@@ -156,7 +193,7 @@ def test_an_entry_without_a_payload_or_with_an_oversize_id_is_a_bug(
         for bad in (dataclasses.replace(make_row(1), item=None), make_row(1 << 40), make_row(1, slot=1 << 23)):
             with pytest.raises(InvariantError):
                 store.commit([PutRow(bad)])
-        assert store.load() == DurableState()
+        assert is_empty(store)
 
 
 def test_collected_entries_vanish_at_once_and_are_deleted_gradually(

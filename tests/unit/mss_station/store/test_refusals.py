@@ -19,7 +19,6 @@ from roamcast.middleware.model.rows import Row, SpoolItem
 from roamcast.middleware.model.writes import (
     DropLast,
     DropRows,
-    DurableState,
     LastValue,
     PutLast,
     PutRow,
@@ -37,6 +36,7 @@ from roamcast.mss_station.errors import (
     StoreVersion,
 )
 from roamcast.mss_station.store import RESERVE_BYTES, RESERVE_NAME, STORE_NAME, StationIdentity, Store
+from tests.unit.mss_station.store.conftest import is_empty
 
 REMEDY = "mss-station stations retire DIR ID --lost) and let it join again (mss-station join DIR TOKEN --rejoin"
 
@@ -68,7 +68,7 @@ def edit(directory: Path, statement: str) -> None:
 
 def test_a_new_store_is_empty_private_and_has_its_reserve(directory: Path, identity: StationIdentity) -> None:
     with Store.open(directory, identity) as store:
-        assert store.load() == DurableState()
+        assert is_empty(store)
         assert store.has_reserve()
     assert stat.S_IMODE((directory / STORE_NAME).stat().st_mode) == 0o600
     assert (directory / RESERVE_NAME).stat().st_blocks * 512 >= RESERVE_BYTES
@@ -96,7 +96,7 @@ def test_create_replaces_the_leftover_of_a_killed_attempt(tmp_path: Path, identi
     (tmp_path / (STORE_NAME + ".new")).write_bytes(b"half made" * 1000)
     Store.create(tmp_path, identity)
     with Store.open(tmp_path, identity) as store:
-        assert store.load() == DurableState()
+        assert is_empty(store)
 
 
 def test_a_missing_store_is_not_recreated(directory: Path, identity: StationIdentity) -> None:
@@ -117,7 +117,7 @@ def test_another_programs_database(directory: Path, identity: StationIdentity) -
     assert "another program" in refused(directory, identity, StoreForeign)
 
 
-@pytest.mark.parametrize("version", [0, 5, -1])
+@pytest.mark.parametrize("version", [0, 6, -1])
 def test_unknown_version(directory: Path, identity: StationIdentity, version: int) -> None:
     edit(directory, f"PRAGMA user_version = {version}")
     text = refused(directory, identity, StoreVersion)
@@ -128,12 +128,12 @@ def test_newer_version_only_in_the_log_of_a_killed_process(directory: Path, iden
     crashed = directory / "crashed"
     crashed.mkdir()
     newer = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
-    newer.execute("PRAGMA user_version = 5")
+    newer.execute("PRAGMA user_version = 6")
     for name in (STORE_NAME, STORE_NAME + "-wal"):
         shutil.copy(directory / name, crashed / name)
     newer.close()
     assert set(contents(crashed)) == {STORE_NAME, STORE_NAME + "-wal"}
-    assert "format 5" in refused(crashed, identity, StoreVersion)
+    assert "format 6" in refused(crashed, identity, StoreVersion)
 
 
 @pytest.mark.parametrize("change", [{"station_id": "south"}, {"slot": 2}, {"generation": 5}])

@@ -1,13 +1,14 @@
 """The writes of a repeatable tick that touches every table.
 
-A tick accepts and delivers three log entries, spools one, collects old ones, sets a retained message, and changes the
-configuration, the membership and station mail.
+A tick accepts and delivers three log entries, spools one, collects old ones, archives one, sets a retained message,
+and changes a host's state, the configuration, the membership and station mail.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry, Duplicate, PutBacklog, TrimBacklog
 from roamcast.middleware.model.config_records import (
     DropEntry,
     Entry,
@@ -18,6 +19,7 @@ from roamcast.middleware.model.config_records import (
     PutHistory,
     Version,
 )
+from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.mail_records import (
     DropHeldMail,
@@ -37,17 +39,20 @@ from roamcast.middleware.model.mail_records import (
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import (
+    DropDuplicates,
     DropHeld,
     DropLast,
     DropRows,
     DropSpoolItems,
     LastValue,
+    PutDuplicate,
     PutHeld,
+    PutHostState,
     PutItems,
     PutLast,
-    PutLastSeq,
     PutReservation,
     PutRow,
+    PutSettled,
     PutView,
     RecordImage,
     SpoolAdd,
@@ -60,43 +65,31 @@ KEY = (1 << 32, 5, 0)
 RECORD = RecordImage(
     host_id=KEY[:2],
     arrival_epoch=0,
-    state="open",
-    prev=None,
-    link=False,
-    arrival_vector=(),
-    arrival_position=0,
-    ready=True,
     last_epoch=0,
     session_epoch=0,
     highest_epoch=0,
     base=(),
     base_cursor=0,
-    closed=False,
-    last_number=0,
-    last_id=(0, 0),
-    send_floor=(),
-    moved_to=None,
-    successor_spooled=False,
-    join=False,
-    gap=False,
-    expiry_acked=False,
-    ephemeral=False,
-    away_since=0,
+    sent=0,
 )
+
+
+def make_entry(n: int) -> Row:
+    return Row(1, n, ((0, n),), n, Kind.BROADCAST, KEY[0], KEY[1], n, (1, 0), 0, bytes(3000), 3000)
 
 
 def make_tick(n: int) -> list[StoreWrite]:
     """Return the writes of the tick that ends with entry n."""
-    rows = [
-        Row(1, i, ((0, i),), i, Kind.BROADCAST, KEY[0], KEY[1], i, (1, 0), 0, bytes(3000), 3000)
-        for i in range(n - 2, n + 1)
-    ]
+    rows = [make_entry(i) for i in range(n - 2, n + 1)]
     writes: list[StoreWrite] = [PutRow(row, row.n) for row in rows]
     spooled = (n - 1, 1, n, 0, (0, 0)), (n, 1, n, n % 5 + 1, (1, n))
-    writes += [PutLastSeq(KEY, n, (1, n)), SpoolAdd(KEY, spooled, (SpoolItem(1, n, None, 3000),))]
+    writes += [SpoolAdd(KEY, spooled, (SpoolItem(1, n, None, 3000),))]
     writes += make_last(n)
     if n > 90:
-        writes.append(DropRows(1, n - 90))
+        archived = BacklogEntry(n - 90, replace(make_entry(n - 90), item=None), EVERYBODY, (0, n - 90), n, 3000 * n)
+        writes += [PutBacklog((archived,)), DropRows(1, n - 90), TrimBacklog(EVERYBODY, n - 96), PutSettled((0, n))]
+    writes.append(PutHostState(HostState(KEY[0], (0, n))))
+    writes += [PutDuplicate(Duplicate(1, n, n, *KEY[:2], n, EVERYBODY)), DropDuplicates(((1, n - 3),))]
     return [*writes, *make_group(n), *make_lan(n), *make_mail(n), PutMailLost(n, (n,))]
 
 
@@ -132,7 +125,7 @@ def make_group(n: int) -> list[Write]:
     """Return the tick's membership writes, including a held record with one spooled message."""
     held, before = replace(RECORD, arrival_epoch=n + 1, away_since=n), (*KEY[:2], n - 2)
     return [
-        PutView(View((1, 2), {2: (1, (0, n))}, {2: Ending(1, n, (n, 0))}, frozenset([2]))),
+        PutView(View((1, 2), {2: 1}, {2: Ending(1, n, (n, 0))}, frozenset([2]))),
         PutReservation(n % 2 + 3, n),
         PutInvitation(Invitation(f"key {n}", 3, n, JoiningIdentity(n, "its key"))),
         DropInvitation(f"key {n - 3}"),

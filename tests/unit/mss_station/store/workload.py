@@ -8,11 +8,14 @@ import types
 import typing
 from typing import Any
 
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogEntry, Duplicate, PutBacklog, TrimBacklog
 from roamcast.middleware.model.config_records import DropEntry, Entry, PutAlive, PutEntry, PutFound, PutHistory, Version
+from roamcast.middleware.model.host_state import Change, EndedSub, HostState, Stage, Sub
 from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
-from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem, Vector
+from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import (
+    DropDuplicates,
     DropHeld,
     DropLast,
     DropRecord,
@@ -23,15 +26,18 @@ from roamcast.middleware.model.writes import (
     HostEntry,
     LastValue,
     PlaceRow,
+    PutBody,
     PutClock,
+    PutDuplicate,
     PutHeld,
     PutHost,
+    PutHostState,
     PutItems,
     PutLast,
-    PutLastSeq,
     PutRecord,
     PutReservation,
     PutRow,
+    PutSettled,
     PutStart,
     PutStreams,
     PutView,
@@ -49,6 +55,7 @@ from roamcast.middleware.model.writes import (
 SLOTS = 4
 INVITATION_KEYS = ("k" * 40, "K" * 40, "#" * 40)
 TOPICS = (1, 7, (1 << 32) - 1, 1 << 62 | 5 << 32 | 1)
+AUDIENCES = (EVERYBODY, NOBODY, -(1 << 32 | 1), TOPICS[0], TOPICS[-1])
 LAN_KEYS = ("hosts/anna", "settings/x", "topics/\u96ea", "nul\x00nul", "nul\x00", "\U0001f4e1" * 50)
 
 
@@ -62,6 +69,10 @@ def any_value(rng: random.Random, hint: Any) -> Any:
         return rng.choice(["", "open", "höst"])
     if hint is bytes:
         return rng.randbytes(rng.randrange(4))
+    if dataclasses.is_dataclass(hint):
+        return any_instance(rng, hint)
+    if hasattr(hint, "_fields"):
+        return hint(*(any_value(rng, field) for field in typing.get_type_hints(hint).values()))
     arguments = typing.get_args(hint)
     if typing.get_origin(hint) is types.UnionType:
         return any_value(rng, rng.choice(arguments)) if rng.random() < 0.7 else None
@@ -87,6 +98,7 @@ class Workload:
         self.rng = random.Random(seed)
         self.image = DurableState()
         self.bytes_of: dict[MessageId, bytes] = {}
+        self.archived_to = 0
         hosts = [(rng_slot << 32 | 1, incarnation) for rng_slot, incarnation in ((0, 0), (1, 1), (2, (1 << 64) - 1))]
         self.keys: list[RecordKey] = [(*host_id, arrival_epoch) for host_id in hosts for arrival_epoch in (0, 5, 9)]
         self.makers = (
@@ -95,7 +107,13 @@ class Workload:
             self.drop_rows,
             self.put_record,
             self.drop_record,
-            *(self.put_lastseq,) * 3,
+            *(self.put_backlog,) * 2,
+            self.trim_backlog,
+            self.put_body,
+            self.put_settled,
+            self.put_host_state,
+            *(self.put_duplicate,) * 2,
+            self.drop_duplicates,
             *(self.spool_add,) * 4,
             self.spool_trim,
             *(self.spool_drop,) * 2,
@@ -133,28 +151,90 @@ class Workload:
     def next_position(self) -> int:
         return self.image.last_position + self.rng.choice((1, 1, 3))
 
+    def entries(self) -> dict[MessageId, Row]:
+        """Return the entries of the log and the backlog."""
+        return {ident: entry.row for ident, entry in self.image.backlog.entries.items()} | self.image.rows
+
+    def complete(self) -> list[MessageId]:
+        """Return the ids of the entries that have their payload."""
+        return sorted(ident for ident, row in self.entries().items() if not row.lean)
+
     def put_row(self) -> Write:
         rng, slot = self.rng, self.rng.randrange(SLOTS)
         stream = self.image.streams.get(slot)
         n = (stream.stored if stream else 0) + 1
-        item = rng.randbytes(rng.choice((0, 20, 9_000)))
-        self.bytes_of[slot, n] = item
-        row: Row = any_instance(
+        return PutRow(self.row(slot, n), self.next_position() if rng.random() < 0.7 else None)
+
+    def row(self, slot: int, n: int) -> Row:
+        rng = self.rng
+        item = self.bytes_of[slot, n] = rng.randbytes(rng.choice((0, 20, 9_000)))
+        kind = rng.choice(list(Kind))
+        lean = bool(item) and kind not in CONTROL_KINDS and rng.random() < 0.3
+        return any_instance(
             rng,
             Row,
             slot=slot,
             n=n,
             steps=None,
             stamp=tuple((k, rng.randrange(1 << 50)) for k in range(SLOTS) if rng.random() < 0.5),
-            kind=rng.choice(list(Kind)),
+            kind=kind,
             incarnation=rng.getrandbits(64),
             sender_cursor=(rng.randrange(100), rng.randrange(-100, 100)),
-            item=item,
+            item=None if lean else item,
             size=len(item),
             position=None,
-            lean=False,
+            lean=lean,
         )
-        return PutRow(row, self.next_position() if rng.random() < 0.7 else None)
+
+    def put_body(self) -> Write | None:
+        lean = [row for row in self.entries().values() if row.lean]
+        if not lean:
+            return None
+        row = self.rng.choice(lean)
+        return PutBody(row, self.bytes_of[row.id])
+
+    def backlog_entry(self, row: Row) -> BacklogEntry:
+        self.archived_to = row.position
+        counters = any_value(self.rng, tuple[Vector, int, int])
+        return BacklogEntry(row.position, row, self.rng.choice(AUDIENCES), *counters)
+
+    def put_backlog(self) -> Write:
+        """Archive some of the oldest delivered entries. The store must copy the payloads that are not supplied."""
+        rows = [row for row in self.image.rows.values() if (row.position or 0) > self.archived_to]
+        oldest = sorted(rows, key=lambda row: row.position)[: self.rng.randrange(6)]
+        chosen = [dataclasses.replace(row, item=self.rng.choice((None, row.item))) for row in oldest]
+        return PutBacklog(tuple(map(self.backlog_entry, chosen)))
+
+    def trim_backlog(self) -> Write:
+        """Trim a queue, also up to a position that is archived later."""
+        return TrimBacklog(self.rng.choice(AUDIENCES), self.archived_to + self.rng.randrange(-100, 30))
+
+    def put_settled(self) -> Write:
+        return PutSettled(tuple(self.rng.choice((0, self.rng.randrange(999))) for _ in range(SLOTS)))
+
+    def put_host_state(self) -> Write:
+        rng = self.rng
+        state = any_instance(
+            rng,
+            HostState,
+            number=rng.randrange(5),
+            stage=rng.choice(list(Stage)),
+            subs={topic: any_value(rng, Sub) for topic in self.some(TOPICS)},
+            changes=any_value(rng, tuple[Change, ...]),
+            ended={end.topic: end for end in any_value(rng, tuple[EndedSub, ...])},
+        )
+        return PutHostState(state)
+
+    def duplicate_id(self) -> MessageId:
+        return self.rng.randrange(SLOTS), self.rng.randrange(1, 3)
+
+    def put_duplicate(self) -> Write:
+        rng, (slot, n) = self.rng, self.duplicate_id()
+        given = {"slot": slot, "n": n, "incarnation": rng.getrandbits(64), "audience": rng.choice(AUDIENCES)}
+        return PutDuplicate(any_value(rng, Duplicate)._replace(**given))
+
+    def drop_duplicates(self) -> Write:
+        return DropDuplicates((self.duplicate_id(), self.duplicate_id()))
 
     def place_row(self) -> Write | None:
         waiting = [row.id for row in self.image.rows.values() if row.position is None]
@@ -181,21 +261,15 @@ class Workload:
     def drop_record(self) -> Write:
         return DropRecord(self.rng.choice(self.keys))
 
-    def put_lastseq(self) -> Write | None:
-        if not self.image.records:
-            return None
-        return PutLastSeq(
-            self.rng.choice(list(self.image.records)), self.rng.randrange(99), (1, self.rng.randrange(99))
-        )
-
     def spool_add(self) -> Write | None:
         rng, key = self.rng, self.rng.choice(self.keys)
-        if not self.image.rows:
+        complete = self.complete()
+        if not complete:
             return None
         spool = self.image.spools.get(key)
         pos = spool[-1][0] if spool else -50
         entries, items = [], []
-        for slot, n in rng.sample(sorted(self.image.rows), rng.randint(1, min(5, len(self.image.rows)))):
+        for slot, n in rng.sample(complete, rng.randint(1, min(5, len(complete)))):
             pos += rng.randint(1, 3)
             topic = rng.choice((0, 0, *TOPICS))
             sub = (rng.randrange(SLOTS), rng.randrange(1, 99)) if topic else (0, 0)
@@ -211,7 +285,7 @@ class Workload:
 
     def put_items(self) -> Write | None:
         """Retain a message whose log entry is collected soon or at once."""
-        lacking = sorted(self.image.rows.keys() - self.image.items.keys())
+        lacking = sorted(set(self.complete()) - self.image.items.keys())
         chosen = self.rng.sample(lacking, min(len(lacking), self.rng.randint(1, 3)))
         return PutItems(tuple(self.item(*one) for one in chosen)) if chosen else None
 
@@ -281,10 +355,9 @@ class Workload:
             self.rng,
             View,
             members=members,
-            closed={slot: any_value(self.rng, tuple[int, Vector]) for slot in closed},
+            closed={slot: any_value(self.rng, int) for slot in closed},
             final={slot: any_instance(self.rng, Ending) for slot in self.some(closed)},
             released=frozenset(self.some(closed)),
-            dropped=frozenset(self.some(closed)),
         )
         return PutView(view)
 
@@ -345,6 +418,11 @@ class Joining(Workload):
             self.put_clock,
             *(self.put_last,) * 2,
             *(self.put_kept,) * 2,
+            *(self.put_supplied,) * 4,
+            self.put_body,
+            self.put_host_state,
+            self.put_duplicate,
+            self.put_settled,
             self.put_streams,
             self.drop_snapshot,
         )
@@ -359,6 +437,12 @@ class Joining(Workload):
             streams.append((slot, stored, rng.randint(floor, stored), floor))
         return PutStreams(tuple(streams), self.next_position(), rng.randrange(1 << 50))
 
+    def put_supplied(self) -> Write:
+        """Store entries of the sponsor's backlog, which were never in this station's log."""
+        first = self.archived_to + 1
+        rows = [(self.row(self.rng.randrange(SLOTS), (1 << 38) + at), at) for at in range(first, first + 3)]
+        return PutBacklog(tuple(self.backlog_entry(dataclasses.replace(row, position=at)) for row, at in rows))
+
     def put_kept(self) -> Write:
         """Supply the payload of a retained message whose entry the sponsor has collected."""
         slot, n, item = self.rng.randrange(SLOTS), (1 << 39) + self.rng.randrange(99), self.rng.randbytes(20)
@@ -367,4 +451,5 @@ class Joining(Workload):
 
     def drop_snapshot(self) -> Write:
         self.bytes_of.clear()
+        self.archived_to = 0
         return DropSnapshot()

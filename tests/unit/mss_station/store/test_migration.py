@@ -1,0 +1,164 @@
+"""The recorded stores of earlier releases are converted to the current format, completely or not at all."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from roamcast.middleware.model.view import Ending, View
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, DurableState, Legacy, RecordImage, Stream
+from roamcast.mss_station.errors import StoreDamaged
+from roamcast.mss_station.store import Store, read_lan, read_tail
+from roamcast.mss_station.store.checksums import with_checksum
+from tests.unit.mss_station.store.conftest import content
+from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
+from tests.unit.mss_station.store.ticks import make_tick
+
+ADA, BOB, CYD, DEE, EVE = (1 << 32 | number for number in range(1, 6))
+
+
+@pytest.fixture(scope="module")
+def recorded(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return older_store(4, tmp_path_factory.mktemp("group"))
+
+
+@pytest.fixture
+def north(recorded: Path, tmp_path: Path) -> Path:
+    return copy_store(recorded, tmp_path / "north")
+
+
+def migrated(directory: Path) -> DurableState:
+    with Store.open(directory, owner(directory), durability="process") as store:
+        return content(store)
+
+
+def records(state: DurableState) -> dict[int, RecordImage]:
+    return {host: record for (host, _, _), record in state.records.items()}
+
+
+def schema(directory: Path) -> dict[str, Any]:
+    """Return the columns of each table and index."""
+    objects = query(directory, "SELECT type, name FROM sqlite_master")
+    return {name: query(directory, f"PRAGMA {kind}_info({name})") for kind, name in objects}
+
+
+@pytest.mark.parametrize(("version", "station"), [(1, "north"), (2, "north"), (3, "north"), (4, "north"), (4, "south")])
+def test_an_older_store_is_migrated_with_its_content(directory: Path, version: int, station: str) -> None:
+    old = older_store(version, directory / "old", station)
+    lan = read_lan(old)
+    items = query(old, "SELECT id, item FROM message JOIN stream ON id >> 40 = slot WHERE id % (1 << 40) > floor")
+    items += query(old, "SELECT id, item FROM spool_item")
+    ((spooled,),) = query(old, "SELECT count(*) FROM spool")
+    assert items and dump(old)[0] == version, "reading does not migrate"
+
+    state = migrated(old)
+    assert schema(old) == schema(directory) and read_lan(old) == lan
+    assert query(old, "PRAGMA auto_vacuum") == [(2,)] and query(old, "PRAGMA integrity_check") == [("ok",)]
+    assert sum(map(len, state.spools.values())) == spooled
+    assert not (state.host_states or state.duplicates or state.backlog.ends())
+    assert all(row.timestamp == 0 for row in state.rows.values())
+    with Store.open(old, owner(old), durability="process") as store:
+        assert content(store) == state
+        assert [(key, store.load_item(*divmod(key, 1 << 40))) for key, _ in items] == items
+        store.commit(make_tick(90))
+        assert store.load().host_states
+
+
+def test_a_tail_of_format_2_is_discarded(tmp_path: Path) -> None:
+    old = older_store(2, tmp_path)
+    query(old, "INSERT INTO log_tail VALUES (1 << 40, x'61')")
+    migrated(old)
+    assert read_tail(old) == []
+
+
+def test_the_records_of_the_interrupted_group(north: Path) -> None:
+    tail = read_tail(north)
+    state = migrated(north)
+    assert read_tail(north) == tail
+    assert state.streams == {1: Stream(20, 20, 11, 11)}
+    assert {key[0]: len(spool) for key, spool in state.spools.items()} == {BOB: 9, CYD: 6, DEE: 7, EVE: 6}
+    subs = (("subs", bytes.fromhex("00000000f785bb1500000001000000000000000a")),)
+    assert {host: record.legacy for host, record in records(state).items()} == {
+        ADA: Legacy(True, False, 10, ()),
+        BOB: Legacy(True, False, 1, subs),
+        CYD: Legacy(False, False, 0, ()),
+        DEE: Legacy(True, False, 0, ()),
+        EVE: Legacy(True, False, 0, ()),
+    }
+    assert records(state)[CYD] == RecordImage(
+        host_id=(CYD, 1723826793517943278),
+        arrival_epoch=0,
+        last_epoch=1,
+        session_epoch=1,
+        highest_epoch=2,
+        base=(0, 20, 0),
+        base_cursor=11,
+        sent=UNKNOWN_POSITION,
+        moved_to=(2, 2),
+        away_since=1736942416664540,
+        legacy=Legacy(False, False, 0, ()),
+    )
+
+
+@pytest.mark.parametrize(
+    ("change", "sole", "expired", "fields"),
+    [
+        ("state = 'tomb'", True, True, {}),
+        ("state = 'moved'", False, False, {}),
+        ("moved_slot = 2, moved_epoch = 4", False, False, {"moved_to": (2, 4)}),
+        ("le = -1", False, False, {"last_epoch": -1}),
+        ("joining = 3", False, True, {"join": 3}),
+        ("link = 1, prev = -1", False, False, {}),
+        ("link = 0, prev = -1", True, False, {}),
+        ("link = 1, prev = 2", True, False, {}),
+        ("sdep = base, shift = 5, sess = 7", True, False, {"past": (0, 20, 0), "shift": 5, "session_epoch": 7}),
+        ("gap = 1", True, False, {"gap": True}),
+        ("ephemeral = 1", True, False, {"ephemeral": True}),
+    ],
+)
+def test_each_state_of_an_active_or_held_record(
+    north: Path, change: str, sole: bool, expired: bool, fields: dict[str, Any]
+) -> None:
+    plain = records(migrated(copy_store(north, north / "plain")))[BOB]
+    query(north, f"UPDATE record SET {change} WHERE host = ?", BOB)
+    query(north, "INSERT INTO held SELECT 2, *, 1, 1, 10 FROM record WHERE host = ?", BOB)
+    state = migrated(north)
+    expected = replace(plain, legacy=replace(plain.legacy, sole=sole, expired=expired), **fields)
+    assert records(state)[BOB] == expected and state.held == {expected.key: (2, expected)}
+    assert len(state.spools[expected.key]) == 9
+
+
+def test_a_finished_handoff_is_deleted_with_its_spool(north: Path) -> None:
+    query(north, "UPDATE record SET state = 'done' WHERE host IN (?, ?)", CYD, DEE)
+    query(north, "INSERT INTO held SELECT 2, *, 0, 0, 0 FROM record WHERE host = ?", DEE)
+    query(north, "DELETE FROM record WHERE host = ?", DEE)
+    state = migrated(north)
+    assert set(records(state)) == {ADA, BOB, EVE} and not state.held
+    assert {key[0] for key in state.spools} == {BOB, EVE}
+
+
+def test_the_view_loses_its_retention_holds(north: Path) -> None:
+    view = [[1, 2, 3], [[2, 1, [0, 9]], [3, 0, [4]]], [[2, 1, 9, [0, 5]]], [3], [2], True, 0, 4, False]
+    query(north, "REPLACE INTO group_view VALUES (?,?,?)", *with_checksum(1, json.dumps(view)))
+    assert migrated(north).view == View((1, 2, 3), {2: 1, 3: 0}, {2: Ending(1, 9, (0, 5))}, frozenset([3]), retiring=4)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "UPDATE group_view SET checksum = checksum + 1",
+        "DELETE FROM record_lastseq",
+        "UPDATE record SET base = x'01'",
+        "ALTER TABLE record RENAME COLUMN sdep TO sdeq",
+    ],
+)
+def test_a_damaged_store_keeps_its_format_and_content(north: Path, damage: str) -> None:
+    query(north, damage)
+    before = dump(north)
+    with pytest.raises(StoreDamaged):
+        migrated(north)
+    assert dump(north) == before
