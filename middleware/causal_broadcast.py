@@ -4,7 +4,8 @@ The FIFO broadcast stores each stream in order. This module merges the streams i
 its causal predecessors. It uses two vectors indexed by slot:
 
 - DELIV, kept by the message table, counts the entries delivered from each stream.
-- SENT is the causal past of this station's next entry: DELIV, merged with the past of hosts that came by handoff.
+- SENT is the causal past of this station's next entry: DELIV and the station's own entries. A host is admitted only
+  once DELIV covers its past, so its arrival never raises SENT.
 
 A new entry gets SENT as its vector timestamp. The first undelivered entry of a stream, its *head*, is delivered once
 DELIV covers its timestamp. An entry carries only the components that differ from the previous entry of its stream. That
@@ -16,10 +17,10 @@ See docs/internals/causal-broadcast.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import Row, Vector, raise_to
+from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.view import View
 
 Stamp = tuple[tuple[int, int], ...]
@@ -33,16 +34,13 @@ class CausalDelivery:
         own: this station's slot.
         view: its view of the group.
         table: its message table.
-        floors: the `send_floor` of every custody record. New entries are ordered after all of them.
     """
 
-    def __init__(self, own: int, view: View, table: MessageTable, floors: Iterable[Vector]) -> None:
+    def __init__(self, own: int, view: View, table: MessageTable) -> None:
         self.own = own
         self.view = view
         self.table = table
         self.sent = table.vector("delivered")
-        for floor in floors:
-            raise_to(self.sent, floor)
         for row in table.origins[own].rows:
             for slot, value in row.stamp:
                 self.sent[slot] = max(self.sent[slot], value)
@@ -53,12 +51,14 @@ class CausalDelivery:
         """The origins whose heads wait for each (slot, n)."""
         self.before: Callable[[Row], None] = lambda row: None
         """A hook that is called just before an entry gets its position."""
+        self.is_hidden: Callable[[Row], bool] = lambda row: False
+        """Returns whether the entry that is about to get its position has no audience."""
         self._skip_past()
 
     def _skip_past(self) -> None:
-        """Omit from future timestamps the streams that have ended and are fully garbage-collected."""
+        """Omit from future timestamps the streams that have ended and that all stations have delivered."""
         for slot, ending in self.view.final.items():
-            if self.view.is_past(slot, self.table.origins[slot].floor):
+            if self.view.is_past(slot, self.table.origins[slot].settled):
                 self._stamped[slot] = ending.cut
 
     def follow(self, view: View) -> list[int]:
@@ -82,12 +82,6 @@ class CausalDelivery:
                 changed.append((slot, value))
                 self._stamped[slot] = value
         return tuple(changed)
-
-    def depend(self, floor: Vector) -> None:
-        """Order this station's future entries after `floor`, the causal past of a host that has arrived."""
-        own = self.sent[self.own]
-        raise_to(self.sent, floor)
-        self.sent[self.own] = own
 
     def deliver(self, origin: int, copied: int) -> Iterator[Row]:
         """Give a position to every deliverable entry, and yield the entries in log order.
@@ -113,7 +107,7 @@ class CausalDelivery:
                         waiting.append(slot)
                     break
                 self.before(row)
-                self.table.place(row)
+                self.table.place(row, hidden=self.is_hidden(row))
                 self.sent[slot] = max(self.sent[slot], row.n)
                 ready.extend(self._waiting.pop((slot, row.n), ()))
                 yield row

@@ -1,152 +1,142 @@
-"""The end of custody by expiry, leaving, revocation or a newer incarnation, and the hosts' membership.
+"""The end of a host's backlog or membership: by expiry, leaving, revocation or a newer incarnation.
 
-An ended record becomes a *tombstone* (state 'tomb'). It holds no messages, and its `base` covers everything that was
-ever sent to the host. If the host returns, it continues from the end of the log after a reported gap.
+A host expires when it has been away too long, or when its backlog exceeds `spool_bytes_max`. The station of its last
+session decides that, and publishes it in a PROGRESS entry. From then on no station keeps anything for the host. If it
+returns, it continues from the end of the log after a reported gap.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 
-from roamcast.middleware.custody.retries import Retries
+from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
-from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
 from roamcast.middleware.model.host_frames import Refused, Replaced
-from roamcast.middleware.model.rows import Kind, Row, merged
-from roamcast.middleware.model.station_frames import Accept, Expire
-from roamcast.middleware.model.writes import HostEntry, PutHost, PutRecord, Write
-from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.model.host_state import HostProgress, HostState
+from roamcast.middleware.model.rows import Kind, Vector
+from roamcast.middleware.model.writes import HostEntry, PutHost
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import backlog_size
+
+HOST_COST = 5
+EXPIRY_COST = 100
+"""The costs of checking and of expiring a host, in the units of `custody.retention`."""
 
 
 class Expiry:
-    """The rules that turn records into tombstones and apply membership entries."""
+    """The limits on absent hosts, and the end of their records."""
 
-    def __init__(
-        self,
-        station: StationState,
-        downlink: Downlink,
-        retries: Retries,
-        backpressure: Backpressure,
-        subscriptions: Subscriptions,
-    ) -> None:
+    def __init__(self, station: StationState, sessions: Sessions) -> None:
         self.station = station
-        self.subscriptions = subscriptions
-        self.backpressure = backpressure
-        self.downlink = downlink
-        self.retries = retries
+        self._sessions = sessions
         self.takeovers = Takeovers(station)
+        self._known: Vector | None = None
+        """The entries that existed at the last sweep, if all peers were live then."""
+        self._orphaned_at: dict[int, int] = {}
+        """The monotonic time since which this station has been in charge of each host for which it has no record."""
 
-    def expire(self, record: Record) -> None:
-        """End the custody of an absent host. Its backlog is discarded, and its next session reports a gap."""
-        self.terminate(record, Kind.EXPIRE)
+    # ---- expiry ----
 
-    def terminate(self, record: Record, kind: Kind) -> None:
-        """Turn `record` into a tombstone, atomically with an EXPIRE or LEAVE entry, and notify its former station.
+    def sweep(self) -> Iterator[int]:
+        """Expire the hosts that have exceeded a limit, and delete obsolete records. Yield the cost of each step."""
+        station = self.station
+        fifo = station.fifo
+        all_live = all(fifo.is_live(peer, station.now) for peer in fifo.peers)
+        is_informed = not fifo.peers or (all_live and self._known is not None and station.has_delivered(self._known))
+        self._known = tuple(fifo.known) if all_live else None
+        for host in list(station.registry.states):
+            state = station.registry.states[host]
+            cause = self._cause(state, is_informed)
+            if cause is not None and station.may_write:
+                self.expire(state, cause)
+            yield HOST_COST if cause is None else EXPIRY_COST
 
-        The entry is omitted while no peer has answered since the start, because no sequence number may be assigned.
+    def _cause(self, state: HostState, is_informed: bool) -> str | None:
+        """Return why this station must expire the host, or None.
+
+        `is_informed` is false if the host may have attached at a station whose entries have not arrived here.
         """
         station = self.station
-        self._detach(record)
-        self._make_tombstone(record)
-        writes = station.spools.trim(record, station.table.last_position)
-        station.log(MEMBER, *record.host_id, LEFT if kind is Kind.LEAVE else EXPIRED, record.base)
-        if self.backpressure.linked:
-            station.write_row(kind, *record.host_id, PutRecord(record.image()), *writes)
-        else:
-            station.save(record, *writes)
-        self._notify_former(record)
+        host = state.number
+        records = []
+        for record in station.records_of(host):
+            if not station.is_current(record.host_id) or station.has_left(host):
+                if self._away_too_long(record) or station.is_replaced(record.host_id) or station.has_left(host):
+                    self._sessions.discard(record)
+            elif record.session_epoch >= state.epoch:
+                records.append(record)
+        if state.has_expired or station.has_left(host):
+            return None
+        if records:
+            self._orphaned_at.pop(host, None)
+            record = max(records, key=lambda record: record.session_epoch)
+            may_be_elsewhere = record.channel is None and (station.settings.failover or record.moved_to is not None)
+            return None if may_be_elsewhere and not is_informed else self._limit_exceeded(record)
+        if (station.view.successor_of(state.home) or min(station.view.living)) != station.own or not is_informed:
+            return None
+        if state.home in station.view.released:
+            return "its station was lost and released"
+        away_from = self._orphaned_at.setdefault(host, station.now)
+        away_since = (
+            max(state.since, station.wall - (station.now - away_from)) if state.home in station.view.final else 0
+        )
+        entry = station.hosts.get(host)
+        orphan = Record((host, 0 if entry is None else entry.incarnation), 0, ephemeral=state.ephemeral)
+        orphan.away_since = away_since or state.since
+        orphan.away_from = max(away_from, station.now - (station.wall - state.since))
+        return self._limit_exceeded(orphan)
 
-    def _make_tombstone(self, record: Record) -> None:
-        record.state = "tomb"
-        record.join = 0
-        self.subscriptions.end_all(record)
-        record.base = merged(record.base, self.station.vector())
-        if record.link and record.confirmed:
-            record.ready = True
-
-    def expire_promised(self, record: Record, bound: tuple[int, ...]) -> None:
-        """Turn a promised record into a tombstone, because the new station has sent EXPIRE.
-
-        `bound` covers everything that the new station may have sent. The host can still name this record in a HELLO.
-        """
+    def _limit_exceeded(self, record: Record) -> str | None:
         station = self.station
-        self._make_tombstone(record)
-        record.base = merged(record.base, bound)
-        station.log(MEMBER, *record.host_id, EXPIRED, record.base)
-        station.save(record, *station.spools.trim(record, station.table.last_position))
-        self._notify_former(record)
+        if self._away_too_long(record):
+            return "it has been away too long"
+        limit = station.settings.spool_bytes_max
+        if record.spool_bytes + station.queues.bytes > limit and backlog_size(station, record)[1] > limit:
+            return "its backlog exceeds settings/spool-bytes-max"
+        return None
 
-    def _notify_former(self, record: Record) -> None:
-        """Let the former station stop retaining the log: send ACCEPT if the record is ready, otherwise EXPIRE."""
-        if record.link and record.prev is not None:
-            if record.ready:
-                self.station.send_to_peer(record.prev, Accept(record.host_id, record.arrival_epoch))
-            else:
-                self.station.send_to_peer(record.prev, Expire(record.host_id, record.arrival_epoch, record.base))
-            self.retries.schedule(record)
-
-    def _detach(self, record: Record) -> None:
-        """Stop all frames to the record's channel."""
-        channel = self.station.unbind(record)
-        if channel is not None:
-            self.downlink.remove(channel)
-
-    # ---- membership of hosts ----
-
-    def membership(self, row: Row) -> list[Write]:
-        """Apply a control entry to its host's membership. Return the writes to persist with the entry's position."""
+    def _away_too_long(self, record: Record) -> bool:
+        """Return whether the host has been away too long. The wall clock counts only if it has not jumped recently."""
         station = self.station
-        match row.kind:
-            case Kind.ENROL if row.host not in station.hosts:
-                entry = HostEntry(row.host, 0, (0, 0, 0), False)
-            case Kind.BIND | Kind.JOIN:
-                entry, _ = station.bind_row(row)
-                station.raise_join_order(row.number)
-            case Kind.LEAVE:
-                entry = replace(station.hosts.get(row.host) or HostEntry(row.host, 0, (0, 0, 0), False), gone=True)
-            case _:
-                return []
-        station.hosts[row.host] = entry
-        return [PutHost(entry)]
+        settings = station.settings
+        if record.channel is not None:
+            return False
+        if record.ephemeral and station.now - record.away_from >= settings.ephemeral_away_max:
+            return True
+        is_settled = station.now - station.clock_jumped_at >= settings.clock_settle
+        return is_settled and record.away_since > 0 and station.wall - record.away_since >= settings.away_max
 
-    def after(self, row: Row) -> None:
-        """End the records that a delivered control entry makes obsolete."""
-        if row.kind is Kind.BIND or row.kind is Kind.JOIN:
-            self.end_replaced(row.host)
-            for record in self.station.records_of(row.host):
-                elsewhere = record.host_id[1] == row.incarnation and row.slot != self.station.own
-                if record.join and (elsewhere or (record.channel is None and record.join < row.number)):
-                    self._detach(record)
-                    self.station.drop(record)  # an abandoned join: the host has joined again since
-        elif row.kind is Kind.LEAVE:
-            self.end_gone(row.host)
+    def expire(self, state: HostState, cause: str) -> None:
+        """Publish that a host's backlog is discarded. Its records end when the entry is delivered."""
+        station = self.station
+        host = state.number
+        entry = station.hosts.get(host)
+        host_id = (host, 0 if entry is None else entry.incarnation)
+        records = list(station.records.get(host_id, {}).values()) or [Record(host_id, 0)]
+        messages, size = backlog_size(station, max(records, key=lambda record: record.session_epoch))
+        level = "warning" if messages else "info"
+        station.notice(
+            level, "backlog-discarded", host=station.name_of(host), messages=messages, bytes=size, cause=cause
+        )
+        station.log(MEMBER, *host_id, EXPIRED, station.vector())
+        station.publish([HostProgress(*host_id, floor=station.vector(), life=state.life + 1)])
+        self._orphaned_at.pop(host, None)
 
-    def end_gone(self, number: int) -> None:
-        """End all custody of a host that has left or was revoked."""
-        self._end_all(number, Refused("gone", "this host has left"))
+    # ---- membership ----
 
-    def end_replaced(self, number: int) -> None:
-        """Expire the records of the host's superseded incarnations, and send their channels a final REPLACED."""
-        for record in self.station.records_of(number):
-            if record.state == "open" and self.station.is_superseded(record):
-                self.report_replaced(record)
-                self.end(record, Replaced(0))
-
-    def report_replaced(self, record: Record) -> None:
-        """Report a replaced incarnation. If it is attached, two devices share the identity, which raises an alarm."""
-        attached = record.channel is not None
-        name = self.station.name_of(record.host_id[0])
-        level = "alarm" if attached else "warning"
-        self.station.notice(level, "host-replaced", host=name, incarnation=record.host_id[1] & 0xFFFF)
-        if attached:
-            self.takeovers.count(record.host_id[0])
+    def leave(self, record: Record) -> None:
+        """End the membership of the record's host at its request."""
+        station = self.station
+        self._sessions.detach(record)
+        station.log(MEMBER, *record.host_id, LEFT, station.vector())
+        station.write_row(Kind.LEAVE, *record.host_id)
+        station.drop(record)
 
     def revoke(self, number: int) -> None:
-        """Revoke a host: close its channels and turn its records into tombstones."""
+        """Revoke a host: close its channels and delete its records."""
         station = self.station
         station.revoked.add(number)
         entry = station.hosts.get(number) or HostEntry(number, 0, (0, 0, 0), False)
@@ -154,24 +144,29 @@ class Expiry:
             station.hosts[number] = replace(entry, gone=True)
             station.log(MEMBER, number, 0, LEFT, ())
             station.persist(PutHost(station.hosts[number]))
-        self._end_all(number, Refused("revoked", "this host was revoked"))
+        self.end_membership(number, Refused("revoked", "this host was revoked"))
 
-    def _end_all(self, number: int, reason: Refused) -> None:
+    def end_membership(self, number: int, reason: Refused) -> None:
+        """Delete all records of a host that has left or was revoked, and send `reason` to its sessions."""
         for record in self.station.records_of(number):
-            if record.state == "open":
-                self.end(record, reason)
-
-    def end(self, record: Record, reason: Refused | Replaced) -> None:
-        """End the custody of an open record, and send `reason` to its host if attached."""
-        self._close_session(record, reason)
-        if record.join:
+            self._sessions.end(record, reason, "the host's membership ended")
             self.station.drop(record)
-        else:
-            self.expire(record)
 
-    def _close_session(self, record: Record, reason: Refused | Replaced) -> None:
-        if record.channel is not None:
-            channel = record.channel
-            self._detach(record)
-            self.station.send_to_host(channel, reason)
-            self.station.close_channel(channel, "the host's membership ended")
+    def end_replaced(self, number: int) -> None:
+        """Delete the records of the host's replaced incarnations, and send their sessions a final REPLACED.
+
+        If one is attached, two devices share the identity, which raises an alarm.
+        """
+        station = self.station
+        for record in station.records_of(number):
+            if not station.is_replaced(record.host_id):
+                continue
+            if record.moved_to is None or record.channel is not None:
+                level = "warning" if record.channel is None else "alarm"
+                name = station.name_of(number)
+                station.notice(level, "host-replaced", host=name, incarnation=record.host_id[1] & 0xFFFF)
+                station.log(MEMBER, *record.host_id, EXPIRED, station.vector())
+            if record.channel is not None:
+                self.takeovers.count(number)
+            self._sessions.end(record, Replaced(0), "the host's membership ended")
+            station.drop(record)

@@ -7,21 +7,20 @@ in the host's stream, and a replay gives the same answer.
 from __future__ import annotations
 
 from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.custody.retries import Retries
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.delivery.subscriptions import Subscriptions
+from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.delivery_log import ACK
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     JOINED_AT,
+    VERSION_1_2,
     Ack,
     Data,
     Detach,
     Heard,
-    Hello,
     Leave,
     Left,
     LiveData,
@@ -35,9 +34,9 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     UpFrame,
 )
-from roamcast.middleware.model.rows import Kind, covers
+from roamcast.middleware.model.rows import TOPIC_KINDS, Kind, Row, Vector, covers
+from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
-from roamcast.middleware.model.writes import PutLastSeq
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState, not_a_member
@@ -45,6 +44,10 @@ from roamcast.middleware.state.stream import passed_vector, vector_pairs
 
 ACKS_PER_PROGRESS = 64
 """ACKs have no answer, and hundreds can pile up behind a long upload. This many take about as long as a fragment."""
+TIMESTAMP_LEAD = 300 * SECOND
+"""The most by which an agent's timestamp may lead this station's wall clock, or the hybrid clock's `TIMESTAMP_STEP`.
+The station sets the timestamp itself otherwise, so that a faulty host cannot push all clocks into the future."""
+TIMESTAMP_STEP = MS
 
 
 class Uplink:
@@ -54,35 +57,28 @@ class Uplink:
         self,
         station: StationState,
         downlink: Downlink,
-        retries: Retries,
         expiry: Expiry,
         backpressure: Backpressure,
         sessions: Sessions,
         subscriptions: Subscriptions,
-        presence: Presence,
+        live: Live,
     ) -> None:
         self.station = station
-        self.presence = presence
+        self.live = live
         self.subscriptions = subscriptions
         self.downlink = downlink
-        self.retries = retries
         self.expiry = expiry
         self.backpressure = backpressure
         self.sessions = sessions
         self._uack: dict[Channel, Record] = {}
-        """The channels that get a UACK at the end of this tick, or once their messages are replicated."""
+        """The channels that get a UACK at the end of this tick."""
         self._progress: dict[Channel, None] = {}
         """Channels that get a PROGRESS at the end of this tick."""
         self.silence_at = 0
         """The monotonic time of the next check for silent channels."""
-        self._partial_acks: dict[Channel, int] = {}
-        """The highest number acknowledged on each channel whose later messages await replication."""
 
     def receive(self, channel: Channel, host: int, frame: UpFrame) -> None:
-        """Handle a frame from the host number `host`, which the driver has authenticated."""
-        if isinstance(frame, Hello):
-            self.sessions.hello(channel, host, frame)
-            return
+        """Handle a frame of a session from the host number `host`, which the driver has authenticated."""
         record = self.station.channels.get(channel)
         if record is None or record.host_id[0] != host:
             self.station.send_to_host(channel, NoSession())
@@ -92,44 +88,57 @@ class Uplink:
             if isinstance(frame, Fragment):
                 self._progress[channel] = None
             return
-        if frame.epoch != record.session_epoch or record.state != "open":
+        if frame.epoch != record.session_epoch:
             self.station.send_to_host(channel, NoSession())
             return
         record.last_received_at = self.station.now
         match frame:
-            case Ack(_, cursor):
-                self._acknowledge(channel, record, cursor)
+            case Ack(_, cursor, acked):
+                self._acknowledge(channel, record, cursor, acked)
                 record.unanswered_acks += 1
-                if record.unanswered_acks >= ACKS_PER_PROGRESS and record.extended:
+                if record.unanswered_acks >= ACKS_PER_PROGRESS and record.version >= VERSION_1_2:
                     record.unanswered_acks = 0
                     self._progress[channel] = None
             case Data() | TopicData():
                 if self._first_frame(channel, record):
                     self._data(channel, record, frame)
-            case Ping(_, cursor):
+            case Ping(_, cursor, acked):
                 record.unanswered_acks = 0
-                if self._acknowledge(channel, record, cursor):
+                if self._acknowledge(channel, record, cursor, acked):
                     self.station.send_to_host(channel, self._pong(record))
                     self.subscriptions.report_ended(record)
             case LiveData():
                 if self._first_frame(channel, record):
-                    self.sessions.live.accept(channel, record, frame)
+                    self.live.accept(channel, record, frame)
             case Heard():
                 self.subscriptions.report_acknowledged(record)
             case Detach():
-                self.sessions.channel_lost(channel)
+                self.sessions.detach(record)
             case Leave():
                 if self._first_frame(channel, record):
                     self._leave(channel, record)
 
     def _pong(self, record: Record) -> Pong:
         """Return a PONG: the last position sent, and the state that the host reports if this station is lost."""
-        stable = self.station.fifo.stable
+        station = self.station
+        stable = station.fifo.stable
         slot, n = record.last_id
-        fates_known = record.fates_reported or not self.station.view.lost
-        safe = record.last_number if fates_known and stable[slot] >= n and covers(stable, record.send_floor) else 0
-        behind = () if record.spool else vector_pairs(self.station, passed_vector(self.station, record))
-        return Pong(self.downlink.sent_to(record), safe, behind)
+        is_safe = stable[slot] >= n and covers(stable, record.past)
+        safe = station.registry.delivered.get(record.host_id, 0) if is_safe else 0
+        sent = self.downlink.sent_to(record)
+        if record.tokens:
+            return Pong(sent, safe, self._passed(record) if not record.acked else (), station.wall)
+        return Pong(sent, safe, self._passed(record))
+
+    def _passed(self, record: Record) -> tuple[tuple[int, int], ...]:
+        return () if record.spool else vector_pairs(self.station, passed_vector(self.station, record))
+
+    def delivered(self, row: Row) -> None:
+        """Acknowledge a host's message that has been delivered here, whichever station has accepted it."""
+        for record in self.downlink.records_of(row.host):
+            if record.host_id[1] == row.incarnation:
+                record.last_id = (row.slot, row.n)
+                self._uack[record.channel] = record
 
     def resume(self) -> None:
         """Send a UACK to each host that was sent WAIT, which makes it retransmit."""
@@ -146,79 +155,72 @@ class Uplink:
         self.silence_at = station.now + station.settings.silence_slack // 2
         for channel, record in list(station.channels.items()):
             if station.now - record.last_received_at > 2 * record.ping_us + station.settings.silence_slack:
-                self.sessions.channel_lost(channel)
+                self.sessions.detach(record)
                 station.close_channel(channel, "silent")
 
     def flush(self) -> None:
-        """Emit the tick's PROGRESS frames, and one cumulative UACK per sender for its replicated messages."""
+        """Emit the tick's PROGRESS frames, and one cumulative UACK per sender for its delivered messages."""
+        station = self.station
         for channel in self._progress:
-            self.station.send_to_host(channel, Progress())
+            station.send_to_host(channel, Progress())
         self._progress.clear()
-        waiting: dict[Channel, Record] = {}
-        unreplicated = self.station.unreplicated() if self._uack else {}
         for channel, record in self._uack.items():
-            if self.station.channels.get(channel) is not record:
-                continue
-            first = unreplicated.get(record.host_id)
-            if first is None:
-                self.station.send_to_host(channel, Uack(record.session_epoch, record.last_number, *record.last_id))
-                continue
-            waiting[channel] = record
-            if first.number - 1 > self._partial_acks.get(channel, 0) and first.n > 1:
-                self._partial_acks[channel] = first.number - 1
-                self.station.send_to_host(
-                    channel, Uack(record.session_epoch, first.number - 1, first.slot, first.n - 1)
-                )
-        self._uack = waiting
-        self._partial_acks = {channel: number for channel, number in self._partial_acks.items() if channel in waiting}
+            if station.channels.get(channel) is record:
+                last_number = station.registry.delivered.get(record.host_id, 0)
+                station.send_to_host(channel, Uack(record.session_epoch, last_number, *record.last_id))
+                if record.wait_sent_at:  # the agent takes a UACK for the end of the WAIT
+                    self.backpressure.send_wait(channel)
+        self._uack.clear()
 
     def _first_frame(self, channel: Channel, record: Record) -> bool:
         """Confirm the session if necessary. Return False if the frame must be ignored, to be retransmitted later."""
-        if record.join and self.backpressure.blocked_reason() is not None:
+        if record.session_confirmed:
+            return True
+        if record.join and not self.station.may_write:
             self.backpressure.send_wait(channel)
             return False
         self.sessions.confirm(record)
-        self.presence.reconcile(record)
-        if record.gap:  # the join has a gap, which the next WELCOME must report first
-            self.sessions.channel_lost(channel)
-            self.station.send_to_host(channel, NoSession())
-            return False
         return True
 
-    def _acknowledge(self, channel: Channel, record: Record, cursor: int) -> bool:
+    def _acknowledge(self, channel: Channel, record: Record, cursor: int, acked: Vector) -> bool:
         """Apply the host's cumulative acknowledgement. Return False if it is invalid or the session cannot proceed."""
-        if cursor == record.acked_cursor and record.last_epoch == record.session_epoch:
+        station = self.station
+        if acked != record.acked and acked and record.tokens:
+            acked = station.view.void(acked)
+            if not covers(station.vector(), acked):
+                station.refuse(channel, "bad-ack", "the resume token covers messages that were never sent")
+                return False
+            record.acked = acked
+            station.touched[record] = None
+        if cursor == record.acked_cursor and record.session_confirmed:
             self.downlink.window_opened(record)
             return True
         sent = self.downlink.sent_to(record)
         if not record.acked_cursor <= cursor <= sent:
-            if cursor > self.station.table.last_position:
-                self.station.notice("alarm", "host-knows-more", host=record.host_id[0], c=cursor)
-            self.station.refuse(channel, "bad-ack", f"position {cursor} is not in {record.acked_cursor}..{sent}")
+            if cursor > station.table.last_position:
+                station.notice("alarm", "host-knows-more", host=record.host_id[0], c=cursor)
+            station.refuse(channel, "bad-ack", f"position {cursor} is not in {record.acked_cursor}..{sent}")
+            return False
+        if not self._first_frame(channel, record):
             return False
         record.acked_cursor = cursor
-        self.station.log(ACK, *record.host_id, record.session_epoch, cursor)
-        if record.last_epoch != record.session_epoch and not self._first_frame(channel, record):
-            return False
-        if record.link and not record.ready:
-            self.retries.try_ready(record)
-        if record.spool:
-            if record.spool[-1].position <= cursor:
-                self.station.persist(*self.station.spools.trim(record, cursor))
-            else:
-                self.station.trim_wanted = True
+        station.touched[record] = None
+        station.log(ACK, *record.host_id, record.session_epoch, cursor)
+        if record.spool and record.spool[-1].position <= cursor:
+            record.base_cursor = cursor
+            station.save(record, *station.spools.trim(record, cursor))
         self.downlink.window_opened(record)
         return True
 
     def _data(self, channel: Channel, record: Record, frame: Data | TopicData) -> None:
-        """Turn the host's next message into a log entry, atomically with its sequence number."""
+        """Turn the host's next message into a log entry. `delivered` acknowledges it."""
         station = self.station
         if self.backpressure.blocked_reason() is not None:
             if not record.wait_sent_at or station.now - record.wait_sent_at >= station.settings.wait_interval:
                 self.backpressure.send_wait(channel)
                 record.wait_sent_at = station.now
             return
-        if frame.number != record.last_number + 1:
+        if frame.number != station.registry.accepted(record.host_id) + 1:
             if frame.number < 1:
                 station.refuse(channel, "bad-number", f"sequence number {frame.number} is not positive")
             self._uack[channel] = record  # a duplicate or a gap: acknowledge what is stored
@@ -233,22 +235,26 @@ class Uplink:
             kind, addressee, body = self._on_topic(channel, record, frame)
         else:
             kind, addressee, body = self._addressed(record, frame)
-        record.last_number += 1
-        record.last_id = (station.own, station.table.origins[station.own].stored + 1)
-        station.write_row(
+        station.registry.entered[record.host_id] = frame.number
+        row = station.write_row(
             kind,
             *record.host_id,
-            PutLastSeq(record.key, record.last_number, record.last_id),
             number=frame.number,
             sender_cursor=(record.session_epoch, frame.cursor),
             addressee=addressee,
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
+            timestamp=self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0,
         )
-        if record.extended and kind in (Kind.REFUSED, Kind.NOSUB):
+        if record.version >= VERSION_1_2 and kind in (Kind.REFUSED, Kind.NOSUB):
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
-            station.send_to_host(channel, Rejected(record.session_epoch, frame.number, *record.last_id, body.decode()))
-        self._uack[channel] = record
+            station.send_to_host(channel, Rejected(record.session_epoch, frame.number, *row.id, body.decode()))
+
+    def _timestamp(self, frame: TopicData) -> int:
+        """Return the agent's timestamp, or 0 if it has none or it lies too far in the future."""
+        station = self.station
+        limit = max(station.wall + TIMESTAMP_LEAD, station.hlc + TIMESTAMP_STEP)
+        return frame.timestamp if 0 < frame.timestamp <= limit else 0
 
     def _addressed(self, record: Record, frame: Data) -> tuple[Kind, int, bytes]:
         """Return (kind, addressee, body) of the entry for a broadcast or direct message, which may be a refusal."""
@@ -286,10 +292,9 @@ class Uplink:
         return Kind.CLEAR if cleared else frame.kind, number, frame.body
 
     def _leave(self, channel: Channel, record: Record) -> None:
-        """End the host's membership: write the tombstone and the LEAVE entry atomically, then send LEFT."""
+        """End the host's membership: delete its record atomically with the LEAVE entry, then send LEFT."""
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.send_wait(channel)
             return
-        self.sessions.forget(channel)
-        self.expiry.terminate(record, Kind.LEAVE)
+        self.expiry.leave(record)
         self.station.send_to_host(channel, Left())

@@ -3,29 +3,30 @@
 The body of a large direct message goes only to some stations; the others store a header-only entry (`Row.lean`). A
 station that needs the body for a host pulls it. That host's stream waits meanwhile, but the log does not.
 
-A station's GC watermark does not pass an entry that is pending for one of its records, so the stations with the body
-still have it. Custody that no former station backs is accepted only when no body below the watermark is missing
-(`Bodies.lacks`). If the origin is lost, all remaining stations are asked. A body that none of them has is declared
-lost, with an alarm.
+Every station keeps an entry until its addressee's floor covers it, so the stations with the body still have it. If the
+origin is lost, all remaining stations are asked. A body that none of them has is declared lost, with an alarm.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from itertools import takewhile
+from functools import partial
+from itertools import islice
 
 from roamcast.middleware.model.effects import Reject
-from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem, Vector, entry
+from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Body, BodyFrame, Keep, Kept, Pull
 from roamcast.middleware.model.writes import PutBody, Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import PendingEntry, move_to_spool, pending_entries
+from roamcast.middleware.state.stream import pending_entries
 
 PREFETCH_MAX = 64
 """The number of bodies that are requested at once for one host."""
+LOOK_AHEAD = 512
+"""The number of a host's pending entries that are searched for them."""
 WANTED_MAX = 1_024
 """The limit on outstanding bodies. The first missing body of each stream is requested even beyond it."""
 ROUND_BYTES = 4 * MIB
@@ -35,7 +36,7 @@ PULL_BYTES = MIB
 NUMBERS_MAX = 1_024
 """The limit on the sequence numbers in one PULL or KEEP."""
 LEASE = 10 * SECOND
-"""The lifetime of a request for a body that is not yet pending for any record. The requester renews it."""
+"""The lifetime of a request for a body that no host waits for. The retiring station renews it."""
 
 
 @dataclass(slots=True)
@@ -63,10 +64,8 @@ class Bodies:
         self.station = station
         self.on_body_ready: Callable[[Record], None]
         """The callback that resumes a record's stream. `Downlink` sets it."""
-        self.on_kept: Callable[[], None]
+        self.on_kept: Callable[[Kept], None]
         """The callback for a KEPT from this retiring station's successor. `Drain` sets it."""
-        self.kept: set[MessageId] = set()
-        """While retiring: the direct messages whose body the successor has, or that no host needs."""
         self._wanted: dict[MessageId, _Wanted] = {}
         self._due = 0
         self._living = station.view.living
@@ -78,56 +77,16 @@ class Bodies:
 
     # ---- missing bodies ----
 
-    def missing(self, host: int, base: Vector, after: int = 0) -> Iterator[tuple[int, Row]]:
-        """Yield (position, entry) for the host's header-only entries after position `after` and beyond `base`."""
-        lost_bodies = self.station.lost_bodies
-        return (item for item in self.station.table.lean_mail(host, base, after) if item[1].id not in lost_bodies)
-
-    def spool_in_flight(self, record: Record) -> list[Write]:
-        """Spool the entries that were sent to the host, in any session here, and not acknowledged. Return the writes.
-
-        The next station then repeats them in the same order. In its own order it might add messages that the host
-        skipped here because they preceded a SUB or followed the end of a subscription.
-        """
-        entries, end = self.spoolable(record, record.acked_cursor)
-        end = min(end, max(record.sent, record.sent_before))
-        sent = [item for item in entries if item[0] <= end]
-        if not sent:
-            return []
-        return move_to_spool(self.station, record, sent, end, self.station.table.vector_at(end))
-
-    def first_missing(self, record: Record, after: int) -> int:
-        """Return the position of the host's first pending entry without a body, or the end of the log plus 1.
-
-        That body and some later ones are requested.
-        """
-        found = 0
-        for count, (position, row) in enumerate(self.missing(record.host_id[0], record.base, after)):
-            if found and (count >= PREFETCH_MAX or len(self._wanted) >= WANTED_MAX):
+    def fetch(self, record: Record, after: int) -> None:
+        """Request the first missing bodies after position `after` in the stream of an attached host."""
+        pending = islice(pending_entries(self.station, record, after), LOOK_AHEAD)
+        missing = (holder for _, holder in pending if isinstance(holder, Row) and holder.lean)
+        for count, row in enumerate(islice(missing, PREFETCH_MAX)):
+            if count and len(self._wanted) >= WANTED_MAX:
                 break
-            found = found or position
             wanted = self._want(row)
             if record not in wanted.records:
                 wanted.records.append(record)
-        return found or self.station.table.last_position + 1
-
-    def spoolable(self, record: Record, after: int) -> tuple[list[PendingEntry], int]:
-        """Return the pending entries after `after` up to the first missing body, and the last position they cover."""
-        stream = pending_entries(self.station, record, after)
-        end = self.first_missing(record, after) - 1
-        return list(takewhile(lambda item: item[0] <= end, stream)), end
-
-    def lacks(self, host: int, base: Vector) -> bool:
-        """Return whether custody of a host at `base` must wait for a missing body, and request such bodies.
-
-        This concerns entries that the announced GC watermark has passed, since all stations may drop them at any time.
-        """
-        station = self.station
-        passed = station.fifo.reduce.claims[station.own]
-        unretained = [row for _, row in self.missing(host, base) if row.n <= entry(passed, row.slot)]
-        for row in unretained[:PREFETCH_MAX]:
-            self._want(row).until = station.now + LEASE
-        return bool(unretained)
 
     def _want(self, row: Row) -> _Wanted:
         wanted = self._wanted.get(row.id)
@@ -137,18 +96,13 @@ class Bodies:
             self._due = now
         return wanted
 
-    def _is_needed(self, wanted: _Wanted) -> bool:
-        row = wanted.row
-        if not row.lean or self.station.table.origins[row.slot].get(row.n) is not row:
-            return False
-        return wanted.until > self.station.now or any(self._is_pending_for(record, row) for record in wanted.records)
+    def _is_missing(self, row: Row) -> bool:
+        stored = self.station.table.find(row.slot, row.n)
+        return stored is not None and stored.lean
 
-    def _is_pending_for(self, record: Record, row: Row) -> bool:
-        held = self.station.held.get(record.key)
-        registered = self.station.get(record.host_id, record.arrival_epoch) is record or (
-            held is not None and held[1] is record
-        )
-        return registered and record.state in ("open", "moved") and row.n > entry(record.base, row.slot)
+    def _is_needed(self, wanted: _Wanted) -> bool:
+        is_awaited = wanted.until > self.station.now or any(record.channel is not None for record in wanted.records)
+        return is_awaited and self._is_missing(wanted.row)
 
     # ---- requests ----
 
@@ -174,6 +128,7 @@ class Bodies:
                 continue
             if not self._is_needed(wanted):
                 del self._wanted[ident]
+                station.next_tick.append(partial(self._resume, wanted.records))
                 continue
             target = self._target(wanted)
             if target is None and self._is_lost(wanted):
@@ -245,8 +200,7 @@ class Bodies:
                 self._keep(peer, frame)
             case Kept():
                 if station.view.handing_over and peer == station.view.retiring:
-                    self.kept.update((frame.origin, n) for n in frame.numbers)
-                    self.on_kept()
+                    self.on_kept(frame)
 
     def _pulled(self, peer: int, frame: Pull) -> None:
         """Answer PULL with the stored bodies. For a removed origin also list the missing ones, which cannot arrive."""
@@ -257,11 +211,12 @@ class Bodies:
         lacking: list[int] = []
         size = 0
         for n in frame.numbers:
-            row = rows.get(n)
+            row = station.table.find(frame.origin, n)
             if row is not None and row.kind is Kind.MAIL and not row.lean:  # a direct message with its body
                 if bodies and size + row.size > station.settings.nack_bytes_max:
                     break
-                bodies.append(SpoolItem(row.slot, n, row.item, row.size))
+                item = station.table.with_payload(row).item if n <= rows.floor else row.item
+                bodies.append(SpoolItem(row.slot, n, item, row.size))
                 size += row.size
                 if frame.origin == station.own:
                     station.locations.confirm(row.addressee, peer, station.hlc)
@@ -273,22 +228,24 @@ class Bodies:
     def _body(self, peer: int, frame: Body) -> None:
         """Store the received bodies, resume the streams that waited for them, and note which bodies `peer` lacks."""
         station = self.station
-        writes: list[PutBody] = []
+        writes: list[Write] = []
         waiting: list[Record] = []
         for item in frame.bodies:
             wanted = self._wanted.get((frame.origin, item.n))
-            if wanted is None or station.table.origins[frame.origin].get(item.n) is not wanted.row:
+            if wanted is None or not self._is_missing(wanted.row):
                 continue  # a late duplicate
             if item.item is None or item.size != wanted.row.size:
                 station.out.append(Reject(peer, "bad-body", f"{item.size} bytes for row {wanted.row.id}"))
                 continue
             del self._wanted[wanted.row.id]
-            station.table.fill(wanted.row, item.item)
-            writes.append(PutBody(wanted.row, item.item))
+            if (row := station.table.origins[frame.origin].get(item.n)) is not None:
+                station.table.fill(row, item.item)
+            writes.append(station.queues.noted(PutBody(wanted.row, item.item)))
             waiting += [record for record in wanted.records if record not in waiting]
         if writes:
             station.persist(*writes)
             self._resume(waiting)
+            station.next_tick.append(partial(self._resume, waiting))  # the backlog shows the bodies after the commit
         for n in frame.lacking if frame.since == self._since and frame.origin not in station.view.living else ():
             wanted = self._wanted.get((frame.origin, n))
             if wanted is not None:
@@ -296,12 +253,9 @@ class Bodies:
                 wanted.due = self._due = station.now
 
     def _resume(self, records: list[Record]) -> None:
-        """Resume attached hosts' streams and request the next bodies. Absent hosts resume at the next collection."""
+        """Resume the hosts' streams, and request the next bodies."""
         for record in records:
-            if record.channel is not None:
-                self.on_body_ready(record)
-            elif not any(record in wanted.records for wanted in self._wanted.values()):
-                self.first_missing(record, record.acked_cursor)
+            self.on_body_ready(record)
         for wanted in self._wanted.values():
             if not wanted.tries:
                 wanted.due = self._due = self.station.now
@@ -332,10 +286,8 @@ class Bodies:
 
     def prune_lost(self) -> None:
         """Forget the lost bodies whose entries have been garbage-collected."""
-        origins = self.station.table.origins
-        self.station.lost_bodies = {
-            (slot, n) for slot, n in self.station.lost_bodies if origins[slot].get(n) is not None
-        }
+        station = self.station
+        station.lost_bodies = {lost for lost in station.lost_bodies if station.table.find(*lost) is not None}
 
     def _keep(self, peer: int, frame: Keep) -> None:
         """Answer a retiring station's KEEP: pull the bodies that are missing here, and confirm the others."""
@@ -343,7 +295,7 @@ class Bodies:
         rows = station.table.origins[frame.origin]
         have: list[int] = []
         for n in frame.numbers:
-            row = rows.get(n)
+            row = station.table.find(frame.origin, n)
             if row is not None and row.lean:
                 self._want(row).until = station.now + LEASE
             elif n <= rows.stored:

@@ -6,28 +6,29 @@ messages of their own, not with the number of hosts. Each attached host is in on
 - *front*: it has been sent everything up to `Downlink.position`, where the last shared broadcast frame ended.
 - *beside* the front: it is up to date, but past that position, because it received a direct or topic message in a tick
   without a broadcast. The next broadcast returns it to the front.
-- *apart*: it is up to date, but has received entries elsewhere that this station has not delivered yet, or its join is
-  unconfirmed.
-- *blocked*, *stalled* or *awaiting*: it waits for an acknowledgement, for the log to grow, or for a body.
-- *due*: it is served individually at the end of this tick.
+- *blocked*: it waits for an acknowledgement.
+- *awaiting*: it waits for a body, or for the delivery of its JOIN or of the end of a subscription.
+- *due*: it is served individually at the end of this tick, or of a later one if many hosts read the backlog.
 
 Hosts at or beside the front with the same pending entries get one frame, also on topics. All others get individual
-frames. A shared frame always extends to the last position of its tick.
+frames. A shared frame always extends to the last position of its tick. Hosts with a resume token get the same frames
+with the station's DELIV vector added.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import chain, takewhile
+from collections.abc import Sequence
+from itertools import chain
 from operator import itemgetter
 
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.model.effects import Channel, Deliver
-from roamcast.middleware.model.rows import Kind, Row, SpoolItem, covers
+from roamcast.middleware.model.rows import Kind, Row, SpoolItem, Vector, entry
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import is_change, is_sub, pending_count, pending_entries
+from roamcast.middleware.state.stream import base_of, in_flight, is_change, is_sub, pending_entries
 
 Entry = Row | SpoolItem
 Entries = list[tuple[int, Entry]]
@@ -37,6 +38,13 @@ FrameGroup = tuple[int, list[int], list[Channel]]
 FIRST_FRAME_BYTES = 2_048
 """A backlog starts with frames of this size. Later ones hold a quarter of what the session has sent, up to
 `frame_bytes`: on a slow link the first messages arrive early, and a short session still delivers some."""
+BACKLOG_ENTRIES_PER_TICK = 1_024
+BACKLOG_BYTES_PER_TICK = 4 << 20
+"""After reading this much from the backlog, a tick leaves the remaining hosts with a backlog to the next one."""
+SKIPPED_MAX = 8_192
+"""The most triples in `Msg.skipped` that the wire format allows."""
+HOST_COST = 16
+"""The cost of looking up a host's backlog, in entries."""
 
 
 class Downlink:
@@ -47,27 +55,25 @@ class Downlink:
         self.bodies = bodies
         bodies.on_body_ready = self._body_ready
         self._subscriptions = subscriptions
+        subscriptions.on_stream_changed = self.serve
         self.position = station.table.last_position
         """The position of the front."""
         self._front: dict[Channel, Record] = {}
         self._beside: dict[Channel, Record] = {}
         """Hosts that are up to date and past the front's position."""
-        self._apart: dict[Channel, Record] = {}
-        """Hosts that cannot share frames, because their `base` is ahead of this log or their join is unconfirmed."""
         self._addressed: dict[Channel, list[int] | None] = {}
         """The positions of this tick's direct messages, by channel; None if the host must be served individually."""
         self._topic_positions: dict[int, list[int]] = {}
         """The positions of this tick's topic messages, by topic. Subscribers are looked up once, at the end."""
         self._blocked: dict[Channel, Record] = {}
         """Hosts with a full window or send queue. They are served again on their next acknowledgement or ping."""
-        self._stalled: dict[Channel, Record] = {}
-        """Hosts before a SUB whose retained message may not have arrived. They are served when the log grows."""
         self._awaiting: dict[Channel, Record] = {}
-        """Hosts before a header-only entry. They are served when its body arrives."""
+        """Hosts whose stream cannot go on yet. The event that they wait for calls `serve`."""
         self._due: dict[Channel, Record] = {}
         """Hosts to serve individually at the end of this tick."""
         self._by_host: dict[int, list[Record]] = {}
         """The attached records by host number. A host may still have a superseded session among them."""
+        self._with_token: set[Channel] = set()
         self._served_to = self.position
         """The end of the log at the last flush."""
         self._swept_at = self.position
@@ -76,19 +82,22 @@ class Downlink:
     # ---- attached hosts ----
 
     def add(self, record: Record) -> None:
-        """Start serving a session that has opened, or whose join has been confirmed."""
+        """Start serving a session that has opened."""
         channel = record.channel
         if channel is not None:
             self.remove(channel)
             self._by_host.setdefault(record.host_id[0], []).append(record)
             self._due[channel] = record
             self._subscriptions.attach(channel, record)
+            if record.tokens:
+                self._with_token.add(channel)
 
     def remove(self, channel: Channel) -> None:
         """Stop serving `channel`."""
         record = self._unlist(channel)
         if record is not None:
             self._subscriptions.detach(channel)
+            self._with_token.discard(channel)
             attached = self._by_host[record.host_id[0]]
             attached.remove(record)
             if not attached:
@@ -100,7 +109,7 @@ class Downlink:
         if record is not None:
             record.sent = self.position
             return record
-        for place in (self._beside, self._apart, self._blocked, self._stalled, self._awaiting, self._due):
+        for place in (self._beside, self._blocked, self._awaiting, self._due):
             if channel in place:
                 return place.pop(channel)
         return None
@@ -110,11 +119,6 @@ class Downlink:
         record = self._unlist(channel)
         if record is not None:
             self._due[channel] = record
-
-    def serve_from_spool(self, record: Record) -> None:
-        """Take a host out of the shared frames, which are built from the log, because its entries are being spooled."""
-        if record.channel is not None:
-            self.serve(record.channel)
 
     def full(self, channel: Channel, prev: int | None) -> None:
         """Block a channel whose send queue refused the frames after position `prev`, and rewind it to `prev`."""
@@ -138,6 +142,24 @@ class Downlink:
         """Return the last position sent to the host in its session."""
         return self.position if record.channel in self._front else record.sent
 
+    def records_of(self, host: int) -> Sequence[Record]:
+        """Return the attached records of the host number `host`."""
+        return self._by_host.get(host, ())
+
+    def by_token(self, channels: Sequence[Channel]) -> tuple[Sequence[Channel], Sequence[Channel]]:
+        """Split `channels` into those without and those with a resume token."""
+        with_token = self._with_token
+        if with_token.isdisjoint(channels):
+            return channels, ()
+        if with_token.issuperset(channels):
+            return (), channels
+        return [c for c in channels if c not in with_token], [c for c in channels if c in with_token]
+
+    @property
+    def has_due(self) -> bool:
+        """Whether a host waits for the next tick."""
+        return bool(self._due)
+
     def channels_of(self, host: int) -> list[Channel]:
         """Return the channels of all sessions of the host number `host`."""
         return [record.channel for record in self._by_host.get(host, ()) if record.channel is not None]
@@ -146,12 +168,6 @@ class Downlink:
         """Return the last position sent on `channel` if its host is at or beside the front; otherwise None."""
         record = self._beside.get(channel)
         return self.position if channel in self._front else None if record is None else record.sent
-
-    def recheck(self, channel: Channel) -> None:
-        """Let a host that is apart rejoin the shared frames, if this log has caught up with its `base`."""
-        record = self._apart.get(channel)
-        if record is not None and not record.join and covers(self.station.table.vector("delivered"), record.base):
-            self.serve(channel)
 
     # ---- the frames of a tick ----
 
@@ -185,8 +201,6 @@ class Downlink:
         """
         table = self.station.table
         end = table.last_position
-        if self._addressed or self._topic_positions:
-            self._addressed.update(dict.fromkeys(self._subscriptions.revoked_channels))
         self._subscriptions.revoked_channels.clear()
         if end != self._served_to:
             self._sweep_bytes(end)
@@ -194,13 +208,26 @@ class Downlink:
             self._fan_out(broadcasts, self._groups(bool(broadcasts)), end)
             self._sweep(end)
             self._served_to = end
-            for channel in list(self._stalled):
-                self.serve(channel)
         self._addressed.clear()
         self._topic_positions.clear()
-        due, self._due = ({}, self._due) if early else (self._due, {})
+        if self._due and not early:
+            self._serve_due(end)
+
+    def _serve_due(self, end: int) -> None:
+        """Serve the hosts that are due, as far as this tick's budget for reading the backlog allows."""
+        station = self.station
+        boundary = station.table.first_logged - 1 if station.queues.entries else None
+        entries_left, bytes_left = BACKLOG_ENTRIES_PER_TICK, BACKLOG_BYTES_PER_TICK
+        due, self._due = self._due, {}
         for channel, record in due.items():
-            self._serve(channel, record, end)
+            if boundary is None or record.acked_cursor >= boundary:
+                self._serve(channel, record, end)
+            elif entries_left > 0 and bytes_left > 0:
+                before = record.served_bytes
+                entries_left -= HOST_COST + self._serve(channel, record, end)
+                bytes_left -= record.served_bytes - before
+            else:
+                self._due[channel] = record
 
     def _groups(self, broadcast: bool) -> list[FrameGroup]:
         """Group the hosts at or beside the front by last position sent and by the entries that they need.
@@ -220,7 +247,7 @@ class Downlink:
             elif channel in self._beside:
                 prev = self._beside[channel].sent
             else:
-                if channel in self._apart or channel in self._awaiting:
+                if channel in self._awaiting:
                     self.serve(channel)
                 continue
             positions = addressed.get(channel, ())
@@ -229,8 +256,6 @@ class Downlink:
             else:
                 groups.setdefault((prev, tuple(positions), topics.get(channel, 0)), []).append(channel)
         if broadcast:
-            for channel in list(self._apart):
-                self.serve(channel)
             for channel, record in self._beside.items():
                 if channel not in concerned:
                     groups.setdefault((record.sent, (), 0), []).append(channel)
@@ -276,7 +301,7 @@ class Downlink:
                 own = [(position, row) for position in positions if (row := table.row_at(position)) is not None]
                 entries = sorted([*broadcasts, *own], key=itemgetter(0))
             for last, part in self._cut(entries, end):
-                self.station.out.append(Deliver(channels, prev, last, part))
+                self._emit(channels, prev, last, part)
                 prev = last
             if not broadcasts:
                 for channel in channels:
@@ -289,6 +314,40 @@ class Downlink:
             beside.clear()
             self.position = end
 
+    def _emit(self, channels: Sequence[Channel], prev: int, last: int, entries: Entries) -> None:
+        """Emit one frame, in two variants if only some of the channels have a resume token."""
+        station = self.station
+        plain, with_token = self.by_token(channels)
+        if plain:
+            station.out.append(Deliver(plain, prev, last, entries))
+        if with_token:
+            self._emit_with_token(with_token, prev, last, entries)
+
+    def _emit_with_token(self, channels: Sequence[Channel], prev: int, last: int, entries: Entries) -> None:
+        skipped = self._skipped(prev, last, entries)
+        if len(skipped) <= SKIPPED_MAX:
+            self.station.out.append(Deliver(channels, prev, last, entries, skipped, self.station.hlc))
+            return
+        middle = skipped[len(skipped) // 2][0]
+        split = bisect_right(entries, middle, key=itemgetter(0))
+        self._emit_with_token(channels, prev, middle, entries[:split])
+        self._emit_with_token(channels, middle, last, entries[split:])
+
+    def _skipped(self, prev: int, last: int, entries: Entries) -> tuple[tuple[int, int, int], ...]:
+        """Return `Msg.skipped`: the growth of DELIV in (prev, last] that the ids of `entries` do not show."""
+        vector_at = self.station.table.vector_at
+        skipped: list[tuple[int, int, int]] = []
+        reached = max(prev, 0)
+        known: tuple[int, Vector] = (0, ())
+        for position, own_slot in [*((position, holder.slot) for position, holder in entries), (last, -1)]:
+            if position > reached + 1 or (position > reached and own_slot < 0):
+                before = known[1] if known[0] == reached else vector_at(reached)
+                known = (position, vector_at(position))
+                grown = ((slot, n) for slot, n in enumerate(known[1]) if n > entry(before, slot) and slot != own_slot)
+                skipped += [(position, slot, n) for slot, n in grown]
+            reached = max(reached, position)
+        return tuple(skipped)
+
     def _cut(self, entries: Entries, end: int, record: Record | None = None) -> list[tuple[int, Entries]]:
         """Split `entries` into (last position, entries) frames that extend to `end`. A position is never split.
 
@@ -298,15 +357,15 @@ class Downlink:
         part: Entries = []
         size = 0
         limit = self._frame_bytes(record)
-        for entry in entries:
-            if part and size + entry[1].size > limit and entry[0] > part[-1][0]:
+        for item in entries:
+            if part and size + item[1].size > limit and item[0] > part[-1][0]:
                 frames.append((part[-1][0], part))
                 part, size = [], 0
                 limit = self._frame_bytes(record)
-            part.append(entry)
-            size += entry[1].size
+            part.append(item)
+            size += item[1].size
             if record is not None:
-                record.served_bytes += entry[1].size
+                record.served_bytes += item[1].size
         frames.append((end, part))
         return frames
 
@@ -316,77 +375,74 @@ class Downlink:
 
     # ---- individual frames ----
 
-    def _serve(self, channel: Channel, record: Record, end: int) -> None:
-        """Send as much as the host's window allows, and put the host in its new place."""
-        if record.join:
-            self._apart[channel] = record  # no MSG before the join is confirmed
-            return
-        entries, reached, stalled = self._next_entries(record)
+    def _serve(self, channel: Channel, record: Record, end: int) -> int:
+        """Send as much as the host's window allows, and put the host in its new place. Return the number of entries."""
+        station = self.station
+        if record.ending or not station.is_current(record.host_id):
+            self._awaiting[channel] = record
+            return 0
+        entries, place = self._next_entries(record)
+        # The host's floor must pass the entries that its stream omits although they are addressed to it.
+        idle_end = end if station.duplicates or station.lost_bodies else self.position
         if entries:
-            last = end if reached else entries[-1][0]
-            for cut, part in self._cut(entries, last, record):
-                self.station.out.append(Deliver((channel,), record.sent, cut, part))
-                record.sent = cut
-        elif reached and record.sent < self.position:
-            self.station.out.append(Deliver((channel,), record.sent, self.position, ()))
-            record.sent = self.position
-        if stalled is not None:
-            stalled[channel] = record
-        elif not reached:
-            self._blocked[channel] = record
-        elif not covers(self.station.table.vector("delivered"), record.base):
-            self._apart[channel] = record
-        elif record.sent == self.position:
-            self._front[channel] = record
-        else:
-            self._beside[channel] = record
+            for last, part in self._cut(entries, end if place is None else entries[-1][0], record):
+                self._emit((channel,), record.sent, last, part)
+                record.sent = last
+        elif place is None and record.sent < idle_end:
+            self._emit((channel,), record.sent, idle_end, [])
+            record.sent = idle_end
+        if place is None:
+            place = self._front if record.sent == self.position else self._beside
+        place[channel] = record
+        return len(entries)
 
-    def _next_entries(self, record: Record) -> tuple[Entries, bool, dict[Channel, Record] | None]:
-        """Return the next pending entries that fit into the host's window.
+    def _next_entries(self, record: Record) -> tuple[Entries, dict[Channel, Record] | None]:
+        """Return the next pending entries that fit into the host's window, and the place in which it must then wait.
 
-        Returns:
-            The entries; whether they reach the end of the log; and the place in which the host must wait, or None. A
-                host waits before a missing body. It also waits before a SUB until this log covers its `base`, because
-                the retained message is not known earlier. A full window never counts as reaching the end, so the host
-                is served again on its next acknowledgement.
+        The place is None if the entries reach the end of the log. A full window never counts as reaching the end, so
+        the host is served again on its next acknowledgement.
         """
         settings = self.station.settings
         room, room_bytes = self._room(record)
         if room <= 0:
-            return [], False, None
-        covered = covers(self.station.table.vector("delivered"), record.base)
+            return [], self._blocked
         idle = room == settings.window_entries
         entries: Entries = []
         size = 0
-        start = bisect_right(record.spool, record.sent, key=lambda entry: entry.position)
-        spooled: Entries = [(entry.position, entry.item) for entry in record.spool[start : start + room + 1]]
+        start = bisect_right(record.spool, record.sent, key=lambda spooled: spooled.position)
+        spooled: Entries = [(one.position, one.item) for one in record.spool[start : start + room + 1]]
         spool_end = record.spool[-1].position if record.spool else record.sent
         after = max(record.sent, spool_end)
         for position, holder in chain(spooled, pending_entries(self.station, record, after)):
             first = idle and not entries
             if len(entries) >= room or (size + holder.size > room_bytes and not first):
-                return entries, False, None
-            if not covered and is_sub(holder):
-                return entries, False, self._stalled
+                return entries, self._blocked
             if holder.lean:
-                self.bodies.first_missing(record, after)
-                return entries, False, self._awaiting
+                self.bodies.fetch(record, position - 1)
+                return entries, self._awaiting
             entries.append((position, holder))
             size += holder.size
             value = self._retained_with(record, position, holder, bool(spooled) and position <= spool_end)
             if value is not None:
                 entries.append((position, value))
                 size += value.size
-        return entries, True, None
+        return entries, None
 
     def _retained_with(self, record: Record, position: int, holder: Row | SpoolItem, spooled: bool) -> Entry | None:
         """Return the retained message to send with the SUB `holder`, unless the message follows anyway."""
         if not isinstance(holder, SpoolItem) or not is_sub(holder):
             return None
-        value = self.station.retained.for_subscription(holder.topic, None if spooled else position, record.base)
+        station = self.station
+        base = base_of(station, record)
+
+        def has_passed(slot: int, n: int) -> bool:
+            row = station.table.find(slot, n) if station.duplicates else None
+            return n <= entry(base, slot) if row is None else station.duplicates.covers(base, row)
+
+        value = station.retained.for_subscription(holder.topic, None if spooled else position, has_passed)
         if value is None or not spooled:
             return value
-        behind = (entry.item for entry in record.spool if entry.position > position)
+        behind = (later.item for later in record.spool if later.position > position)
         # The retained message itself, or an end of the subscription, may follow in the spool.
         other = (item for item in behind if item.topic == holder.topic)
         return None if any((item.slot, item.n) == (value.slot, value.n) or is_change(item) for item in other) else value
@@ -394,20 +450,16 @@ class Downlink:
     def _room(self, record: Record) -> tuple[int, int]:
         """Return the free space of the host's window, in entries and in bytes."""
         settings = self.station.settings
-        table = self.station.table
-        low = bisect_right(record.spool, record.acked_cursor, key=lambda entry: entry.position)
-        high = bisect_right(record.spool, record.sent, key=lambda entry: entry.position)
+        low = bisect_right(record.spool, record.acked_cursor, key=lambda one: one.position)
+        high = bisect_right(record.spool, record.sent, key=lambda one: one.position)
         spooled = record.spool[low:high]
         after = max(record.acked_cursor, record.spool[-1].position if record.spool else record.acked_cursor)
         entries = len(spooled)
-        size = sum(entry.item.size for entry in spooled)
+        size = sum(one.item.size for one in spooled)
         if record.sent > after:
-            entries += pending_count(self.station, record, after, record.sent)
-            logged = table.bytes_between(after, record.sent)
-            if logged > settings.window_bytes // 4:  # this bound includes other hosts' messages: count exactly
-                sent = takewhile(lambda entry: entry[0] <= record.sent, pending_entries(self.station, record, after))
-                logged = sum(holder.size for _, holder in sent)
-            size += logged
+            logged_entries, logged_size = in_flight(self.station, record, after, record.sent)
+            entries += logged_entries
+            size += logged_size
         return settings.window_entries - entries, settings.window_bytes - size
 
     def _sweep_bytes(self, end: int) -> None:
@@ -425,7 +477,9 @@ class Downlink:
         self._bytes_since_sweep = 0
         limit = 2 * window - window // 4 - added
         for channel, record in [*self._front.items(), *self._beside.items()]:
-            if record.spool_bytes + table.bytes_between(record.acked_cursor, self.sent_to(record)) > limit:
+            sent = self.sent_to(record)
+            in_backlog = record.acked_cursor < min(sent, table.first_logged - 1)  # the table cannot count those
+            if in_backlog or record.spool_bytes + table.bytes_between(record.acked_cursor, sent) > limit:
                 self.serve(channel)
 
     def _sweep(self, end: int) -> None:

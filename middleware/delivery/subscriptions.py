@@ -4,48 +4,55 @@ The index maps each topic to the attached hosts that are subscribed at the end o
 for its recipients.
 
 Once a station knows that a permission is revoked, it delivers nothing more on that topic to the host, not even its
-backlog. The ended subscriptions are reported to the host until it confirms them.
+backlog. The host's station ends the subscription with a PROGRESS entry. The host's stream waits for that entry, so that
+no station that the host moves to can continue the subscription. The end is reported until the host confirms it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Unsubscribed
-from roamcast.middleware.model.rows import Kind, MessageId, Row, entry
+from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, Stage
+from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, SpoolItem
 from roamcast.middleware.model.topics import Topics
-from roamcast.middleware.model.writes import PutRecord, Write
+from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state import stream
-from roamcast.middleware.state.extensions import Subs
+from roamcast.middleware.state.host_rules import subs_ever
 from roamcast.middleware.state.log_events import log_ended
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
 ALL_SUBS: MessageId = (0, 0)
 """In place of the id of a SUB: all subscriptions of the host."""
-ENDED_MAX = 1_000
-"""The number of ended subscriptions that are remembered per host. The oldest are forgotten first."""
+ENDS_PER_ENTRY = 200
+"""The number of hosts whose subscriptions one tick ends."""
 
 
 class Subscriptions:
-    """The subscriptions of the hosts in one station's custody."""
+    """The subscriptions of the hosts at one station."""
 
     def __init__(self, station: StationState) -> None:
         self.station = station
+        self.on_stream_changed: Callable[[Channel], None]
+        """The callback that takes a host out of the shared frames and serves it again. `Downlink` sets it."""
         self.revoked_channels: set[Channel] = set()
-        """The channels that lost a subscription in this tick, and whose frames must be computed again."""
+        """The channels that lost a permission in this tick, and whose early frames must be withdrawn."""
         self._by_topic: dict[int, dict[Channel, Record]] = {}
-        self._by_channel: dict[Channel, Subs] = {}
+        self._by_channel: dict[Channel, set[int]] = {}
+        self._to_end: dict[HostId, dict[int, EndedSub]] = {}
+        """The ends that have yet to be published, by host and topic."""
 
     # ---- the index of attached hosts ----
 
     def attach(self, channel: Channel, record: Record) -> None:
-        """Index the subscriptions of a session that has opened on `channel`."""
-        subs = dict(stream.subs_after(self.station, record, self.station.table.last_position))
-        self._by_channel[channel] = subs
+        """Index the subscriptions of the session on `channel`."""
+        self.detach(channel)
+        topics = set(stream.subs_after(self.station, record, self.station.table.last_position))
+        self._by_channel[channel] = topics
         by_topic = self._by_topic
-        for topic in subs:
+        for topic in topics:
             channels = by_topic.get(topic)
             if channels is None:
                 channels = by_topic[topic] = {}
@@ -67,11 +74,17 @@ class Subscriptions:
 
     def has_room(self, channel: Channel, topic: int, limit: int) -> bool:
         """Return whether the host is already subscribed to `topic` or has fewer than `limit` subscriptions."""
-        subs = self._by_channel.get(channel, ())
-        return topic in subs or len(subs) < limit
+        topics = self._by_channel.get(channel, ())
+        return topic in topics or len(topics) < limit
+
+    def names(self, record: Record) -> Iterator[str]:
+        """Return the names of the topics to which the host is subscribed at the end of the log."""
+        subs = stream.subs_after(self.station, record, self.station.table.last_position)
+        return (self.station.topic_name(topic) for topic in sorted(subs))
 
     def _end(self, channel: Channel, topic: int) -> None:
-        if self._by_channel[channel].pop(topic, None) is not None:
+        if topic in self._by_channel[channel]:
+            self._by_channel[channel].remove(topic)
             channels = self._by_topic[topic]
             del channels[channel]
             if not channels:
@@ -81,15 +94,38 @@ class Subscriptions:
 
     def placed(self, row: Row) -> None:
         """Apply a delivered SUB, UNSUB or NOSUB to the index, and revoke a SUB that is not permitted."""
-        for record in list(self.station.records.get((row.host, row.incarnation), {}).values()):
+        station = self.station
+        host_id = (row.host, row.incarnation)
+        for record in station.records.get(host_id, {}).values():
             channel = record.channel
-            if channel in self._by_channel and row.n > entry(record.base, row.slot):
+            if channel in self._by_channel:
                 self._end(channel, row.addressee)
-                if row.kind is Kind.SUB and row.id not in record.ended_subs:
-                    self._by_channel[channel][row.addressee] = row.id
+                if row.kind is Kind.SUB:
+                    self._by_channel[channel].add(row.addressee)
                     self._by_topic.setdefault(row.addressee, {})[channel] = record
-            if row.kind is Kind.SUB and not self.station.topics.may_receive(row.addressee, row.host):
-                self.revoke_denied(record)
+        if row.kind is Kind.SUB and not station.topics.may_receive(row.addressee, row.host):
+            self.revoke_denied(row.host)
+
+    def state_changed(self, host_id: HostId, before: HostState) -> None:
+        """Apply the delivered end or migration of subscriptions to the host's session, if it has one here."""
+        station = self.station
+        state = station.registry.state(host_id[0])
+        fresh = [end for topic, end in state.ended.items() if before.ended.get(topic) != end]
+        for record in station.records.get(host_id, {}).values():
+            record.confirmed_subs &= {(end.slot, end.n) for end in state.ended.values()}
+            if record.channel is None:
+                continue
+            record.ending = host_id in self._to_end
+            self.attach(record.channel, record)
+            self.on_stream_changed(record.channel)
+            if fresh:
+                self.revoked_channels.add(record.channel)
+                if writes := self.drop_revoked(record):
+                    station.persist(*writes)
+                for end in fresh:
+                    log_ended(station, record, end.topic, (end.slot, end.n), 0)
+                self.report_ended(record)
+        self.revoke_denied(host_id[0])
 
     # ---- permissions ----
 
@@ -107,125 +143,104 @@ class Subscriptions:
         ]
         if writes := station.retained.remove(removed):
             station.persist(*writes)
-        for record in station.all_records() if changed is None or changed else ():
-            self.revoke_denied(record, changed)
+        subscribers = station.registry.subscribers
+        candidates = subscribers if changed is None else subscribers.keys() & changed
+        denied = {host for topic in candidates for host in subscribers[topic] if not topics.may_receive(topic, host)}
+        for host in sorted(denied):
+            self.revoke_denied(host)
+        for record in station.channels.values():
+            if record.spool and (writes := self.drop_revoked(record)):
+                station.persist(*writes)
 
-    def revoke_denied(self, record: Record, among: Collection[int] | None = None) -> None:
-        """End the record's denied subscriptions durably, and notify the host if attached. See `end_denied`."""
-        writes = self.end_denied(record, among=among)
-        if writes is not None:
-            self.station.persist(PutRecord(record.image()), *writes)
-            self.report_ended(record)
+    def denied(self, host: int) -> dict[int, EndedSub]:
+        """Return an end for each of the host's subscriptions that is not permitted, by topic."""
+        station = self.station
+        state = station.registry.state(host)
+        if not station.configured or state.stage is Stage.PROVISIONAL:
+            return {}
+        return {
+            topic: EndedSub(topic, sub.number, sub.slot, sub.n, station.topic_name(topic))
+            for topic, sub in subs_ever(state)
+            if not station.topics.may_receive(topic, host)
+        }
 
-    def end_denied(self, record: Record, opening: int = 0, among: Collection[int] | None = None) -> list[Write] | None:
-        """End the record's subscriptions that are not permitted, and remove their entries from its spool.
+    def revoke_denied(self, host: int) -> None:
+        """If the host's last session was here, stop its stream and schedule the end of its denied subscriptions."""
+        station = self.station
+        records = [r for r in station.records_of(host) if r.moved_to is None and station.is_current(r.host_id)]
+        if not records or not (ends := self.denied(host)):
+            return
+        self._to_end.setdefault(records[0].host_id, {}).update(ends)
+        for record in records:
+            if record.channel is not None:
+                record.ending = True
+                self.revoked_channels.add(record.channel)
+                self.on_stream_changed(record.channel)
 
-        This covers every SUB in force between `base` and the end of the log, and every SUB with spooled entries.
+    @property
+    def has_ends(self) -> bool:
+        """Whether `publish_ends` has work."""
+        return bool(self._to_end) and self.station.may_write
 
-        Args:
-            record: The record to check.
-            opening: The epoch of the session that is about to open, or 0.
-            among: The topics to check, if the others are unchanged since the last check; None for all.
+    def publish_ends(self) -> None:
+        """Publish some of the scheduled ends in one PROGRESS entry."""
+        station = self.station
+        updates = []
+        for host_id in list(self._to_end)[:ENDS_PER_ENTRY]:
+            ends = tuple(self._to_end.pop(host_id).values())
+            updates.append(HostProgress(*host_id, ended=ends))
+            self.report_to_operator(host_id[0], ends)
+        station.publish(updates)
 
-        Returns:
-            The writes to persist atomically with the record, or None if nothing has changed.
-        """
+    def report_to_operator(self, host: int, ends: Collection[EndedSub]) -> None:
+        """Log that this station ends some of a host's subscriptions."""
+        for end in ends:
+            self.station.notice("info", "unsubscribed", host=self.station.name_of(host), topic=end.name)
+
+    def drop_revoked(self, record: Record) -> list[Write]:
+        """Remove the messages of denied and ended subscriptions from the record's spool, and return the writes."""
         station = self.station
         host = record.host_id[0]
-        if not station.configured or record.state != "open":
-            return None
-        found: dict[MessageId, int] = {}
+        state = station.registry.state(host)
+        in_force = {(sub.slot, sub.n) for _, sub in subs_ever(state)} if record.spool else set()
 
-        may_receive = station.topics.may_receive
+        def is_revoked(item: SpoolItem) -> bool:
+            if not item.topic or item.sub == ALL_SUBS:
+                return False
+            is_denied = station.configured and not station.topics.may_receive(item.topic, host)
+            return is_denied or (item.topic in state.ended and item.sub not in in_force)
 
-        def check(topic: int, sub: MessageId) -> None:
-            if among is not None and topic not in among:
-                return
-            if sub not in record.ended_subs and sub != ALL_SUBS and not may_receive(topic, host):
-                found[sub] = topic
-
-        subs = record.subs
-        for topic in subs if among is None else subs.keys() & among:
-            if not may_receive(topic, host):
-                check(topic, subs[topic])
-        for _, row in stream.changes(station, record):
-            if row.kind is Kind.SUB:
-                check(row.addressee, row.id)
-        for spooled in record.spool:
-            if spooled.item.topic:
-                check(spooled.item.topic, spooled.item.sub)
-        if not found:
-            return None
-        writes = station.spools.drop(record, lambda item: item.topic > 0 and item.sub in found)
-        self._mark_ended(record, {sub: station.topic_name(topic) for sub, topic in found.items()})
-        record.set_subs({topic: sub for topic, sub in record.subs.items() if sub not in found})
-        if record.channel in self._by_channel:
-            self.revoked_channels.add(record.channel)
-            for topic in [topic for topic, sub in self._by_channel[record.channel].items() if sub in found]:
-                self._end(record.channel, topic)
-        for (slot, n), topic in found.items():
-            log_ended(station, record, topic, (slot, n), opening)
-            station.notice("info", "unsubscribed", host=station.name_of(host), topic=station.topic_name(topic))
-        return writes
-
-    def end_all(self, record: Record, opening: int = 0) -> None:
-        """End all subscriptions of a host whose state was lost or discarded, so that it must subscribe again.
-
-        Its stored SUBs are ended too: the host may have received them elsewhere, and would not report them again.
-        `opening` is the epoch of the session that is about to open, or 0. The caller saves the record.
-        """
-        station = self.station
-        if not station.topics and not station.topics.presence and not record.subs:
-            return
-        rows = [*(row for _, row in stream.changes(station, record)), *station.table.waiting()]
-        subs = [row for row in rows if row.kind is Kind.SUB and (row.host, row.incarnation) == record.host_id]
-        record.set_ended_subs(record.ended_subs | {ALL_SUBS: ("", False)} | {row.id: ("", True) for row in subs})
-        log_ended(station, record, 0, ALL_SUBS, opening)
-        record.set_subs({})
-
-    def _mark_ended(self, record: Record, ended: dict[MessageId, str]) -> None:
-        remembered = record.ended_subs | {sub: (name, False) for sub, name in ended.items()}
-        record.set_ended_subs(dict(list(remembered.items())[-ENDED_MAX:]))
+        return station.spools.drop(record, is_revoked)
 
     # ---- reports to the host ----
 
-    def unreported(self, record: Record) -> tuple[tuple[int, int, str], ...]:
-        """Return (slot, n, topic) of each ended subscription that the host has not confirmed; mark it as sent."""
-        unconfirmed = {sub: name for sub, (name, confirmed) in record.ended_subs.items() if not confirmed}
-        record.reported_subs = frozenset(unconfirmed)
-        return tuple((*sub, name) for sub, name in sorted(unconfirmed.items()))
+    def unreported(self, record: Record, sent: int) -> list[EndedSub]:
+        """Return the ends that the host has not confirmed, and mark them as sent.
 
-    def session_confirmed(self, record: Record) -> None:
-        """Confirm the ended subscriptions in WELCOME, and report newer ones. The caller saves the record."""
-        self._mark_reported(record)
-        self.report_ended(record)
-
-    def report_acknowledged(self, record: Record) -> None:
-        """Handle HEARD: the host has received the last UNSUBSCRIBED."""
-        if record.reported_subs and record.last_epoch == record.session_epoch:
-            self._mark_reported(record)
-            self.station.persist(PutRecord(record.image()))
-
-    def _mark_reported(self, record: Record) -> None:
-        if record.reported_subs:
-            updated = {
-                sub: (name, reported or sub in record.reported_subs)
-                for sub, (name, reported) in record.ended_subs.items()
-            }
-            if ALL_SUBS in record.reported_subs:
-                updated.pop(ALL_SUBS, None)
-            record.set_ended_subs(updated)
-            record.reported_subs = frozenset()
+        An end is left out if a later SUB on its topic has been sent, up to position `sent`.
+        """
+        station = self.station
+        ended = station.registry.state(record.host_id[0]).ended if station.is_current(record.host_id) else {}
+        renewed = stream.subs_after(station, record, sent) if ended else {}
+        ends = [e for topic, e in ended.items() if topic not in renewed and (e.slot, e.n) not in record.confirmed_subs]
+        record.reported_subs = frozenset((end.slot, end.n) for end in ends)
+        return ends
 
     def report_ended(self, record: Record) -> None:
         """Send UNSUBSCRIBED for `unreported`, unless the session is unconfirmed and may still be discarded."""
-        confirmed = record.last_epoch == record.session_epoch
-        if record.channel is None or not confirmed or record.join:
+        station = self.station
+        if record.channel is None or not record.session_confirmed:
             return
-        if ended := self.unreported(record):
-            self.station.send_to_host(record.channel, Unsubscribed(record.session_epoch, ended))
+        if station.registry.state(record.host_id[0]).ended:
+            self.on_stream_changed(record.channel)  # this brings `record.sent` up to date
+            if ends := self.unreported(record, record.sent):
+                listed = tuple(sorted((end.slot, end.n, end.name) for end in ends))
+                past = station.vector() if record.tokens else ()
+                station.send_to_host(record.channel, Unsubscribed(record.session_epoch, listed, past))
 
-    def names(self, record: Record) -> Iterator[str]:
-        """Return the names of the topics to which the host is subscribed at the end of the log."""
-        subs = stream.subs_after(self.station, record, self.station.table.last_position)
-        return (self.station.topic_name(topic) for topic in sorted(subs))
+    def report_acknowledged(self, record: Record) -> None:
+        """Note that the host has received the last WELCOME or UNSUBSCRIBED. The next collection publishes that."""
+        if record.reported_subs and record.session_confirmed:
+            record.confirmed_subs |= record.reported_subs
+            record.reported_subs = frozenset()
+            self.station.touched[record] = None

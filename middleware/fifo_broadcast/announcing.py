@@ -29,6 +29,8 @@ class Announcing:
         self._want_all = True
         self._far_requests: set[int] = set()
         """The far stations that have asked for full CLAIMS."""
+        self._copy_requests: set[int] = set()
+        """The stations whose entries were stored in this tick and that wait for a second copy."""
         self._announced: list[list[int]] = [[] for _ in range(6)]
         """The vectors last sent: stored, stable and GC watermark, followed by a gateway's three minima."""
         self._announced_view: GroupView | None = None
@@ -42,6 +44,10 @@ class Announcing:
         else:
             self.full_pending = True
 
+    def confirm_copy(self, origin: int) -> None:
+        """Acknowledge the entries of `origin` to it in this tick, because its hosts' receipts wait for that."""
+        self._copy_requests.add(origin)
+
     def restart(self) -> None:
         """Send and request full CLAIMS, because the receivers or the meaning of the minima have changed."""
         self.full_pending = self._want_all = True
@@ -54,9 +60,14 @@ class Announcing:
         want = self._poll(now)
         pending = state.dirty or self.full_pending or bool(want) or bool(self._far_requests)
         due = (pending and now >= self._claims_at + state.settings.claims_tick) or now >= self.full_due
-        if not state.peers or not due:
-            return []
         out: list[Effect] = []
+        for origin in sorted(self._copy_requests):
+            if not due or origin in state.place.far:
+                stored = ((origin, state.table.origins[origin].stored),)
+                out.append(SendPeer(origin, Claims(False, stored, (), (), sent, hlc, (), state.view_exchange.report())))
+        self._copy_requests.clear()
+        if not state.peers or not due:
+            return out
         if self._far_requests:
             frame = self.full(hlc, sent)
             out += [SendPeer(slot, frame) for slot in sorted(self._far_requests) if slot in state.peers]
@@ -77,7 +88,7 @@ class Announcing:
             return None
         group_view = state.view_exchange.report()
         view = state.view_exchange.view
-        unsettled = bool(group_view.closings) or bool(view.closed.keys() - view.dropped)
+        unsettled = bool(group_view.closings) or bool(view.closed.keys() - view.final.keys())
         if group_view != self._announced_view or (unsettled and now >= self.full_due):
             return None
         reach = state.reach(now)

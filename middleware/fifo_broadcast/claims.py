@@ -79,7 +79,7 @@ class Level:
 
     @property
     def claims(self) -> dict[int, list[int]]:
-        """The vector of each near station, by slot. Negative keys are retention holds (see `GUARD`)."""
+        """The vector of each near station, by slot."""
         return self._near.claims
 
     @property

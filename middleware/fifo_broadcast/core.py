@@ -28,7 +28,7 @@ from collections.abc import Callable
 from roamcast.middleware.fifo_broadcast.announcing import Announcing
 from roamcast.middleware.fifo_broadcast.forwarding import Forwarding
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
-from roamcast.middleware.fifo_broadcast.peer_state import GUARD, PeerState
+from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.fifo_broadcast.repair import Repair
 from roamcast.middleware.fifo_broadcast.timestamps import UNKNOWN_BASE, is_valid_stamp
 from roamcast.middleware.model.effects import Effect, Notice, Reject
@@ -39,6 +39,8 @@ from roamcast.middleware.model.station_frames import Beyond, Claims, DataBatch, 
 from roamcast.middleware.model.view import View
 
 __all__ = ["GUARD", "FifoEntity"]
+
+GUARD = -1  # released name
 
 
 class FifoEntity(PeerState):
@@ -165,6 +167,8 @@ class FifoEntity(PeerState):
                 accepted.append(head)
         if accepted:
             self._stored(origin, now)
+            if origin == sender and self.copies > 1:
+                self._announcing.confirm_copy(origin)
         self._repair.update(origin, now, bool(accepted))
         if undecodable:
             self._repair.hurry(origin, now)
@@ -174,7 +178,8 @@ class FifoEntity(PeerState):
         """Return which part of a received entry is malformed, or None."""
         if row.slot != origin or row.n < 1 or row.position is not None:
             return f"row ({row.slot}, {row.n}) in a batch of {origin}"
-        if (row.kind in CONTROL_KINDS) == bool(row.size) or (row.lean and row.kind is not Kind.MAIL):
+        is_empty = row.kind in CONTROL_KINDS and row.kind is not Kind.PROGRESS
+        if (is_empty == bool(row.size) and row.kind is not Kind.ENROL) or (row.lean and row.kind is not Kind.MAIL):
             return f"item of row ({row.slot}, {row.n})"
         return None if is_valid_stamp(row, self._early) else f"stamp of row ({row.slot}, {row.n})"
 
@@ -200,6 +205,8 @@ class FifoEntity(PeerState):
         if near := sender in self.accepted.claims:
             self._merge(sender, claims, now)
         for slot, value in claims.stored:
+            if slot == self.own:
+                self.copies_at[sender] = max(value, self.copies_at.get(sender, 0))
             ended = slot in self.view_exchange.view.final
             if slot != sender and not ended:  # the sender's window may still hold back entries of its own stream
                 self.known[slot] = max(self.known[slot], value)

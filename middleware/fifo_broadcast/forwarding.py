@@ -74,19 +74,24 @@ class Forwarding:
         stored = state.table.origins[state.own].stored
         if self.sent >= stored:
             return []
-        near = state.place.near
-        counted = [i for i in near if state.is_live(i, now)]
-        lowest = self._lowest(counted, state.own, stored)
-        rows = state.table.rows(state.own, self.sent + 1, min(lowest + state.settings.send_window, stored))
+        rows = self._window([i for i in state.place.near if state.is_live(i, now)], state.own, self.sent)
         if not rows:
             return []
         self.sent = rows[-1].n
         state.dirty = True
         return self._send(state.own, rows, state.reach(now))
 
-    def _lowest(self, counted: Sequence[int], origin: int, default: int) -> int:
+    def _window(self, live: Sequence[int], origin: int, sent: int) -> list[Row]:
+        """Return the entries after `sent` that the send window allows, given the `live` receivers.
+
+        A receiver that is more than a window behind has been down. It catches up with NACK, and delays nobody.
+        """
         state = self._state
-        return min((state.accepted.claims[i][origin] for i in counted), default=default)
+        window = state.settings.send_window
+        stored = state.table.origins[origin].stored
+        ends = (state.accepted.claims[i][origin] + window for i in live)
+        last = min([stored, *(end for end in ends if end >= sent)])
+        return state.table.unsettled(origin, sent + 1, last, state.settings.nack_bytes_max)
 
     def _forward(self, route: _Route, now: int) -> list[Effect]:
         """Forward the entries that a live receiver has not acknowledged and that were not forwarded yet."""
@@ -98,9 +103,8 @@ class Forwarding:
         live = [i for i in route.receivers if i in state.view_exchange.views and state.is_live(i, now)]
         if not live:
             return []
-        lowest = self._lowest(live, origin, stored)
-        sent = lowest if route.sent is None else route.sent
-        rows = state.table.rows(origin, sent + 1, min(lowest + state.settings.send_window, stored))
+        sent = min(state.accepted.claims[i][origin] for i in live) if route.sent is None else route.sent
+        rows = self._window(live, origin, sent)
         route.sent = rows[-1].n if rows else sent
         return self._send(origin, rows, route.receivers) if rows else []
 

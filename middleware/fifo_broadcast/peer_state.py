@@ -12,11 +12,11 @@ from roamcast.middleware.fifo_broadcast.view_exchange import ViewExchange
 from roamcast.middleware.model.effects import Effect, Notice
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.peer_timing import PeerTiming
-from roamcast.middleware.model.settings import Settings
+from roamcast.middleware.model.settings import AUTO_COPIES, Settings
 from roamcast.middleware.model.view import View
 
-GUARD = -1
-"""In the GC watermark matrix, the row `GUARD - slot` is the retention hold of the lost station `slot`."""
+STATIONS_FOR_TWO_COPIES = 3
+"""The smallest group in which `AUTO_COPIES` means two. With fewer, one failure would stop all acknowledgements."""
 
 
 class PeerState:
@@ -38,21 +38,24 @@ class PeerState:
         """The slots of all streams, including those of removed stations."""
         self.peers = tuple(slot for slot in view.living if slot != own)
         """The slots of all other current members, near or far."""
-        floor = table.vector("floor")
-        # All stations have stored whatever was garbage-collected here, and none needs it. They must report again
-        # whether they know it to be stable.
-        self.accepted = Level(place.rows, place.gateways, floor, place.is_gateway)
+        settled = table.vector("settled")
+        # All stations have delivered what is settled. They must report again whether they know it to be stable.
+        self.accepted = Level(place.rows, place.gateways, settled, place.is_gateway)
         """The `stored` vectors that the stations have reported."""
         self.stable_claims = Level(place.rows, place.gateways, [0] * table.width, place.is_gateway)
         """Their `stable` vectors."""
-        self.reduce = Level(place.rows, place.gateways, floor, place.is_gateway)
-        """Their GC watermarks, and the retention holds."""
+        self.reduce = Level(place.rows, place.gateways, settled, place.is_gateway)
+        """Their GC watermarks."""
         self.known = table.vector("stored")
         """The highest number known to exist in each stream."""
         self.stamps = Stamps(own, table)
         """The delta coder of timestamps."""
         self.last_heard: dict[int, int] = {}
         """The time of the last frame from each station."""
+        self.disconnected: set[int] = set()
+        """The stations whose connection has closed since their last frame. They count as down at once."""
+        self.copies_at: dict[int, int] = {}
+        """The highest of this station's entries that each peer, near or far, has reported as stored."""
         self.timing = PeerTiming()
         self.down: dict[int, tuple[int, ...]] = {}
         """For each near gateway, the stations in its clusters that it reports as silent."""
@@ -90,26 +93,14 @@ class PeerState:
             self._report_parted()
         width = self.table.width
         self.known += [0] * (width - len(self.known))
-        holds = self._retention_holds(view)
-        for slot in [row for row in self.reduce.claims if row < 0]:
-            del self.reduce.claims[slot]
         for level in (self.accepted, self.stable_claims, self.reduce):
             start: dict[int, Sequence[int]] = dict.fromkeys(old, level.minima)
             beyond = {} if grown else start
-            rows = place.rows
-            if level is self.reduce:
-                rows = (*rows, *(GUARD - slot for slot in holds))
-                start = start | {GUARD - slot: hold for slot, hold in holds.items()}
             level.is_gateway = place.is_gateway
-            level.reshape(rows, place.gateways, width, start, beyond, place.mark != before.mark)
+            level.reshape(place.rows, place.gateways, width, start, beyond, place.mark != before.mark)
         self.down = {slot: down for slot, down in self.down.items() if slot in place.gateways}
         self.deaf = {slot: report for slot, report in self.deaf.items() if slot in place.far}
         self.dirty = True
-
-    def _retention_holds(self, view: View) -> dict[int, tuple[int, ...]]:
-        """Return the retention holds. A far station has no matrix row here, so its hold applies from its closing."""
-        unsettled = (slot for slot in view.closed if slot not in view.final and slot not in self.place.rows)
-        return view.retention_holds() | {slot: view.closed[slot][1] for slot in unsettled}
 
     def _report_parted(self) -> None:
         self.notices.append(Notice("alarm", "clusters-parted", {"clusters": len(self.layout.clusters)}))
@@ -118,6 +109,7 @@ class PeerState:
         """Record a frame from `station`. Return whether the station was not live before."""
         silent = not self.is_live(station, now)
         self.last_heard[station] = now
+        self.disconnected.discard(station)
         return silent
 
     def is_live(self, station: int, now: int) -> bool:
@@ -136,12 +128,15 @@ class PeerState:
     def is_heard(self, station: int, now: int) -> bool:
         """Return whether a frame from `station` itself has arrived within `down_after`."""
         received_at = self.last_heard.get(station)
-        return received_at is not None and now - received_at < self.settings.down_after
+        is_recent = received_at is not None and now - received_at < self.settings.down_after
+        return is_recent and station not in self.disconnected
 
     def is_silent(self, station: int, now: int) -> bool:
         """Return whether `station` has been silent for `down_after`. Just after a start, no station is silent."""
         if self._started_at is None:
             self._started_at = now
+        if station in self.disconnected:
+            return True
         return station != self.own and now - self.last_heard.get(station, self._started_at) >= self.settings.down_after
 
     def leader(self, group: tuple[int, ...], now: int) -> int:
@@ -180,15 +175,21 @@ class PeerState:
         return self.stable_claims.minima
 
     @property
+    def copies(self) -> int:
+        """The number of stations that must store an entry before it is delivered."""
+        if self.settings.copies != AUTO_COPIES:
+            return self.settings.copies
+        return 2 if len(self.peers) + 1 >= STATIONS_FOR_TWO_COPIES else 1
+
+    @property
     def copied(self) -> int:
-        """The highest of this station's entries that has `Settings.copies` copies. Without near peers, one copy is
-        enough."""
-        stored = self.table.origins[self.own].stored
-        near = self.place.near
-        if self.settings.copies < 2 or not near:
-            return stored
-        serving = [i for i in near if (view := self.view_exchange.views.get(i)) is not None and view.serving]
-        return max((self.accepted.claims[i][self.own] for i in serving), default=0)
+        """The highest of this station's entries that has `copies` copies. Without peers, one copy is enough."""
+        origin = self.table.origins[self.own]
+        if self.copies < 2 or not self.peers:
+            return origin.stored
+        views = self.view_exchange.views
+        serving = (n for peer, n in self.copies_at.items() if peer in views and views[peer].serving)
+        return max(serving, default=origin.settled)
 
     def claim(self, station: int, stream: int, value: int) -> None:
         """Record that `station` has stored `stream` up to `value`."""

@@ -1,4 +1,4 @@
-"""Request missing log entries with NACK, and answer such requests from the message table.
+"""Request missing log entries with NACK, and answer such requests from the message table or the backlog.
 
 A request first goes to the origin, or to the gateway that forwards its stream. After two unanswered requests, it goes
 in turn to every live station that has the entries.
@@ -66,10 +66,10 @@ class Repair:
         state = self._state
         if nack.origin not in state.origins or not 1 <= nack.first <= nack.last:
             return [Reject(sender, "bad-nack", f"NACK {nack.origin} {nack.first}..{nack.last}")]
-        if nack.first <= state.table.origins[nack.origin].floor:
-            return []  # a delayed request: the entries are garbage-collected, so the sender has acknowledged them
+        if nack.first <= state.table.origins[nack.origin].settled:
+            return []  # a delayed request: the sender has delivered these entries since
         last = min(nack.last, nack.first + state.settings.nack_rows_max - 1)
-        rows = state.table.rows(nack.origin, nack.first, last)
+        rows = state.table.unsettled(nack.origin, nack.first, last, state.settings.nack_bytes_max)
         for batch in batches(nack.origin, rows, state.settings):
             return [SendPeer(sender, batch)]
         return []

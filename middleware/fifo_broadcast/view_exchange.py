@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import Vector
 from roamcast.middleware.model.view import Closing, GroupView, View
 
 
@@ -15,8 +14,6 @@ class ViewExchange:
         """This station's view."""
         self.views: dict[int, GroupView] = {}
         """The last view that each current peer has reported to this process."""
-        self.off: tuple[int, ...] = ()
-        """The value of `GroupView.off` in this station's CLAIMS."""
         self._own = own
         self._table = table
 
@@ -34,14 +31,13 @@ class ViewExchange:
             tuple(sorted(view.closed)),
             tuple(sorted(view.final)),
             tuple(sorted(view.released)),
-            self.off,
             view.serving,
-            tuple(self._closing(slot, *end) for slot, end in view.closed.items() if not self._final_everywhere(slot)),
+            tuple(self._closing(slot, end) for slot, end in view.closed.items() if not self._final_everywhere(slot)),
         )
 
-    def _closing(self, ended: int, successor: int, hold: Vector) -> Closing:
+    def _closing(self, ended: int, successor: int) -> Closing:
         origins = self._table.origins
-        return Closing(ended, successor, origins[ended].stored, origins[self._own].stored, hold)
+        return Closing(ended, successor, origins[ended].stored, origins[self._own].stored)
 
     def _final_everywhere(self, ended: int) -> bool:
         reported = (self.views.get(peer) for peer in self.view.living if peer != self._own)

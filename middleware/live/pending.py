@@ -145,11 +145,7 @@ class OwnQueue(deque[OwnMessage]):
     def report_drop(self, own: OwnMessage, reason: str) -> None:
         """Send LIVE_REFUSED with the code `reason`, unless it is empty or the sender's session has ended."""
         record = own.record
-        same = (
-            self._station.channels.get(own.channel) is record
-            and record.session_epoch == own.epoch
-            and record.state == "open"
-        )
+        same = self._station.channels.get(own.channel) is record and record.session_epoch == own.epoch
         if reason and own.tag and same:
             self._station.send_to_host(own.channel, LiveRefused(reason, DROPPED[reason], own.tag))
 

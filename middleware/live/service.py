@@ -7,7 +7,7 @@ A live message follows the log entries that its sender may have seen (its *floor
 - A log entry never waits for a live message. It carries the live messages that precede it (its *tag*). Those that have
   arrived are delivered before the entry; those that arrive later are dropped.
 - Tags are kept in memory until they expire. A station that has lost a tag sends a conservative bound.
-- A handoff carries the live messages that the host may have received.
+- A handoff carries the live messages that the host may have received. Without that answer, the service pauses.
 - A station whose clock was set or is wrong cannot tell when a tag expires, and times it by the monotonic clock.
 
 So no host receives a live message twice or after one of its successors, wherever it moves.
@@ -34,16 +34,16 @@ from roamcast.middleware.live.tags import HeldHorizon, TagTable, newest_of, pack
 from roamcast.middleware.model.effects import Broadcast, Channel, Deliver, Effect, Reject, SendLive, SendPeer
 from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX, LiveData, LiveMsg, LiveRefused
 from roamcast.middleware.model.live_past import NOTHING, Id, Lists
-from roamcast.middleware.model.rows import Kind, Row, covers, merged
+from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import MS, Settings
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
-from roamcast.middleware.state.record import EVERYWHERE, Record
+from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState, not_a_member
 
 DROP_AT_ONCE = frozenset({DropReason.AHEAD, DropReason.DELTA, DropReason.LATE})
 """The reasons for which a received message is dropped without waiting for its floor."""
 EXTENSION = "live"
-"""The STATE extension with the live messages that the host may have received. It is not stored in the record."""
+"""The STATE extension with the live messages that the host may have received."""
 KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
 """The kinds that a live message may have."""
 
@@ -83,8 +83,6 @@ class Live:
         """The frames emitted before the end of this tick, which `flush` checks again."""
         self._revoked: set[Channel] = set()
         """The channels that have lost a permission since the first of those frames."""
-        self._behind: dict[Channel, Record] = {}
-        """The hosts that may have received log entries elsewhere that have not been delivered here yet."""
 
     def start(self) -> None:
         """Start or restart the service. It pauses until all messages that an earlier run knew of have expired."""
@@ -124,7 +122,7 @@ class Live:
             self.core.follow(self._peers)
 
     def pause(self) -> None:
-        """Pause the service, because custody arrives from a station that cannot report what its hosts received."""
+        """Pause the service, because a host arrives from a station that cannot report what its hosts received."""
         self._perform(self.core.pause(self.station.wall))
         self._overtake(self.core.newest)
 
@@ -143,7 +141,7 @@ class Live:
     def accept(self, channel: Channel, record: Record, frame: LiveData) -> None:
         """Handle a host's live message: send it to all stations at once, or refuse it."""
         station = self.station
-        if frame.number > record.last_number:
+        if frame.number > station.registry.accepted(record.host_id):
             # An earlier durable message is missing, and may arrive through another station.
             self.counts["unfounded"] += 1
             if frame.tag:
@@ -161,7 +159,7 @@ class Live:
             self.counts["refused"] += 1
             station.send_to_host(channel, LiveRefused(*refusal, frame.tag))
             return
-        floor = station.view.void(merged(station.causal.sent, merged(record.base, record.send_floor)))
+        floor = station.view.void(station.past())
         cast = LiveCast(
             message.stamp,
             message.delta,
@@ -276,41 +274,31 @@ class Live:
                 groups.setdefault(end, []).append(channel)
             else:
                 self.counts["unready"] += 1
-                self._downlink.recheck(channel)
         sender = station.name_of(cast.host)
         topic = station.topic_name(cast.addressee) if cast.kind is Kind.TOPIC else ""
         for last, channels in groups.items():
             frame = LiveMsg(last, message_id, sender, cast.incarnation32, cast.kind, topic, left, at, cast.body)
             self.counts["given"] += len(channels)
-            station.out.append(SendLive(channels, frame))
+            plain, with_token = self._downlink.by_token(channels)
+            if plain:
+                station.out.append(SendLive(plain, frame))
+            if with_token:
+                past = station.vector() if last < station.table.last_position else ()
+                station.out.append(SendLive(with_token, replace(frame, past=past, clock=station.hlc)))
         self._log.delivered(message_id, self.core.clock, sum(map(len, groups.values())))
         self._early += [effect for effect in station.out[first_effect:] if isinstance(effect, Deliver | SendLive)]
         return ""
 
     def _channels(self, cast: LiveCast) -> list[Channel]:
-        """Return the channels of the audience, without the sender and the hosts that are ahead of this log."""
+        """Return the channels of the audience, without the sender."""
         station = self.station
-        delivered = station.table.vector("delivered")
-        for channel, record in list(self._behind.items()):
-            if record.channel != channel or covers(delivered, station.view.void(record.send_floor)):
-                del self._behind[channel]
         if cast.kind is Kind.MAIL:
             wanted: Iterable[Channel] = self._downlink.channels_of(cast.addressee)
         else:
             on_topic = cast.kind is Kind.TOPIC
             wanted = self._subscriptions.subscribers(cast.addressee) if on_topic else station.channels
-        excluded = {*self._downlink.channels_of(cast.host), *self._behind}
+        excluded = self._downlink.channels_of(cast.host)
         return [channel for channel in wanted if channel not in excluded]
-
-    def opened(self, record: Record) -> None:
-        """Withhold live messages from a new session until all that its host may have received is delivered here."""
-        if record.prev == EVERYWHERE and record.session_epoch == record.arrival_epoch:
-            self.pause()
-        if record.channel is not None:
-            self._behind[record.channel] = record
-            # Prune, as sessions accumulate without live traffic.
-            if len(self._behind) > 2 * len(self.station.channels) + 64:
-                self._behind = {channel: other for channel, other in self._behind.items() if other.channel == channel}
 
     def flush(self) -> None:
         """Emit the tick's remaining MSG frames, and withdraw early frames that have become invalid.
@@ -331,8 +319,7 @@ class Live:
 
     def _is_served(self, channel: Channel) -> bool:
         """Return whether the channel's session is still open and has lost no permission in this tick."""
-        record = self.station.channels.get(channel)
-        return record is not None and record.state == "open" and channel not in self._revoked
+        return channel in self.station.channels and channel not in self._revoked
 
     def _collect_revoked(self) -> None:
         if self._early:
@@ -379,15 +366,15 @@ class Live:
                 effect.frame = replace(effect.frame, live=live)
         return effect
 
-    # ---- custody ----
+    # ---- handoff ----
 
     def extensions(self) -> dict[str, bytes]:
         """Return the STATE extension with the live messages that a host of this station may have received."""
         past = self._held.applied_to(self.core.tail(self.station.wall))
         return {} if past == NOTHING else {EXTENSION: pack(past)}
 
-    def inherit(self, extensions: Mapping[str, bytes]) -> dict[str, bytes]:
-        """Add the live past in a STATE to this station's past, and return the other extensions.
+    def inherit(self, extensions: Mapping[str, bytes]) -> None:
+        """Add the live past in a STATE to this station's past.
 
         Raises:
             ValueError: The live extension is malformed.
@@ -397,7 +384,6 @@ class Live:
             self._perform(self.core.inherit(past, self.station.wall))
             self._overtake(newest_of(past))
             self._hold_if_clock_is_wrong(newest_of(past))
-        return {name: value for name, value in extensions.items() if name != EXTENSION}
 
     def _overtake(self, stamp: int) -> None:
         """Drop the waiting local messages up to `stamp`, which an arriving host may have received elsewhere."""
@@ -420,6 +406,12 @@ class Live:
         own = self._own[0].expires_at if self._own else None
         due = [at for at in (own, self._floors.next_deadline(), self.core.next_deadline()) if at is not None]
         return self.station.now + max(0, min(due) - self.core.clock) if due else None
+
+
+def check_extensions(extensions: Mapping[str, bytes]) -> None:
+    """Raise ValueError if the live extension of a STATE is malformed."""
+    if EXTENSION in extensions:
+        unpack(extensions[EXTENSION])
 
 
 def _carried(message_id: Id, cast: LiveCast) -> _Carried:

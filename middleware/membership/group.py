@@ -3,8 +3,7 @@
 There is no coordinator and no vote: the view spreads in CLAIMS. A removed station is first *closed*. Nothing more is
 accepted from it, but its acknowledgements still count in all minima. The removal is *final* once every remaining
 station has reported how much of the removed stream it has. The highest report is the *cut*, which is the same at every
-station; no entry beyond it exists anywhere. A lost station leaves a *retention hold*, which keeps the log for its hosts
-until it is released.
+station; no entry beyond it exists anywhere.
 """
 
 from __future__ import annotations
@@ -13,12 +12,9 @@ from dataclasses import replace
 
 from roamcast.middleware.model.delivery_log import CLOSED
 from roamcast.middleware.model.effects import Halt, SendPeer
-from roamcast.middleware.model.rows import merged
 from roamcast.middleware.model.station_frames import Claims
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
-from roamcast.middleware.state.record import EVERYWHERE, Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import is_past_arrival
 
 
 class Group:
@@ -39,10 +35,10 @@ class Group:
 
     def close(self, slot: int, successor: int) -> None:
         """Close the station `slot`. It has retired in favour of `successor`, or is lost if that is 0."""
-        self._set_view(self._with_closed(self.station.view, slot, successor, ()))
+        self._set_view(self._with_closed(self.station.view, slot, successor))
 
     def release(self, slot: int) -> None:
-        """Stop waiting for the hosts of the lost station `slot`."""
+        """Let the hosts of the lost station `slot` expire, unless they have attached elsewhere."""
         view = self.station.view
         if slot in view.closed and slot not in view.released:
             self._set_view(replace(view, released=view.released | {slot}))
@@ -70,7 +66,7 @@ class Group:
         view = replace(view, members=tuple(sorted({*view.members, *reported.members})))
         for closing in reported.closings:
             if closing.slot != self.station.own:
-                view = self._with_closed(view, closing.slot, closing.successor, closing.hold)
+                view = self._with_closed(view, closing.slot, closing.successor)
         released = view.released | (set(reported.released) & view.closed.keys())
         if released != view.released:
             view = replace(view, released=released)
@@ -85,15 +81,11 @@ class Group:
             return True
         return False
 
-    def _with_closed(self, view: View, slot: int, successor: int, hold: tuple[int, ...]) -> View:
-        """Return `view` with `slot` closed, merging the successor and retention hold with earlier reports."""
-        if slot in view.final or slot not in view.members:
+    def _with_closed(self, view: View, slot: int, successor: int) -> View:
+        """Return `view` with `slot` closed, merging the successor with earlier reports."""
+        if slot in view.final or slot not in view.members or view.closed.get(slot, -1) >= successor:
             return view
-        old_successor, old_hold = view.closed.get(slot, (0, tuple(self.station.fifo.reduce.claims.get(slot, ()))))
-        closed = (max(successor, old_successor), merged(old_hold, hold))
-        if view.closed.get(slot) == closed:
-            return view
-        return replace(view, closed={**view.closed, slot: closed})
+        return replace(view, closed={**view.closed, slot: successor})
 
     def _set_view(self, view: View) -> None:
         if view != self.station.view:
@@ -107,10 +99,7 @@ class Group:
     # ---- progress ----
 
     def advance(self) -> list[int]:
-        """Finalise removals and begin to serve hosts, where possible. Return the slots that have become final.
-
-        The caller applies those removals to the records, and then calls `release_holds`.
-        """
+        """Finalise removals and begin to serve hosts, where possible. Return the slots that have become final."""
         fresh = [
             slot
             for slot in self.station.view.closed
@@ -140,10 +129,8 @@ class Group:
         floor[slot] = cut
         for peer, closing in claims.items():
             floor[peer] = closing.highest_own
-        successor = max([view.closed[slot][0], *(closing.successor for closing in claims.values())])
+        successor = max([view.closed[slot], *(closing.successor for closing in claims.values())])
         view = replace(view, final={**view.final, slot: Ending(successor, cut, tuple(floor))})
-        if successor:  # no retention hold is needed, since the successor has custody of the hosts
-            view = replace(view, dropped=view.dropped | {slot})
         station.log(CLOSED, slot, successor, cut)
         self._set_view(view)
         return True
@@ -161,28 +148,3 @@ class Group:
         known = set(view.members)
         if all(reported is not None and known <= set(reported.members) for reported in views):
             self._set_view(replace(view, serving=True))
-
-    def _needs_hold(self, record: Record) -> bool:
-        """Return whether a record that came from a lost station still depends on its retention hold."""
-        return record.state in ("open", "moved") and not record.ready and not is_past_arrival(self.station, record)
-
-    def release_holds(self) -> None:
-        """End all retention holds together, once every remaining station reports that it needs none of them.
-
-        Call this only after final removals have been applied to the records, which then show the holds that they need.
-        """
-        station = self.station
-        view = station.view
-        if not view.closed:
-            return
-        hold_needed = any(r.prev == EVERYWHERE and r.link and self._needs_hold(r) for r in station.all_records())
-        # `off` lists the lost stations whose retention hold this station does not need.
-        off = () if hold_needed else tuple(sorted(slot for slot in view.released if slot in view.final))
-        if off != station.fifo.view_exchange.off:
-            station.fifo.view_exchange.off = off
-            station.fifo.changed()
-        holds = set(view.retention_holds())
-        waiting = (view.closed.keys() - view.dropped) - set(off)
-        views = [station.fifo.view_exchange.views.get(peer) for peer in station.fifo.peers]
-        if holds and not waiting and all(reported is not None and holds <= set(reported.off) for reported in views):
-            self._set_view(replace(view, dropped=view.dropped | holds))

@@ -1,28 +1,34 @@
 """The snapshot with which a joining station starts (docs/internals/membership.md).
 
-The joining station requests its sponsor's store in parts: log entries with their positions, hosts, then retained
-messages. The last part has the stream counters and the view of the same instant as its entries.
+The joining station requests its sponsor's store in parts: delivered entries, which become its backlog, then hosts, then
+retained messages. Each of the three is sent in the order of the log position at which it last changed, so whatever
+changes during the transfer is sent again. The last part completes all three at one instant, and has that instant's
+stream counters and view.
 
-The sponsor keeps no state for the transfer. Once the joining station is a member, nothing that it needs is dropped, so
-any part can be built again after a crash on either side.
+The sponsor keeps no state for the transfer, so any part can be built again after a crash on either side.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
+from itertools import islice
 
+from roamcast.middleware.model.backlog import NOBODY, audience_of
 from roamcast.middleware.model.effects import Halt, Renew, SendPeer
-from roamcast.middleware.model.rows import Row, SpoolItem
+from roamcast.middleware.model.host_state import HostState, pack_state
+from roamcast.middleware.model.rows import Row, SpoolItem, Vector
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Claims, Snapshot, SnapshotReq
 from roamcast.middleware.model.writes import (
-    DropSnapshot,
     HostEntry,
     LastValue,
+    PutDuplicate,
     PutHost,
+    PutHostState,
     PutItems,
     PutLast,
-    PutRow,
+    PutSettled,
     PutStreams,
     PutView,
     Write,
@@ -31,13 +37,13 @@ from roamcast.middleware.state.station import StationState
 
 PART_BYTES = MIB
 """The approximate size limit of a part."""
-PART_ROWS = 4_000
-PART_HOSTS = 4_000
+PART_ROWS = 1_000
+PART_HOSTS = 1_000
 """The limit on the hosts, and on the retained messages, in one part."""
 ROW_BYTES = 100
 """An upper bound of the encoded size of a log entry, without payload and vector timestamp."""
 STAMP_BYTES = 12
-"""An upper bound of the encoded size of one component of a vector timestamp."""
+"""An upper bound of the encoded size of one component of a vector."""
 HOST_BYTES = 600
 """An upper bound of the encoded size of a `HostEntry`."""
 RETRY = SECOND
@@ -52,72 +58,107 @@ class Sponsor:
     def receive(self, sender: int, request: SnapshotReq) -> None:
         """Send the next part: entries after `request.after`, then hosts and retained messages as space allows."""
         station = self.station
-        table = station.table
         if station.view.sponsor:
             return
-        rows: list[tuple[int, Row]] = []
-        size = 0
-        for position in range(max(request.after + 1, table.first_logged), table.last_position + 1):
-            row = table.row_at(position)
-            if row is None:
-                continue
-            if rows and (len(rows) >= PART_ROWS or size + row.held > PART_BYTES):
-                break
-            rows.append((position, row))
-            size += row.held + ROW_BYTES + STAMP_BYTES * len(row.stamp)
-        reached = rows[-1][0] if rows else table.last_position
-        complete = reached >= table.last_position
-        hosts: list[HostEntry] = []
-        if complete:
-            for number in sorted(number for number in station.hosts if number > request.host):
-                if size > PART_BYTES or len(hosts) >= PART_HOSTS:
-                    complete = False
-                    break
-                hosts.append(station.hosts[number])
-                size += HOST_BYTES
-        values: list[tuple[LastValue, SpoolItem]] = []
-        for value, kept in station.retained.all(request.topic) if complete else ():
-            if size > PART_BYTES or len(values) >= PART_HOSTS:
-                complete = False
-                break
-            values.append((value, kept))
-            size += kept.size + HOST_BYTES
-        counters = [(k, table.origins[k].delivered, table.origins[k].floor) for k in station.fifo.origins]
-        view = replace(station.view, serving=False, retiring=0, handing_over=False)
-        station.out.append(
-            SendPeer(
-                sender,
-                Snapshot(
-                    request.after,
-                    request.host,
-                    request.topic,
-                    tuple(rows),
-                    tuple(hosts),
-                    tuple(values),
-                    complete,
-                    tuple(counters),
-                    table.last_position,
-                    station.hlc,
-                    view,
-                ),
-            )
+        part = _Part(station, request)
+        complete = part.add_rows() and part.add_hosts() and part.add_values()
+        reached = part.following.after
+        snapshot = Snapshot(
+            request,
+            part.following,
+            tuple(part.rows),
+            tuple(duplicate for duplicate in station.duplicates if request.after < duplicate.position <= reached),
+            tuple(part.hosts),
+            tuple(part.host_states),
+            tuple(part.values),
+            complete,
+            station.vector(),
+            tuple(station.table.vector("settled")),
+            station.table.last_position,
+            station.hlc,
+            replace(station.view, serving=False, retiring=0, handing_over=False),
         )
+        station.out.append(SendPeer(sender, snapshot))
+
+
+class _Part:
+    """The contents of one part. Each `add_` method returns whether everything of its kind has fitted."""
+
+    def __init__(self, station: StationState, request: SnapshotReq) -> None:
+        self._station = station
+        self._size = 0
+        self.following = request
+        self.rows: list[tuple[int, int, Vector, Row]] = []
+        self.hosts: list[HostEntry] = []
+        self.host_states: list[HostState] = []
+        self.values: list[tuple[LastValue, SpoolItem]] = []
+
+    def _delivered(self, after: int) -> Iterator[tuple[int, int, Vector, Row]]:
+        station = self._station
+        table = station.table
+        for position, row, audience, cut, *_ in station.queues.backlog.following(after, PART_ROWS + 1):
+            if position < table.first_logged:
+                yield position, audience, cut, table.with_payload(row)
+        for position in range(max(after + 1, table.first_logged), table.last_position + 1):
+            if (logged := table.row_at(position)) is not None:
+                audience = NOBODY if station.duplicates.is_hidden(logged) else audience_of(logged)
+                yield position, audience, table.vector_at(position), logged
+
+    def add_rows(self) -> bool:
+        for position, audience, cut, row in islice(self._delivered(self.following.after), PART_ROWS + 1):
+            if self.rows and (len(self.rows) >= PART_ROWS or self._size + row.held > PART_BYTES):
+                return False
+            self.rows.append((position, audience, cut, row))
+            self._size += row.held + ROW_BYTES + STAMP_BYTES * (len(row.stamp) + len(cut))
+            self.following = replace(self.following, after=position)
+        self.following = replace(self.following, after=self._station.table.last_position)
+        return True
+
+    def add_hosts(self) -> bool:
+        station = self._station
+        registry = station.registry
+        versions = ((registry.changed_at.get(host, 0), host) for host in station.hosts.keys() | registry.states.keys())
+        for version in sorted(version for version in versions if version > self.following.host):
+            if self._size > PART_BYTES or max(len(self.hosts), len(self.host_states)) >= PART_HOSTS:
+                return False
+            entry = station.hosts.get(version[1])
+            state = registry.states.get(version[1])
+            if entry is not None:
+                self.hosts.append(entry)
+            if state is not None:
+                for incarnation in () if entry is None else (*entry.replaced, entry.incarnation):
+                    state = registry.with_number(state, incarnation)
+                self.host_states.append(state)
+                self._size += len(pack_state(state))
+            self._size += HOST_BYTES
+            self.following = replace(self.following, host=version)
+        return True
+
+    def add_values(self) -> bool:
+        for value, kept in self._station.retained.since(self.following.value):
+            if self._size > PART_BYTES or len(self.values) >= PART_HOSTS:
+                return False
+            self.values.append((value, kept))
+            self._size += kept.size + HOST_BYTES
+            self.following = replace(self.following, value=value.position)
+        return True
 
 
 class JoiningStation:
     """The receiving side of a snapshot. After the last part, `Renew` makes the driver rebuild the core."""
 
-    def __init__(self, station: StationState, after: int, rows: int) -> None:
-        """Resume after position `after`, with `rows` entries stored before a restart."""
+    def __init__(self, station: StationState, is_outdated: bool) -> None:
+        """Resume after the entries stored before a restart. `is_outdated` means that they have store format 4."""
         self.station = station
-        self.rows = rows
+        self.rows = station.queues.entries
         """The number of log entries received so far."""
         self.ended: set[int] = set()
         """The slots of the stations that the configuration shows as removed."""
         self._due = 0
-        self._after = after
-        self._host = max(station.hosts, default=0)
-        self._topic = 0
+        self._is_complete = False
+        self._request = SnapshotReq(max((queue.last_position for queue in station.queues.queues.values()), default=0))
+        if is_outdated:
+            self._switch_sponsor(station.view.sponsor)
 
     def next_deadline(self) -> int:
         """Return the monotonic time at which `run_timers` must run."""
@@ -132,15 +173,16 @@ class JoiningStation:
                 self._switch_sponsor(others[0])
         if station.now >= self._due:
             self._due = station.now + RETRY
-            station.out.append(SendPeer(station.view.sponsor, SnapshotReq(self._after, self._host, self._topic)))
+            station.out.append(SendPeer(station.view.sponsor, self._request))
 
     def _switch_sponsor(self, sponsor: int) -> None:
         """Discard the partial snapshot and start again with a new sponsor."""
         station = self.station
-        self._after = self._host = self._topic = self.rows = 0
+        self._request = SnapshotReq(0)
+        self.rows = 0
         self._due = station.now
         station.view = replace(station.view, sponsor=sponsor)
-        station.persist(DropSnapshot(), PutView(station.view))
+        station.persist(station.queues.clear(), PutView(station.view))
 
     def receive_claims(self, claims: Claims) -> None:
         """Halt if the sponsor's view lacks this station, as when its first sponsor was lost before announcing it."""
@@ -156,19 +198,19 @@ class JoiningStation:
         own = station.own
         if sender != station.view.sponsor or own not in part.view.members:
             return
-        if (part.after, part.host, part.topic) != (self._after, self._host, self._topic):
+        if part.request != self._request or self._is_complete:
             return  # a late duplicate
-        writes: list[Write] = [PutRow(row, position) for position, row in part.rows]
-        writes += [PutHost(entry) for entry in part.hosts]
+        self._request = part.following
+        self._is_complete = part.complete
         self.rows += len(part.rows)
-        self._after = max([self._after, *(position for position, _ in part.rows)])
-        self._host = max([self._host, *(entry.number for entry in part.hosts)])
-        self._topic = max([self._topic, *(value.topic for value, _ in part.values)])
+        writes: list[Write] = [station.queues.append(part.rows)] if part.rows else []
+        writes += [*map(PutDuplicate, part.duplicates), *map(PutHost, part.hosts), *map(PutHostState, part.host_states)]
         for value, kept in part.values:
             writes += [PutLast(value), *([PutItems((kept,))] if kept.size else [])]
         if part.complete:
-            streams = tuple((k, delivered, delivered, floor) for k, delivered, floor in part.streams if k != own)
-            writes += [PutStreams(streams, part.last_position, part.hlc), PutView(replace(part.view, sponsor=0))]
+            streams = tuple((slot, n, n, n) for slot, n in enumerate(part.delivered) if n)
+            writes += [PutStreams(streams, part.last_position, part.hlc), PutSettled(part.settled)]
+            writes.append(PutView(replace(part.view, sponsor=0)))
         station.persist(*writes)
         self._due = station.now
         if part.complete:

@@ -296,7 +296,7 @@ class Attachment:
         last_epoch, cursor = session.freeze_cursor()
         self._effects.send(
             Hello(
-                version=VERSION_1_1,  # a driver that supports 1.2 offers that instead; see `mh_agent.link.Link.send`
+                version=VERSION_1_1,  # a driver offers its own version instead; see `mh_agent.link.Link.send`
                 name=self._name,
                 incarnation=session.incarnation,
                 ephemeral=self._ephemeral,
@@ -306,6 +306,7 @@ class Attachment:
                 cursor=cursor,
                 first_unacked=session.outbox.first_unacked,
                 ping_s=self._settings.ping_idle // SECOND,
+                token=session.inbox.resume.token(),
             )
         )
 

@@ -16,6 +16,9 @@ gap, `late_max` bounds the late acknowledgements. They outlive an incarnation, b
 old messages. Dropping all ids at a gap would be wrong: a record that expired at an earlier station may replay messages
 that the previous station had sent.
 
+**Resume token.** Once the host has a token (`token.py`), the next session starts after the last delivered entry, so
+nothing is replayed to the same process, and neither remembered ids nor late acknowledgements are needed.
+
 **Retained messages.** A retained message arrives at the position of its SUB and may be older than earlier ones. It is
 outside the order: it is not remembered by id, and does not affect `seen`. Its SUB's entry refers to it, so a replay
 delivers it again only if it is a different message. The cursor passes the SUB when both are acknowledged. Only the
@@ -43,6 +46,8 @@ from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.live_age import LiveAge
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Told
+from roamcast.middleware.mobile_host.token import TokenTracker
+from roamcast.middleware.model.host_frames import Grant
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 
 
@@ -54,6 +59,7 @@ class Entry:
         "last_epoch",
         "late",
         "n",
+        "number",
         "pos",
         "retained",
         "retained_entry",
@@ -67,6 +73,8 @@ class Entry:
         self.slot = slot
         self.n = n
         self.size = size
+        self.number = 0
+        """For the host's own SUB, its sequence number."""
         self.last_epoch = 0
         """The session in which it was last received."""
         self.pos = 0
@@ -79,6 +87,11 @@ class Entry:
         """Whether it can never be replayed under its id, so that a late acknowledgement is not needed."""
         self.retained_entry: Entry | None = None
         """For a SUB, the retained message that came with it, in its last session or an earlier one."""
+
+    @property
+    def passed(self) -> bool:
+        """Whether it has been delivered, or needs no delivery."""
+        return self.acked or self.token > 0
 
     @property
     def settled(self) -> bool:
@@ -148,6 +161,9 @@ class Inbox:
         self._remembered: dict[int, deque[Entry]] = {}
         """Origin -> entries from earlier sessions that have not been replayed yet, ascending."""
         self._token = 0
+        self._token_at_open = 0
+        """The token of the last delivery before the current session."""
+        self.resume = TokenTracker(image.token)
         for slot, n in image.late:
             entry = Entry(slot, n, 0)
             entry.acked = entry.late = True
@@ -173,6 +189,8 @@ class Inbox:
         if not self._buffer:
             return self.position
         first = self._buffer[0][0]
+        if first.last_epoch != self.last_epoch:
+            return self.cursor
         return first.pos if first.retained else first.pos - 1
 
     @property
@@ -196,10 +214,13 @@ class Inbox:
         """Drop everything undelivered at the end of a session. The next session replays the durable messages."""
         self._live.clear()
         self._live_bytes = 0
+        # With a token, a SUB that has been delivered is not replayed, so its retained message must stay.
+        kept = [self._buffer.popleft()] if self.resume.is_valid and self._buffer and self._buffer[0][0].retained else []
         self._dequeued += len(self._buffer)
-        self._buffer.clear()
+        self._buffer = deque(kept)
+        self.resume.close()
 
-    def open(self, last_epoch: int, at: int, gap: bool, now: int, reading: int) -> None:
+    def open(self, last_epoch: int, at: int, gap: bool, now: int, reading: int, grant: Grant | None = None) -> None:
         """Start a session whose positions begin after `at`. `reading` is the station's clock, or 0 if unknown."""
         self.last_epoch = last_epoch
         self.position = at
@@ -211,14 +232,18 @@ class Inbox:
         self.unreported = self.unreported_bytes = 0
         if gap:
             self.notify(Discontinuity(0))
+        self._token_at_open = self._token
+        self.resume.open(grant, at)
         keep = list(self._late.values())
-        keep += [entry for entry in self._delivered if isinstance(entry, Entry) and not entry.unrepeatable]
+        if not self.resume.is_valid:
+            keep += [entry for entry in self._delivered if isinstance(entry, Entry) and not entry.unrepeatable]
         by_origin: dict[int, list[Entry]] = {}
         for entry in keep:
             by_origin.setdefault(entry.slot, []).append(entry)
         self._remembered = {
             slot: deque(sorted(entries, key=lambda entry: entry.n)) for slot, entries in by_origin.items()
         }
+        self._advance_token()
 
     def renew(self) -> None:
         """Start a new incarnation, which has no session and has acknowledged nothing."""
@@ -230,6 +255,7 @@ class Inbox:
         self._dequeued += len(self._buffer)
         self._buffer.clear()
         self._ended = EndedSubscriptions({})
+        self.resume = TokenTracker(AgentImage().token)
         self._notices = deque((at, notice) for at, notice in self._notices if not isinstance(notice, SubscriptionEnded))
 
     def notify(self, notice: Notice) -> None:
@@ -264,11 +290,15 @@ class Inbox:
             entry = Entry(item.slot, item.n, len(item.body))
             if item.kind is Kind.REFUSED or (item.kind in SUBSCRIPTION_KINDS and not own):
                 entry.acked = True  # a receipt reports a refusal; the subscription is another incarnation's
+            elif item.kind is Kind.SUB and item.number == self.resume.acked_sub:
+                entry.acked = True  # it is replayed only for its retained message
             else:
                 self._buffer.append((entry, item, own))
+                entry.number = item.number if item.kind is Kind.SUB else 0
         entry.pos = pos
         entry.last_epoch = self.last_epoch
         self._queue.append(entry)
+        self.resume.received(pos, entry)
 
     def put_retained(self, item: Item, own: bool) -> None:
         """Add the retained message of the SUB that was added last."""
@@ -382,7 +412,10 @@ class Inbox:
                 notices.append(entry)
                 continue
             entry.acked = True
-            if (self.frozen or entry.last_epoch != self.last_epoch) and not entry.unrepeatable:
+            if self.resume.is_valid:
+                if not entry.settled:
+                    self.resume.sub_acknowledged(entry.number)
+            elif (self.frozen or entry.last_epoch != self.last_epoch) and not entry.unrepeatable:
                 self._ack_late(entry)
             else:
                 in_session.append(entry)
@@ -417,6 +450,20 @@ class Inbox:
                 self._raise_seen_entry(entry.slot, entry.n)
             if entry.late:
                 self._forget(entry)
+        self._advance_token()
+
+    def _advance_token(self) -> None:
+        """Move the token past the acknowledged entries. It becomes valid once no replay by id is outstanding."""
+        resume = self.resume
+        if resume.is_valid:
+            resume.advance()
+        elif resume.is_granted and not self.frozen and resume.advance_to(self.cursor):
+            for entry in [entry for entry in self._late.values() if not resume.may_follow(entry.slot, entry.n)]:
+                self._forget(entry)
+            earlier = next((entry for entry in self._delivered if isinstance(entry, Entry)), None)
+            if not self._late and (earlier is None or earlier.token > self._token_at_open):
+                self._remembered = {}
+                resume.validate()
 
     def raise_seen(self, passed: Iterable[tuple[int, int]]) -> None:
         """Raise `seen`: a station reports that nothing up to each (slot, n) is pending for this host."""

@@ -66,7 +66,7 @@ class Liveness:
         """Suspend the timeouts: the station sent WAIT."""
         self.waiting = frame
         self.received_at = now
-        self.wait_until = now + self._settings.wait_grace + self.delay.allowance
+        self.wait_until = now + (frame.remaining or self._settings.wait_grace) + self.delay.allowance
 
     def stop_waiting(self) -> None:
         """Resume the timeouts."""

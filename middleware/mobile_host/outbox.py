@@ -31,6 +31,8 @@ class OutEntry:
     """The last position delivered when it was queued, or the starting position of a later session."""
     kind: int = 0
     """As in TopicData; 0 for a broadcast or a direct message."""
+    timestamp: int = 0
+    """As in TopicData."""
 
 
 class Outbox:
@@ -45,7 +47,10 @@ class Outbox:
         """Stored numbers that may exist at only one station: the newest STORED_MAX, ascending."""
         self.message_bytes_max = settings.message_bytes_max
         self._settings = settings
-        self.entries = {n: OutEntry(to, body, 0, kind) for n, (to, body, kind) in image.outbox.items()}
+        self.entries = {
+            number: OutEntry(to, body, 0, kind, image.timestamps.get(number, 0))
+            for number, (to, body, kind) in image.outbox.items()
+        }
         self._size = sum(len(entry.body) for entry in self.entries.values())
 
     def __len__(self) -> int:

@@ -12,7 +12,7 @@ when they arrive late, and outgoing ones are dropped by `LiveUplink`. Both resum
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
@@ -22,7 +22,8 @@ from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
 from roamcast.middleware.mobile_host.outbox import Outbox, OutEntry
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Welcomed
+from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Stamped, Welcomed
+from roamcast.middleware.mobile_host.timestamps import Timestamps
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     LIVE_BYTES_MAX,
@@ -89,6 +90,8 @@ class Session:
         self._saved_cursor = image.cursor
         self._cursor_dirty = False
         self._sent_data = False
+        self._timestamps: Timestamps | None = None
+        """The clock of the current session; None if its station sets the timestamps."""
 
     # ---- begin and end ----
 
@@ -126,13 +129,18 @@ class Session:
         absent = frozenset(frame.absent)
         self._lost(absent)
         self._stored(frame.last_number, None, absent)
-        self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading)
+        self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
+        self._timestamps = None
+        if frame.grant is not None:
+            latest = max([frame.grant.clock, *(entry.timestamp for entry in self.outbox.entries.values())])
+            self._timestamps = Timestamps(self.incarnation, latest, frame.reading, self.now)
+            self._stamp(self.outbox.entries)
         self.inbox.end_subscriptions(frame.ended, welcome=True)
         self._passed(frame.passed)
         self.liveness.open(self.now)
         self.liveness.record_traffic(self.now)
         self.liveness.progress(self.now, bool(self.outbox))
-        self._effects.send(Ack(frame.epoch, frame.at))
+        self._effects.send(Ack(frame.epoch, frame.at, self.inbox.resume.report()))
         if self.outbox.highest > self.outbox.highest_sent:
             self.outbox.highest_sent = self.outbox.highest
             self._effects.save(Sent(self.outbox.highest_sent))
@@ -190,7 +198,9 @@ class Session:
                 return self.receive_messages(frame)
             case Uack():
                 return self._uack(frame)
-            case Pong(sent, safe, passed):
+            case Pong(sent, safe, passed, reading):
+                if self._timestamps is not None and reading:
+                    self._timestamps.set_wall_clock(reading, self.now)
                 self.liveness.ponged(self.now)
                 self._live_uplink.ponged(self.now, self.liveness.delay.shortest_round_trip)
                 if self._live_pause.ponged():
@@ -220,8 +230,9 @@ class Session:
             case LiveRefused(code, text, tag):
                 self._effects.report("live-refused", code=code, text=text)
                 self._effects.emit(self.drop_live(-tag, code))
-            case Unsubscribed(epoch, ended):
+            case Unsubscribed(epoch, ended, past):
                 if epoch == self._epoch:
+                    self.inbox.resume.extend_past(past)
                     self.inbox.end_subscriptions(ended, welcome=False)
                     self._effects.send(Heard(epoch))
         return None
@@ -231,6 +242,9 @@ class Session:
         inbox = self.inbox
         if frame.prev != inbox.position:
             return "frame lost"
+        inbox.resume.begin_frame(frame.skipped)
+        if self._timestamps is not None:
+            self._timestamps.follow(frame.clock)
         before = frame.prev
         sub = None  # the previous entry, if it is a SUB: its retained message may follow at the same position
         size = FRAME_OVERHEAD
@@ -254,6 +268,7 @@ class Session:
         if frame.last < before:
             return "bad frame"
         inbox.position = frame.last
+        inbox.resume.end_frame(frame.last)
         inbox.advance()
         self.liveness.received(self.now, size)
         self.liveness.record_traffic(self.now)
@@ -266,6 +281,9 @@ class Session:
         """Buffer a live message behind all earlier ones. Return why the session is over, or None."""
         if frame.last != self.inbox.position:
             return "frame lost"
+        self.inbox.resume.extend_past(frame.past)
+        if self._timestamps is not None:
+            self._timestamps.follow(frame.clock)
         message = LiveDelivered(0, frame.id, frame.sender, frame.incarnation32, frame.kind, frame.topic, frame.body)
         age = self.inbox.put_live(message, self.now, frame.at, frame.left)
         if not self._live_pause.pending and age > self._settings.live_backlog and self.options is not None:
@@ -343,10 +361,24 @@ class Session:
         self._effects.save(Queued(number, to, body, self.is_open, self.outbox.entries[number].kind))
         if self.is_open:
             self.outbox.highest_sent = number
+            self._stamp((number,))
             if len(self.outbox) == 1:
                 self.liveness.progress(self.now, outstanding=True)
             self._send_data(number, self.outbox.entries[number])
         return number
+
+    def _stamp(self, numbers: Iterable[int]) -> None:
+        """Give the topic messages among `numbers` their timestamps, unless the station does or they have one."""
+        if self._timestamps is None:
+            return
+        stamped = []
+        for number in numbers:
+            entry = self.outbox.entries[number]
+            if entry.kind in (Kind.TOPIC, Kind.RETAINED) and not entry.timestamp:
+                entry.timestamp = self._timestamps.next(self.now)
+                stamped.append((number, entry.timestamp))
+        if stamped:
+            self._effects.save(Stamped(tuple(stamped)))
 
     def send_live(self, body: bytes, to: str | None, kind: Kind, deadline: float, room: bool) -> Receipt:
         """Send a live message. See `AgentCore.send_live`."""
@@ -397,14 +429,14 @@ class Session:
     def ping(self, timeout: int | None = None) -> None:
         """Send PING; `timeout` (microseconds) in place of the usual one."""
         self._cursor_reported()
-        self._effects.send(Ping(self._epoch, self.inbox.cursor))
+        self._effects.send(Ping(self._epoch, self.inbox.cursor, self.inbox.resume.report()))
         self._live_uplink.pinged(self.now)
         self.liveness.pinged(self.now, bool(self.outbox) or self.inbox.unacknowledged > 0, timeout)
 
     def send_ack(self) -> None:
         """Send ACK."""
         self._cursor_reported()
-        self._effects.send(Ack(self._epoch, self.inbox.cursor))
+        self._effects.send(Ack(self._epoch, self.inbox.cursor, self.inbox.resume.report()))
         self.liveness.record_traffic(self.now)
 
     def send_seen(self, epoch: int) -> None:
@@ -432,7 +464,7 @@ class Session:
     def flush(self) -> None:
         """Finish the tick: send an ACK if one is due, and save the inbox's changes."""
         inbox = self.inbox
-        if self.is_open and inbox.unreported:
+        if self.is_open and (inbox.unreported or inbox.resume.is_unreported):
             enough = min(self._settings.ack_entries, max(1, self._window // 4))
             enough_bytes = self._settings.ack_bytes
             if self.options is not None:
@@ -447,6 +479,8 @@ class Session:
             elif self.liveness.ack_at == NEVER:
                 self.liveness.ack_at = self.now + self._settings.ack_delay
         self._sent_data = False
+        if (token := inbox.resume.take_unsaved()) is not None:
+            self._effects.save(token)
         if inbox.facts:
             self._effects.save(*inbox.facts)
             inbox.facts = []
@@ -454,7 +488,7 @@ class Session:
             self._cursor_dirty = False
             cursor = inbox.cursor
             seen = tuple(inbox.seen_changes.items())
-            if cursor != self._saved_cursor or seen:
+            if cursor != self._saved_cursor or seen or inbox.covered_late:
                 self._saved_cursor = cursor
                 self._effects.save(Acked(inbox.last_epoch, cursor, tuple(inbox.covered_late), seen))
                 inbox.covered_late = []
@@ -469,7 +503,9 @@ class Session:
     def _send_data(self, number: int, entry: OutEntry) -> None:
         self._sent_data = True
         if entry.kind:
-            frame = TopicData(self._epoch, number, entry.cursor, Kind(entry.kind), entry.to or "", entry.body)
+            frame = TopicData(
+                self._epoch, number, entry.cursor, Kind(entry.kind), entry.to or "", entry.body, entry.timestamp
+            )
             self._effects.send(frame)
         else:
             self._effects.send(Data(self._epoch, number, entry.cursor, entry.to, entry.body))

@@ -17,6 +17,8 @@ reordered.
     SubsEnded.ended     the first ACK of the session whose WELCOME reported it, after which it is not repeated
     SubsEnded.told      nothing; if it is lost, the notice is delivered again
     Told                nothing; if it is lost, the notice is delivered again
+    Token               an entry that it covers is delivered, a frame reports it, or `ack` returns
+    Stamped             the DATA of its messages
     Stations            nothing; if it is lost, the previous list is used
 """
 
@@ -25,7 +27,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, fields
 from typing import Any, Final
 
-from roamcast.middleware.model.rows import Kind, MessageId
+from roamcast.middleware.model.rows import Kind, MessageId, Vector
 
 Station = tuple[str, int, str, bytes]
 """(id, slot, endpoint, CURVE public key Z85), as in WELCOME."""
@@ -172,6 +174,24 @@ class Unparked:
     key: int
 
 
+@dataclass(slots=True, frozen=True)
+class Token:
+    """The durable part of the resume token; see `ResumeToken`. Empty vectors mean that there is none."""
+
+    acked: Vector
+    past: Vector
+    acked_sub: int = 0
+    """The sequence number of an acknowledged SUB that `acked` does not cover, because its retained message is not."""
+
+
+@dataclass(slots=True, frozen=True)
+class Stamped:
+    """Queued topic messages have received their timestamps, which every retransmission repeats."""
+
+    timestamps: tuple[tuple[int, int], ...]
+    """(sequence number, timestamp) pairs."""
+
+
 Fact = (
     Checkpoint
     | NewIncarnation
@@ -187,6 +207,8 @@ Fact = (
     | SubsEnded
     | Parked
     | Unparked
+    | Token
+    | Stamped
 )
 
 
@@ -205,6 +227,8 @@ _FACTS: Final[tuple[type[Any], ...]] = (
     SubsEnded,
     Parked,
     Unparked,
+    Token,
+    Stamped,
 )
 """A fact's tag on disk is its index here: append only."""
 
@@ -236,6 +260,11 @@ def from_plain(plain: Any) -> Fact:
     if _FACTS[tag] is Parked:
         key, event = values
         return Parked(key, tuple(tuple(value) if isinstance(value, list) else value for value in event))
+    if _FACTS[tag] is Token:
+        acked, past, acked_sub = values
+        return Token(tuple(acked), tuple(past), acked_sub)
+    if _FACTS[tag] is Stamped:
+        return Stamped(_ids(*values))
     fact: Fact = _FACTS[tag](*values)
     if isinstance(fact, Queued) and fact.kind not in SENT_KINDS:
         raise ValueError(f"a queued message of kind {fact.kind} needs a later release")
@@ -275,6 +304,9 @@ class AgentImage:
     """The newest list from a station; empty if there is none."""
     parked: dict[int, tuple[Any, ...]] = field(default_factory=dict)
     """Key -> event, ascending; see Parked. They outlive an incarnation."""
+    token: Token = Token((), ())
+    timestamps: dict[int, int] = field(default_factory=dict)
+    """Sequence number -> timestamp, for the messages in the outbox that have one."""
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -289,6 +321,10 @@ class AgentImage:
                 self.outbox[number] = (to, body, kind)
                 self.highest = max(self.highest, number)
                 self.highest_sent = max(self.highest_sent, number) if sent else self.highest_sent
+            case Token():
+                self.token = fact
+            case Stamped(timestamps):
+                self.timestamps.update(timestamps)
             case Sent(upto):
                 self.highest_sent = max(self.highest_sent, upto)
             case OutboxTrimmed(upto):
@@ -323,6 +359,8 @@ class AgentImage:
                 self.outbox = {}
                 self.seen = {}
                 self.ended = {}
+                self.token = Token((), ())
+                self.timestamps = {}
             case Checkpoint():
                 self._restore(fact)
 
@@ -348,7 +386,14 @@ class AgentImage:
         ends = SubsEnded(tuple((*sub, topic) for sub, topic in self.ended.items() if topic is not None), known)
         acked = Acked(self.last_epoch, self.cursor, (), tuple(self.seen.items()))
         parked = [Parked(key, event) for key, event in self.parked.items()]
-        return (head, *queued, *late, *parked, acked, Stations(self.stations), *([ends] if self.ended else []))
+        stamped = Stamped(tuple(self.timestamps.items()))
+        optional: list[tuple[Fact, object]] = [
+            (ends, self.ended),
+            (self.token, self.token.acked),
+            (stamped, self.timestamps),
+        ]
+        used = [fact for fact, content in optional if content]
+        return (head, *queued, *late, *parked, acked, Stations(self.stations), *used)
 
     def _restore(self, checkpoint: Checkpoint) -> None:
         self.incarnation = checkpoint.incarnation
@@ -366,6 +411,8 @@ class AgentImage:
         self.ended = {}
         self.stations = ()
         self.parked = {}
+        self.token = Token((), ())
+        self.timestamps = {}
 
     def _end(self, fact: SubsEnded) -> None:
         self.ended.update({(slot, n): topic for slot, n, topic in fact.ended})
@@ -376,3 +423,4 @@ class AgentImage:
     def _trim(self, upto: int) -> None:
         while self.outbox and (first := next(iter(self.outbox))) <= upto:
             del self.outbox[first]
+            self.timestamps.pop(first, None)

@@ -1,17 +1,19 @@
 """A station's log entries in memory, indexed by origin, by position and by audience.
 
-The entries of each origin are contiguous: floor < n <= stored. The *log* is the sequence of delivered entries; garbage
-collection leaves holes in it. The table makes no protocol decisions, and its searches take O(log entries).
+The entries of each origin are contiguous: floor < n <= stored. The *log* is the sequence of delivered entries. Its
+oldest entries leave the table, by deletion or into the backlog (`model.backlog`); a log from store format 4 may also
+have holes. The table makes no protocol decisions, and its searches take O(log entries).
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from operator import attrgetter
 
 from roamcast.middleware.errors import ensure
-from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind, Row, Vector, entry
+from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind, Row, Vector, entry
 from roamcast.middleware.model.writes import DurableState
 
 _position = attrgetter("position")
@@ -20,10 +22,12 @@ _position = attrgetter("position")
 class OriginRows:
     """The entries floor + 1 to `stored` of one stream. Those up to `delivered` have a position."""
 
-    __slots__ = ("delivered", "floor", "rows")
+    __slots__ = ("delivered", "floor", "rows", "settled")
 
-    def __init__(self, floor: int, delivered: int) -> None:
+    def __init__(self, floor: int, delivered: int, settled: int = 0) -> None:
         self.floor = floor
+        self.settled = settled
+        """The highest number that all stations have delivered. Later entries up to `floor` are in the backlog."""
         self.delivered = delivered
         self.rows: list[Row] = []
 
@@ -33,7 +37,7 @@ class OriginRows:
         return self.floor + len(self.rows)
 
     def get(self, n: int) -> Row | None:
-        """Return entry `n`, or None if it is garbage-collected or not stored yet."""
+        """Return entry `n`, or None if it has left the table or is not stored yet."""
         index = n - self.floor - 1
         return self.rows[index] if 0 <= index < len(self.rows) else None
 
@@ -59,7 +63,7 @@ class MessageTable:
         self.origins = [OriginRows(0, 0) for _ in range(self.width)]
         for slot, stream in sorted(image.streams.items()):
             ensure(slot < self.width, f"the store has slot {slot}, which is not in the configuration")
-            self.origins[slot] = OriginRows(stream.floor, stream.delivered)
+            self.origins[slot] = OriginRows(stream.floor, stream.delivered, stream.settled)
         for slot, n in sorted(image.rows):
             origin = self.origins[slot]
             ensure(n == origin.stored + 1, f"row ({slot}, {n}) follows {origin.stored}")
@@ -77,8 +81,10 @@ class MessageTable:
         self._to_topic: dict[int, list[int]] = {}
         self._to_topics: list[int] = []
         """The positions of messages on any topic."""
-        self._changes: dict[int, list[int]] = {}
-        """The positions of each host's subscription changes."""
+        self._backlog = image.backlog
+        self._dropped_hosts: set[int] = set()
+        self._dropped_topics: set[int] = set()
+        """The keys of `_to_host` and `_to_topic` that the next `trim` must visit."""
         self.rows_total = sum(len(origin.rows) for origin in self.origins)
         self.bytes_total = sum(row.held for origin in self.origins for row in origin.rows)
         self.lean_total = sum(row.lean for origin in self.origins for row in origin.rows)
@@ -88,7 +94,8 @@ class MessageTable:
         self._log = [None] * (self.last_position + 1 - self._log_first)
         for row in placed:
             self._log[_position(row) - self._log_first] = row
-            self._index(row)
+            if row.id not in image.duplicates or row.kind is Kind.REFUSED:
+                self._index(row)
         for logged in self._log:
             self._bytes.append(self._bytes[-1] + (logged.size if logged else 0))
 
@@ -115,8 +122,8 @@ class MessageTable:
         self.bytes_total += row.size
         self.lean_total -= 1
 
-    def place(self, row: Row) -> int:
-        """Deliver a stored entry: append it to the log and return its position."""
+    def place(self, row: Row, *, hidden: bool = False) -> int:
+        """Deliver a stored entry: append it to the log and return its position. A `hidden` entry has no audience."""
         origin = self.origins[row.slot]
         ensure(row.n == origin.delivered + 1 and row.position is None, f"({row.slot}, {row.n}) is not the next")
         origin.delivered = row.n
@@ -124,7 +131,8 @@ class MessageTable:
         row.position = self.last_position
         self._log.append(row)
         self._bytes.append(self._bytes[-1] + row.size)
-        self._index(row)
+        if not hidden:
+            self._index(row)
         return row.position
 
     def _index(self, row: Row) -> None:
@@ -135,8 +143,6 @@ class MessageTable:
         elif row.kind in TOPIC_KINDS or row.kind in PRESENCE_KINDS:
             self._to_topic.setdefault(row.addressee, []).append(_position(row))
             self._to_topics.append(_position(row))
-        elif row.kind in SUBSCRIPTION_KINDS:
-            self._changes.setdefault(row.host, []).append(_position(row))
 
     def drop(self, slot: int, floor: int) -> None:
         """Delete the entries of the stream `slot` up to `floor`. All of them must be delivered."""
@@ -147,6 +153,9 @@ class MessageTable:
             self.rows_total -= 1
             self.bytes_total -= row.held
             self.lean_total -= row.lean
+            if row.addressee:
+                is_direct = row.kind is Kind.MAIL or row.kind is Kind.REFUSED
+                (self._dropped_hosts if is_direct else self._dropped_topics).add(row.addressee)
         del origin.rows[: max(0, floor - origin.floor)]
         origin.floor = max(origin.floor, floor)
 
@@ -163,32 +172,38 @@ class MessageTable:
         before = self._log_first - 1
         for positions in (self._to_all, self._to_topics):
             del positions[: bisect_right(positions, before)]
-        for index in (self._to_host, self._to_topic, self._changes):
-            for key in list(index):
+        for index, dropped in ((self._to_host, self._dropped_hosts), (self._to_topic, self._dropped_topics)):
+            for key in dropped & index.keys():
                 positions = index[key]
                 del positions[: bisect_right(positions, before)]
                 if not positions:
                     del index[key]
+            dropped.clear()
 
     # ---- queries ----
 
     def vector(self, counter: str) -> list[int]:
-        """Return one counter of every stream, by slot. `counter` is 'stored', 'delivered' or 'floor'."""
+        """Return one counter of every stream, by slot. `counter` is 'stored', 'delivered', 'floor' or 'settled'."""
         return [getattr(origin, counter) for origin in self.origins]
 
     def vector_at(self, position: int) -> Vector:
-        """Return the DELIV vector as it was when the log ended at `position`; at least the floors."""
+        """Return the DELIV vector as it was when the log ended at `position`.
+
+        Before the table's first position, the result may omit entries that have been deleted.
+        """
         if position >= self.last_position:
             return tuple(origin.delivered for origin in self.origins)
+        if position < self._log_first - 1:
+            return self._backlog.cut_at(position) if position > 0 else ()
         return tuple(origin.delivered_at(position) for origin in self.origins)
 
     @property
     def first_logged(self) -> int:
-        """The lowest position that the log still covers."""
+        """The lowest position in the table. Earlier entries are in the backlog, or deleted."""
         return self._log_first
 
     def row_at(self, position: int) -> Row | None:
-        """Return the entry at `position`, or None if it is garbage-collected or beyond the end of the log."""
+        """Return the entry at `position`, or None if it is not in the table."""
         index = position - self._log_first
         return self._log[index] if 0 <= index < len(self._log) else None
 
@@ -196,6 +211,34 @@ class MessageTable:
         """Return those of the entries `first` to `last`, inclusive, of the stream `slot` that are in the table."""
         origin = self.origins[slot]
         return origin.rows[max(0, first - origin.floor - 1) : max(0, last - origin.floor)]
+
+    def find(self, slot: int, n: int) -> Row | None:
+        """Return the entry (slot, n) from the table or the backlog; None if it is deleted or not stored yet."""
+        origin = self.origins[slot]
+        if n > origin.floor:
+            return origin.get(n)
+        return next((found.row for found in self._backlog.of_stream(slot, n, 1) if found.row.n == n), None)
+
+    def unsettled(self, slot: int, first: int, last: int, bytes_max: int) -> list[Row]:
+        """Return the first of the entries `first` to `last` of the stream `slot` that some station may lack.
+
+        Entries from the backlog come with their payloads, up to about `bytes_max` in total.
+        """
+        origin = self.origins[slot]
+        first = max(first, origin.settled + 1)
+        if first > min(origin.floor, last):
+            return self.rows(slot, first, last)
+        rows = []
+        for found in self._backlog.of_stream(slot, first, min(origin.floor, last) - first + 1):
+            rows.append(self.with_payload(found.row))
+            bytes_max -= found.row.held
+            if bytes_max <= 0:
+                break
+        return rows
+
+    def with_payload(self, row: Row) -> Row:
+        """Return an entry of the backlog with its payload, unless it is header-only."""
+        return row if row.item is not None or row.lean else replace(row, item=self._backlog.payload(row.slot, row.n))
 
     def waiting(self) -> Iterator[Row]:
         """Yield the entries that are stored but not delivered, stream by stream."""
@@ -215,10 +258,6 @@ class MessageTable:
         """Return (position, entry) of the broadcasts in (after, upto]."""
         low, high = bisect_right(self._to_all, after), bisect_right(self._to_all, upto)
         return [(p, row) for p in self._to_all[low:high] if (row := self.row_at(p)) is not None]
-
-    def changes(self, host: int) -> Sequence[int]:
-        """Return the positions of the subscription changes of `host`, in any incarnation."""
-        return self._changes.get(host, ())
 
     def on_topic(self, topic: int, after: int, upto: int) -> Iterator[tuple[int, Row]]:
         """Yield (position, entry) of the messages on `topic` in (after, upto]."""
@@ -261,14 +300,6 @@ class MessageTable:
             row = self.row_at(position)
             if row is not None and row.n > entry(base, row.slot):
                 yield position, row
-
-    def lean_mail(self, host: int, base: Vector, after: int) -> Iterator[tuple[int, Row]]:
-        """Yield (position, entry) of the header-only direct messages that are pending for `host`, in log order."""
-        positions = self._to_host.get(host, ()) if self.lean_total else ()
-        for index in range(bisect_right(positions, after), len(positions)):
-            row = self.row_at(positions[index])
-            if row is not None and row.lean and row.n > entry(base, row.slot):
-                yield positions[index], row
 
     def pending_count(self, host: int, after: int, upto: int) -> int:
         """Return the number of broadcasts and direct messages to `host` in (after, upto], received or not."""

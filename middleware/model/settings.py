@@ -81,7 +81,7 @@ class Settings:
     ephemeral_away_max: int = 60 * SECOND
     """The same for a host whose agent keeps no state."""
     retain_bytes: int = 8 << 30
-    """The payload size of the log in memory, without the backlog, at which the station stops accepting messages from hosts."""
+    """The payload size of the log, without the backlog, at which the station stops accepting messages from hosts."""
     retain_rows: int = 2_000_000
     """The same limit in entries."""
     collect_interval: int = 5 * SECOND

@@ -68,8 +68,6 @@ class LiveCast:
 
 LINK_VERSION = (2, 0)
 """Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
-FRAGMENTS_SINCE = (1, 2)
-"""`Fragment` and `Mark` are sent only to peers of this version or later."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -297,7 +295,7 @@ class State:
     gap: bool
     """True if messages for the host were discarded and the host has not been notified."""
     order: int
-    """For a new incarnation: its rank among the incarnations of its name, which the enrolling station assigns. Else 0."""
+    """For a new incarnation, the join order that the enrolling station has assigned to it; otherwise 0."""
     hlc: int
     """The former station's hybrid clock."""
     parts: int

@@ -1,4 +1,4 @@
-"""Backpressure: whether the station may create log entries, and the WAIT that hosts receive while it may not.
+"""Backpressure: whether the station accepts messages from hosts, and the WAIT that hosts receive while it may not.
 
 Hosts are blocked while the station joins or retires, while the log is full, and when the driver requests it (for
 example because the disk is full). They are also blocked after a start until a peer has answered: a store that has
@@ -13,24 +13,22 @@ from roamcast.middleware.state.station import StationState
 
 
 class Backpressure:
-    """The admission state of one station for new log entries."""
+    """The admission state of one station for hosts' messages."""
 
     def __init__(self, station: StationState) -> None:
         self.station = station
-        self.linked = False
-        """True once a configured peer has answered LINK since the start."""
         self.reason: str | None = None
         """The reason for blocking that comes from the driver or from a full log; None if there is none."""
         self.blocking_slot = 0
         """The slot of the station that causes `reason`; 0 if none does."""
 
     def blocked_reason(self) -> str | None:
-        """Return the reason why new log entries are blocked, or None if they are accepted."""
+        """Return the reason why hosts' messages are blocked, or None if they are accepted."""
         if self.station.view.sponsor:
             return "this station is still joining the group"
         if self.station.view.retiring:
             return "this station is being retired"
-        return self.reason if self.linked else "no peer station has answered since the start"
+        return self.reason if self.station.linked else "no peer station has answered since the start"
 
     def send_wait(self, channel: Channel) -> None:
         """Send WAIT with the reason to the host on `channel`."""

@@ -1,8 +1,8 @@
 """Estimates of where hosts are, used to place the bodies of large direct messages.
 
 The body goes to the addressee's probable station; any other station that needs it pulls it. The estimate comes from the
-local custody records, otherwise from the station at which the host last sent a message, and from the stations that have
-pulled a body for it. Nothing here is durable.
+local custody records, otherwise from the station at which the host last sent a message or that has pulled a body for
+it, and failing that from its last published session. Nothing here is durable.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.view import View
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.registry import Registry
 
-REMOTE_KINDS = frozenset({Kind.BIND, Kind.LEAVE, Kind.EXPIRE})
+REMOTE_KINDS = frozenset({Kind.BIND, Kind.LEAVE, Kind.EXPIRE, Kind.PROGRESS})
 """The kinds of log entry whose origin need not have custody of the host that they concern."""
 
 Placement = Callable[[Row, View], frozenset[int] | None]
@@ -37,6 +38,7 @@ class HostLocations:
         own: int,
         table: MessageTable,
         records: Callable[[int], Iterable[Record]],
+        registry: Registry,
         placement: Placement | None = None,
     ) -> None:
         """`records` returns the local records of a host number. `placement` replaces the default policy."""
@@ -44,6 +46,7 @@ class HostLocations:
         self._placement = placement or self._probable_stations
         self._table = table
         self._records = records
+        self._registry = registry
         self._last_seen: dict[int, tuple[int, int]] = {}
         """(hybrid clock, slot) of the latest evidence of each host's location, by host number."""
         self._scanned_to = 0
@@ -69,18 +72,18 @@ class HostLocations:
     def targets(self, row: Row, settings: Settings, view: View) -> frozenset[int] | None:
         """Return the peers that receive the body together with the new entry `row`, or None for all peers."""
         # Only direct messages (`Kind.MAIL`) have a single recipient, so only they can be header-only.
-        if row.kind is not Kind.MAIL or row.size < settings.lean_bytes or settings.copies > 1:
+        if row.kind is not Kind.MAIL or row.size < settings.lean_bytes or settings.copies != 1:
             return None
         return self._placement(row, view)
 
     def _probable_stations(self, row: Row, view: View) -> frozenset[int] | None:
         """Return the peers that probably have custody of the addressee, or None for all peers."""
         stays = list(self._records(row.addressee))
-        if any(record.state == "open" for record in stays):
+        if any(record.moved_to is None for record in stays):
             return frozenset()
         slots = {record.moved_to[0] for record in stays if record.moved_to is not None}
         if not slots:
             self.scan_log()
-            slots = {self._last_seen.get(row.addressee, (0, self._own))[1]}
+            slots = {self._last_seen.get(row.addressee, (0, self._registry.state(row.addressee).home))[1]}
         stations = frozenset(view.successor_of(slot) for slot in slots)
         return None if 0 in stations or self._own in stations else stations

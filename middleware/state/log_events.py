@@ -2,10 +2,22 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.model.delivery_log import BEFORE, ENDED, ENROLLED, MEMBER, ORDER, SESSION, SUBSCRIBED
+from roamcast.middleware.model.delivery_log import (
+    BEFORE,
+    DUPLICATE,
+    ENDED,
+    ENROLLED,
+    MEMBER,
+    ORDER,
+    SESSION,
+    SUBSCRIBED,
+)
 from roamcast.middleware.model.rows import MessageId, Row
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import base_of, subs_after
+
+BACKLOG_PAGE = 1_000
 
 
 def log_order(station: StationState, row: Row) -> None:
@@ -26,6 +38,8 @@ def log_order(station: StationState, row: Row) -> None:
         row.size,
         stamp,
     )
+    if station.duplicates and row.id in station.duplicates:
+        station.log(DUPLICATE, row.position, row.slot, row.n)
 
 
 def log_enrolled(station: StationState, record: Record) -> None:
@@ -40,8 +54,9 @@ def log_session(station: StationState, record: Record, last_epoch: int, cursor: 
     have been discarded.
     """
     spool = [number for entry in record.spool for number in (entry.item.slot, entry.item.n)]
+    base = base_of(station, record)
     station.log(
-        SESSION, *record.host_id, record.session_epoch, record.base_cursor, last_epoch, cursor, gap, record.base, spool
+        SESSION, *record.host_id, record.session_epoch, record.base_cursor, last_epoch, cursor, gap, base, spool
     )
 
 
@@ -60,13 +75,19 @@ def log_ended(station: StationState, record: Record, topic: int, sub: MessageId,
 
 def begin_log(station: StationState) -> None:
     """Start a new delivery log with the entries that have a position and the current state of every host."""
+    after = 0
+    while page := station.queues.backlog.following(after, BACKLOG_PAGE):
+        after = page[-1].position
+        for backlog_entry in page:
+            if backlog_entry.position < station.table.first_logged:
+                log_order(station, backlog_entry.row)
     for position in range(station.table.first_logged, station.table.last_position + 1):
         row = station.table.row_at(position)
         if row is not None:
             log_order(station, row)
     for record in station.all_records():
-        for topic, sub in sorted(record.subs.items()):
-            station.log(SUBSCRIBED, *record.host_id, topic, *sub)
+        for topic, sub in sorted(subs_after(station, record, 0).items()):
+            station.log(SUBSCRIBED, *record.host_id, topic, sub.slot, sub.n)
         if record.session_epoch:
             log_session(station, record, 0, 0, record.gap)
         else:

@@ -1,16 +1,16 @@
 """Retained messages: the newest retained message of each topic, and the presence of each host.
 
-A retained message is served from its log entry until that entry is garbage-collected. Its payload is then kept in the
-item store that the spools use. Messages are compared by (hybrid clock, slot). This order is total, extends causality,
+A retained message is served from its log entry until that entry leaves memory. Its payload is then kept in the
+item store that the spools use. Messages are compared by (timestamp, slot). This order is total, extends causality,
 needs no complete vector timestamp, and matches what people mean by "newest".
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, Kind, Row, SpoolItem, Vector, entry
+from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import DropLast, DurableState, LastValue, PutItems, PutLast, Write
 from roamcast.middleware.state.spools import Spools
 
@@ -25,7 +25,7 @@ def order_of(row: Row) -> tuple[int, int, int]:
     """
     if row.kind in PRESENCE_KINDS:
         return (row.sender_cursor[0], row.number, int(row.kind is Kind.OFFLINE))
-    return (row.hlc, row.slot, 0)
+    return (row.timestamp or row.hlc, row.slot, 0)
 
 
 class RetainedMessages:
@@ -46,15 +46,6 @@ class RetainedMessages:
                 size = image.items[value.slot, value.n].size
                 self._kept[topic] = SpoolItem(value.slot, value.n, None, size)
 
-    def catch_up(self) -> list[Write]:
-        """Apply all logged entries again at a start, because the parts of a snapshot are not from one instant."""
-        writes: list[Write] = []
-        for position in range(self._table.first_logged, self._table.last_position + 1):
-            row = self._table.row_at(position)
-            if row is not None and row.kind in SETTING_KINDS:
-                writes += self.placed(row)
-        return writes
-
     def placed(self, row: Row) -> list[Write]:
         """Apply a delivered entry of one of the `SETTING_KINDS`, if it is newer than the topic's retained message."""
         topic, order = row.addressee, order_of(row)
@@ -70,7 +61,7 @@ class RetainedMessages:
         return [] if kept is None else self._spools.free(kept.slot, kept.n)
 
     def dropping(self, rows: Sequence[Row]) -> list[Write]:
-        """Preserve the payloads of the retained messages among `rows`, which are about to be garbage-collected."""
+        """Preserve the payloads of the retained messages among `rows`, which are about to leave the message table."""
         fresh = []
         for row in rows:
             if row.kind not in SETTING_KINDS:
@@ -103,26 +94,25 @@ class RetainedMessages:
             return None
         return self._kept.get(topic) or self._table.origins[value.slot].get(value.n)
 
-    def for_subscription(self, topic: int, position: int | None, base: Vector) -> Row | SpoolItem | None:
+    def for_subscription(
+        self, topic: int, position: int | None, has_passed: Callable[[int, int], bool]
+    ) -> Row | SpoolItem | None:
         """Return the retained message to deliver with a SUB, or None if there is none or it follows in the stream.
 
         `position` is the SUB's log position, or None if the SUB is spooled; the caller must then check the rest of the
-        spool itself. The message accompanies the SUB if it precedes the SUB in the log, or if `base` covers it, which
-        means that the host skipped it at an earlier station.
+        spool itself. The message accompanies the SUB if it precedes the SUB in the log, or if `has_passed(slot, n)`,
+        which means that the host skipped it at an earlier station.
         """
         value = self._values.get(topic)
         if value is None:
             return None
         before = position is not None and value.position < position
-        passed = value.n <= entry(base, value.slot)
-        return self.holder(topic) if before or passed else None
+        return self.holder(topic) if before or has_passed(value.slot, value.n) else None
 
-    def all(self, after: int) -> Iterator[tuple[LastValue, SpoolItem]]:
-        """Yield the values of the topics above `after` in ascending order, each with its preserved item.
-
-        The item is empty if the value is cleared or its log entry still exists.
-        """
-        for topic in sorted(topic for topic in self._values if topic > after):
-            value = self._values[topic]
-            kept = self._kept.get(topic) or SpoolItem(value.slot, value.n, b"", 0)
-            yield value, kept
+    def since(self, position: int) -> Iterator[tuple[LastValue, SpoolItem]]:
+        """Yield the values after `position` in log order, each with its payload, which is empty if it is cleared."""
+        later = (value for value in self._values.values() if value.position > position)
+        for value in sorted(later, key=lambda value: value.position):
+            holder = self.holder(value.topic)
+            payload = (b"", 0) if holder is None else (holder.item, holder.size)
+            yield value, SpoolItem(value.slot, value.n, *payload)

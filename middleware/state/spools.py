@@ -1,4 +1,7 @@
-"""Spools: the stored backlogs of absent hosts.
+"""Spools: the messages that a host without a resume token must receive first, in this order and under these ids.
+
+A spool holds the messages that were in flight when the host moved or its station retired, or a backlog that was
+migrated from store format 4. All other pending messages come from the log and the backlog.
 
 A spool is a list of references to *items*, the encoded payloads. Each item is stored once and is reference-counted
 across all spools and retained messages.
@@ -30,6 +33,11 @@ class Spools:
 
     def __len__(self) -> int:
         return len(self._uses)
+
+    def unused(self, image: DurableState) -> list[Write]:
+        """Return the write that deletes the stored items without a reference, as after a migration or a snapshot."""
+        unused = tuple(sorted(image.items.keys() - self._uses.keys()))
+        return [DropSpoolItems(unused)] if unused else []
 
     def load(self, record: Record, image: DurableState) -> None:
         """Load the spool of `record` from the store's contents."""

@@ -1,6 +1,6 @@
 """`StationState`: the state that the parts of a station core share, and the effects of the current tick.
 
-It holds the message table, the custody records and their spools, the host registry and the membership view. All durable
+It holds the message table and the backlog, the hosts' replicated states, the custody records and the view. All durable
 changes are emitted through it. The protocol rules are in the parts, which call this object `station`.
 
 A host name can have several *incarnations*: an agent that loses its state starts a new one. Each incarnation has a
@@ -20,17 +20,18 @@ from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, CloseChannel, Effect, Notice, Persist, Reject, SendHost, SendPeer
 from roamcast.middleware.model.host_frames import DownFrame, Refused
+from roamcast.middleware.model.host_state import HostProgress, pack_progress
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
     PRESENCE,
-    STATION_KINDS,
     HostId,
     Item,
     Kind,
     MessageId,
     Row,
     Vector,
+    covers,
 )
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import BodyFrame, CustodyFrame, GroupFrame
@@ -47,14 +48,19 @@ from roamcast.middleware.model.writes import (
     RecordKey,
     Write,
 )
+from roamcast.middleware.state.duplicates import Duplicates
 from roamcast.middleware.state.locations import HostLocations, Placement
+from roamcast.middleware.state.queues import Queues
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.registry import Registry
 from roamcast.middleware.state.retained import RetainedMessages
 from roamcast.middleware.state.spools import Spools
 
 HLC_LIMIT = 1 << 53
 """The exclusive upper bound of a hybrid clock, in microseconds. Larger values are corrupt and would overflow stores."""
 
+PROGRESS_BYTES_MAX = 64 << 10
+"""The payload size beyond which the progress of several hosts is split into two entries."""
 REPLACED_KEPT = 16
 """The number of replaced incarnations that are remembered for each host name."""
 
@@ -113,14 +119,18 @@ class StationState:
         """The incarnations that have records, by host number."""
         self.channels: dict[Channel, Record] = {}
         """The records that have a session, by channel."""
-        self.detached: list[Record] = []
-        """The records that have lost their channel since `Presence.run_timers` last ran."""
+        self.detached: list[int] = []
+        """The numbers of the hosts that have lost a session since `Presence.run_timers` last ran."""
+        self.touched: dict[Record, None] = {}
+        """The records that have changed since they were last saved and published."""
+        self.next_tick: list[Callable[[], None]] = []
+        """Steps that must wait until the writes of this tick are committed."""
+        self.linked = False
+        """True once a configured peer has answered LINK since the start, which rules out a rolled-back store."""
         self.topics = Topics()
         self.configured = False
         """True once the topics have been configured. Until then no subscription counts as denied."""
         self.spools = Spools()
-        self.trim_wanted = False
-        """True if a spool contains acknowledged entries, which the next collection trims."""
         for _, record_image in sorted(image.records.items()):
             record = Record.of(record_image)
             self.add(record)
@@ -134,18 +144,19 @@ class StationState:
             self.spools.load(record, image)
         self.view = image.view or View(tuple(sorted(founders)))
         """The membership view."""
-        self.loopback: list[CustodyFrame | GroupFrame] = []
-        """Frames addressed to this station itself, as happens when it has succeeded the other party of a handoff."""
         joining = bool(self.view.sponsor)  # the entries of an incomplete snapshot are not usable yet
-        self.table = MessageTable(self.view.members, DurableState() if joining else image)
-        self.retained = RetainedMessages(self.table, self.spools, DurableState() if joining else image)
+        usable = DurableState() if joining else image
+        self.table = MessageTable(self.view.members, usable)
+        self.queues = Queues(image.backlog)
+        self.duplicates = Duplicates(usable.duplicates.values())
+        self.registry = Registry(own, usable, self.table)
+        self.retained = RetainedMessages(self.table, self.spools, usable)
         self.fifo = FifoEntity(own, self.view, settings, self.table, layout)
-        self.locations = HostLocations(own, self.table, self.records_of, placement)
+        self.locations = HostLocations(own, self.table, self.records_of, self.registry, placement)
         self.fifo.body_to = lambda row: self.locations.targets(row, self.settings, self.view)
         self.lost_bodies: set[MessageId] = set()
         """The direct messages in the log whose body no remaining station has. Streams skip them."""
-        floors = [r.send_floor for r in self.all_records()]
-        self.causal = CausalDelivery(own, self.view, self.table, floors)
+        self.causal = CausalDelivery(own, self.view, self.table)
         self.on_own_row: Callable[[Row], None] = lambda row: None
         """A callback for every log entry that this station originates."""
 
@@ -164,10 +175,8 @@ class StationState:
         self.out.append(SendHost(channel, frame))
 
     def send_to_peer(self, slot: int, frame: CustodyFrame | GroupFrame | BodyFrame) -> None:
-        """Send `frame` to the station `slot`, which may be this one. Frames for removed stations are dropped."""
-        if slot == self.own and not isinstance(frame, BodyFrame):
-            self.loopback.append(frame)
-        elif slot in self.fifo.peers:
+        """Send `frame` to the station `slot` unless it has been removed."""
+        if slot in self.fifo.peers:
             self.out.append(SendPeer(slot, frame))
 
     def notice(self, level: str, event: str, **fields: object) -> None:
@@ -208,6 +217,7 @@ class StationState:
 
     def remove(self, record: Record) -> None:
         """Unregister `record` in memory."""
+        self.touched.pop(record, None)
         stays = self.records[record.host_id]
         del stays[record.arrival_epoch]
         if not stays:
@@ -222,32 +232,19 @@ class StationState:
         return self.records.get(host_id, {}).get(arrival_epoch)
 
     def find(self, host_id: HostId, last_epoch: int) -> Record | None:
-        """Return the record whose current or previous session is `last_epoch`, preferring the newest stay.
+        """Return the record whose current or previous session is `last_epoch`, or None.
 
-        An unconfirmed record has merely copied its `last_epoch` from a HELLO, so it does not match by that field. The
-        record that custody came from is authoritative, if it is here.
+        An unconfirmed record has merely copied its `last_epoch` from a HELLO, so it does not match by that field.
         """
         stays = sorted(self.records.get(host_id, {}).values(), key=lambda record: -record.arrival_epoch)
-        for record in stays:
-            if record.session_epoch == last_epoch and record.state != "done":
-                return record
-        known = (r for r in stays if r.last_epoch == last_epoch and r.confirmed and r.state != "done")
-        return next(known, None)
-
-    def find_promised(self, host_id: HostId, to: tuple[int, int]) -> Record | None:
-        """Return the record that is promised to the attempt `to`, a (slot, epoch) pair, or None.
-
-        A promise to a removed station matches any slot, because the sender may be that station's successor.
-        """
-        for record in self.records.get(host_id, {}).values():
-            slot, epoch = record.moved_to or (0, 0)
-            if epoch == to[1] and (slot == to[0] or slot in self.view.closed):
-                return record
-        return None
+        current = (record for record in stays if record.session_epoch == last_epoch)
+        previous = (record for record in stays if record.last_epoch == last_epoch and record.confirmed)
+        return next(current, None) or next(previous, None)
 
     def highest_epoch(self, host_id: HostId) -> int:
-        """Return the highest attach epoch of `host_id` that any record here has accepted, or 0."""
-        return max((record.highest_epoch for record in self.records.get(host_id, {}).values()), default=0)
+        """Return the highest attach epoch of `host_id` that this station knows of, or 0."""
+        published = self.registry.state(host_id[0]).epoch if self.is_current(host_id) else 0
+        return max([published, *(record.highest_epoch for record in self.records.get(host_id, {}).values())])
 
     def save(self, record: Record, *more: Write) -> None:
         """Register `record` and persist it atomically with `more`."""
@@ -256,8 +253,8 @@ class StationState:
 
     def drop(self, record: Record, *more: Write) -> None:
         """Delete `record` and its spool, atomically with `more`."""
-        self.remove(record)
         self.unbind(record)
+        self.remove(record)
         freed = self.spools.clear(record)
         self.persist(DropRecord(record.key), *freed, *more)
 
@@ -266,7 +263,8 @@ class StationState:
         channel, record.channel = record.channel, None
         if channel is not None:
             self.channels.pop(channel, None)
-            self.detached.append(record)
+            self.detached.append(record.host_id[0])
+            self.touched[record] = None
             record.away_from = self.now
             record.away_since = self.wall
         return channel
@@ -301,14 +299,10 @@ class StationState:
         entry = self.hosts.get(host_id[0])
         return entry is not None and host_id[1] in entry.replaced
 
-    def is_superseded(self, record: Record) -> bool:
-        """Return whether a newer incarnation than the record's is known.
-
-        Unlike `is_replaced`, this also works if the log entry that bound the record's incarnation was lost.
-        """
-        entry = self.hosts.get(record.host_id[0])
-        other = entry is not None and entry.incarnation not in (0, record.host_id[1]) and not record.join
-        return self.is_replaced(record.host_id) or (other and entry is not None and record.order < entry.stamp[0])
+    def is_current(self, host_id: HostId) -> bool:
+        """Return whether `host_id` is the newest incarnation of its name, according to the delivered entries."""
+        entry = self.hosts.get(host_id[0])
+        return (0 if entry is None else entry.incarnation) == host_id[1]
 
     def bound_order(self, host_id: HostId) -> int | None:
         """Return the join order of `host_id`, or None if no stored BIND or JOIN entry binds that incarnation.
@@ -383,22 +377,23 @@ class StationState:
         addressee: int = 0,
         body: bytes = b"",
         topic: str = "",
+        timestamp: int = 0,
     ) -> Row:
         """Append a log entry to this station's stream and persist it atomically with `more`.
 
-        The caller triggers delivery separately. `topic` is the topic's name, for the payload; the other arguments are
-        fields of `Row`.
+        The caller triggers delivery separately. `topic` is the topic's name, for the payload. The `body` of a control
+        entry is its whole payload. The other arguments are fields of `Row`.
         """
         stamp = self.causal.stamp()
         n = self.causal.sent[self.own]
         ensure(
             n == self.table.origins[self.own].stored + 1, f"sequence number {n} does not follow the last stored entry"
         )
-        self.hlc = max(self.wall, self.hlc + 1)
-        item = b""
+        self.hlc = max(self.wall, self.hlc + 1, timestamp)
+        item = body
         if kind not in CONTROL_KINDS:
             name = self.names[host]
-            on_topic = (topic, self.hlc) if topic else ("", 0)
+            on_topic = (topic, timestamp or self.hlc) if topic else ("", 0)
             item = self.encode_item(Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic))
         row = Row(
             self.own,
@@ -413,23 +408,34 @@ class StationState:
             addressee,
             item,
             len(item),
-            None,
+            timestamp=timestamp,
         )
         self.persist(PutRow(row), *more)
         self.fifo.accept_own(row, self.now)
         self.on_own_row(row)
         return row
 
-    def unreplicated(self) -> dict[HostId, Row]:
-        """Return, for each host, its first message in this station's stream that has fewer than `copies` copies."""
-        copied, stored = self.fifo.copied, self.table.origins[self.own].stored
-        if copied >= stored:
-            return {}
-        firsts: dict[HostId, Row] = {}
-        for row in self.table.rows(self.own, copied + 1, stored):
-            if row.number and row.kind not in STATION_KINDS:
-                firsts.setdefault((row.host, row.incarnation), row)
-        return firsts
+    @property
+    def may_write(self) -> bool:
+        """Whether the station may create log entries of its own. A full disk does not prevent these."""
+        return self.linked and not self.view.sponsor and not self.view.handing_over
+
+    def publish(self, updates: Sequence[HostProgress], *more: Write) -> None:
+        """Append a PROGRESS entry, atomically with `more`. The hosts' states change when it is delivered."""
+        body = pack_progress(updates)
+        if len(body) > PROGRESS_BYTES_MAX and len(updates) > 1:
+            self.publish(updates[: len(updates) // 2], *more)
+            self.publish(updates[len(updates) // 2 :])
+        else:
+            self.write_row(Kind.PROGRESS, 0, 0, *more, body=body)
+
+    def has_delivered(self, vector: Vector) -> bool:
+        """Return whether DELIV covers `vector`, apart from entries that disappeared with a lost station."""
+        return covers(self.vector(), self.view.void(vector))
+
+    def past(self) -> Vector:
+        """Return DELIV and this station's stored entries: everything that its hosts may have received or sent."""
+        return tuple(self.causal.sent)
 
     def vector(self) -> Vector:
         """Return this station's DELIV vector: the last delivered entry of each stream."""

@@ -1,25 +1,28 @@
-"""A host's stream: the station's log filtered by audience, and the host's progress in it.
+"""A host's stream: the station's backlog and log, filtered by audience, and the host's progress in it.
 
-An entry is *pending* for a host if the host is in its audience and `record.base` does not cover it. Subscriptions
-change along the stream: a message on a topic is pending if and only if it follows the host's SUB with no end of that
-subscription in between. `record.subs` holds the subscriptions as of `base`.
+An entry is *pending* for a host if the host is in its audience and the host's base covers neither the entry nor an
+alias. Subscriptions change along the stream: a message on a topic is pending if and only if it follows the host's SUB
+with no end of that subscription in between.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections import deque
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
-from itertools import takewhile
-from operator import itemgetter
+from itertools import chain, takewhile
+from operator import attrgetter, itemgetter
 
-from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem, Vector, covers, entry, raised
-from roamcast.middleware.model.writes import Write
-from roamcast.middleware.state.extensions import Subs
+from roamcast.middleware.model.backlog import EVERYBODY
+from roamcast.middleware.model.host_state import Change, Sub
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, HostId, Row, SpoolItem, Vector, entry, raised
+from roamcast.middleware.state.host_rules import applied
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
 PendingEntry = tuple[int, Row | SpoolItem]
 """(position, message). A message that belongs to a subscription is a `SpoolItem` that names its topic and SUB."""
+Subs = Mapping[int, Sub]
 
 
 def is_sub(holder: Row | SpoolItem) -> bool:
@@ -32,64 +35,128 @@ def is_change(item: SpoolItem) -> bool:
     return item.sub in ((0, 0), (item.slot, item.n))
 
 
-def changes(station: StationState, record: Record) -> Iterator[tuple[int, Row]]:
-    """Yield (position, entry) for the host's subscription changes that `record.base` does not cover."""
-    for position in station.table.changes(record.host_id[0]):
-        row = station.table.row_at(position)
-        if row is not None and row.incarnation == record.host_id[1] and row.n > entry(record.base, row.slot):
-            yield position, row
+def base_of(station: StationState, record: Record) -> Vector:
+    """Return the entries that the record's stream omits: the record's base and the host's floor."""
+    return raised(station.registry.state(record.host_id[0]).floor, record.base)
+
+
+def covers_change(station: StationState, host_id: HostId, vector: Vector, change: Change) -> bool:
+    """Return whether `vector` covers a subscription change of the host, under its own id or an alias."""
+    return change.n <= entry(vector, change.slot) or station.duplicates.covers_alias(vector, (*host_id, change.number))
+
+
+def subscriptions(station: StationState, record: Record) -> tuple[Subs, Sequence[Change]]:
+    """Return the host's subscriptions as of its base, and the later changes."""
+    if not station.is_current(record.host_id):
+        return {}, ()
+    state = station.registry.state(record.host_id[0])
+    later = [change for change in state.changes if not covers_change(station, record.host_id, record.base, change)]
+    if len(later) == len(state.changes):
+        return state.subs, later
+    uncovered = set(later)
+    return applied(dict(state.subs), (change for change in state.changes if change not in uncovered)), later
 
 
 def subs_after(station: StationState, record: Record, position: int) -> Subs:
     """Return the host's subscriptions after all log entries up to `position`."""
-    if not station.table.changes(record.host_id[0]):
-        return record.subs
-    subs = dict(record.subs)
-    for at, row in changes(station, record):
-        if at > position:
-            break
-        subs.pop(row.addressee, None)
-        if row.kind is Kind.SUB and row.id not in record.ended_subs:
-            subs[row.addressee] = row.id
-    return subs
+    subs, changes = subscriptions(station, record)
+    return applied(dict(subs), (change for change in changes if change.position <= position)) if changes else subs
 
 
 def pending_entries(station: StationState, record: Record, after: int) -> Iterator[PendingEntry]:
-    """Return the host's pending log entries after position `after`, in order."""
-    table = station.table
-    host = record.host_id[0]
-    plain = table.pending(host, record.base, after)
+    """Return the host's pending entries after position `after`, in order."""
+    base = base_of(station, record)
+    subs, changes = subscriptions(station, record)
+    boundary = station.table.first_logged - 1
+    entries = _from_table(station, record.host_id[0], base, subs, changes, max(after, boundary))
+    if after < boundary and station.queues.entries:
+        after = max(after, _skip_to(station, record, base))
+        entries = chain(_from_backlog(station, record.host_id[0], base, subs, changes, after), entries)
     if lost_bodies := station.lost_bodies:
-        plain = (item for item in plain if item[1].id not in lost_bodies)
-    if not record.subs and not table.changes(host):
+        entries = (item for item in entries if (item[1].slot, item[1].n) not in lost_bodies)
+    return entries
+
+
+def _skip_to(station: StationState, record: Record, base: Vector) -> int:
+    """Return a position up to which `base` covers the backlog."""
+    if record.skip_to is None:
+        first = station.queues.first_position_beyond(base, tuple(station.table.vector("floor")))
+        record.skip_to = (first or station.table.first_logged) - 1
+    return record.skip_to
+
+
+def _change_entry(station: StationState, change: Change) -> PendingEntry:
+    row = station.table.row_at(change.position) or station.table.find(change.slot, change.n)
+    sub = (change.slot, change.n) if change.subscribes else (0, 0)
+    item = None if row is None else row.item
+    return change.position, SpoolItem(change.slot, change.n, item, change.size, change.topic, sub)
+
+
+def _on_subscription(row: Row, sub: Sub) -> SpoolItem:
+    return SpoolItem(row.slot, row.n, row.item, row.size, row.addressee, (sub.slot, sub.n))
+
+
+def _audiences(station: StationState, host: int, subs: Subs, changes: Sequence[Change]) -> list[int]:
+    """Return the audiences with a backlog to which the host belongs at some point after its base."""
+    queues = station.queues.queues
+    topics = {*subs, *(change.topic for change in changes if change.subscribes)}
+    return [audience for audience in (EVERYBODY, -host, *sorted(topics)) if audience in queues]
+
+
+def _from_backlog(
+    station: StationState, host: int, base: Vector, subs: Subs, changes: Sequence[Change], after: int
+) -> Iterator[PendingEntry]:
+    boundary = station.table.first_logged - 1
+    readers = [station.queues.read(audience, after) for audience in _audiences(station, host, subs, changes)]
+    ahead = deque(change for change in changes if change.position <= boundary)
+    current = dict(subs)
+    covers = station.duplicates.covers
+    for position, row, audience, *_ in merge(*readers, key=attrgetter("position")):
+        if position > boundary:
+            break
+        while ahead and ahead[0].position <= position:
+            change = ahead.popleft()
+            applied(current, (change,))
+            if change.position > after:
+                yield _change_entry(station, change)
+        if row.kind in SUBSCRIPTION_KINDS or covers(base, row):
+            continue
+        if audience <= EVERYBODY:
+            yield position, row
+        elif audience in current:
+            yield position, _on_subscription(row, current[audience])
+
+
+def _from_table(
+    station: StationState, host: int, base: Vector, subs: Subs, changes: Sequence[Change], after: int
+) -> Iterator[PendingEntry]:
+    table = station.table
+    plain = _uncovered(station, base, table.pending(host, base, after))
+    if not subs and not changes:
         return plain
-    after = max(after, table.first_position_beyond(record.base) - 1)
+    after = max(after, table.first_position_beyond(base) - 1)
     sources: list[Iterable[PendingEntry]] = [plain]
     change_entries: list[PendingEntry] = []
     # Topics whose subscription changes after `base`: (SUB in force, its position), or None if unsubscribed.
-    changed: dict[int, tuple[MessageId, int] | None] = {}
+    changed: dict[int, tuple[Sub, int] | None] = {}
 
     def close(topic: int, upto: int) -> None:
         """Add the messages of the topic's current subscription, up to position `upto`, to the sources."""
-        begun = changed[topic] if topic in changed else _since_base(record, topic)
+        begun = changed[topic] if topic in changed else (subs[topic], 0) if topic in subs else None
         if begun is not None and begun[1] < upto and table.has_topic_messages(topic):
             sub, begin = begun
-            sources.append(_on_topic(station, record.base, topic, sub, max(after, begin), upto))
+            sources.append(_on_topic(station, base, topic, sub, max(after, begin), upto))
 
-    for position, row in changes(station, record):
-        close(row.addressee, position)
-        changed[row.addressee] = None
-        if row.kind is Kind.SUB and row.id in record.ended_subs:
-            continue  # the host learns of its end from WELCOME or UNSUBSCRIBED
-        if row.kind is Kind.SUB:
-            changed[row.addressee] = (row.id, position)
-        if position > after:
-            sub = row.id if row.kind is Kind.SUB else (0, 0)
-            change_entries.append((position, SpoolItem(row.slot, row.n, row.item, row.size, row.addressee, sub)))
-    unchanged = record.subs if not changed else record.subs.keys() - changed.keys()
+    for change in changes:
+        close(change.topic, change.position)
+        sub = Sub(change.slot, change.n, change.number)
+        changed[change.topic] = (sub, change.position) if change.subscribes else None
+        if change.position > after:
+            change_entries.append(_change_entry(station, change))
+    unchanged = subs if not changed else subs.keys() - changed.keys()
     end = table.last_position
     if table.topic_messages_after(after) <= len(unchanged):
-        sources.append(_on_any(station, record, unchanged, after))
+        sources.append(_on_any(station, base, subs, unchanged, after))
     else:
         for topic in unchanged:
             close(topic, end)
@@ -98,32 +165,58 @@ def pending_entries(station: StationState, record: Record, after: int) -> Iterat
     return merge(*sources, change_entries, key=itemgetter(0)) if len(sources) > 1 or change_entries else plain
 
 
-def _since_base(record: Record, topic: int) -> tuple[MessageId, int] | None:
-    sub = record.subs.get(topic)
-    return None if sub is None else (sub, 0)
+def _uncovered(station: StationState, base: Vector, rows: Iterator[tuple[int, Row]]) -> Iterator[PendingEntry]:
+    """Filter out the entries of which `base` covers an alias."""
+    duplicates = station.duplicates
+    return (item for item in rows if not duplicates.covers(base, item[1])) if duplicates else rows
 
 
-def _on_any(station: StationState, record: Record, topics: Container[int], after: int) -> Iterator[PendingEntry]:
+def _on_any(
+    station: StationState, base: Vector, subs: Subs, topics: Container[int], after: int
+) -> Iterator[PendingEntry]:
     """Yield the messages on `topics` in one scan, which is cheaper if there are more topics than messages."""
     for position, row in station.table.on_any_topic(after):
-        topic = row.addressee
-        if topic in topics and row.n > entry(record.base, row.slot):
-            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, record.subs[topic])
+        if row.addressee in topics and not station.duplicates.covers(base, row):
+            yield position, _on_subscription(row, subs[row.addressee])
 
 
 def _on_topic(
-    station: StationState, base: Vector, topic: int, sub: MessageId, after: int, upto: int
+    station: StationState, base: Vector, topic: int, sub: Sub, after: int, upto: int
 ) -> Iterator[PendingEntry]:
     for position, row in station.table.on_topic(topic, after, upto):
-        if row.n > entry(base, row.slot):
-            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, sub)
+        if not station.duplicates.covers(base, row):
+            yield position, _on_subscription(row, sub)
 
 
-def pending_count(station: StationState, record: Record, after: int, upto: int) -> int:
-    """Return the number of pending entries in (after, upto]; an upper bound for a host without subscriptions."""
-    if not record.subs and not station.table.changes(record.host_id[0]):
-        return station.table.pending_count(record.host_id[0], after, upto)
-    return sum(1 for _ in takewhile(lambda item: item[0] <= upto, pending_entries(station, record, after)))
+def in_flight(station: StationState, record: Record, after: int, upto: int) -> tuple[int, int]:
+    """Return upper bounds of the number and the total size of the pending entries in (after, upto]."""
+    table = station.table
+    size = table.bytes_between(after, upto)  # this includes other hosts' messages
+    state = station.registry.state(record.host_id[0])
+    in_table = after >= table.first_logged - 1
+    if in_table and not state.subs and not state.changes and size <= station.settings.window_bytes // 4:
+        return table.pending_count(record.host_id[0], after, upto), size
+    sent = takewhile(lambda item: item[0] <= upto, pending_entries(station, record, after))
+    sizes = [holder.size for _, holder in sent]
+    return len(sizes), sum(sizes)
+
+
+def backlog_size(station: StationState, record: Record) -> tuple[int, int]:
+    """Return the number and the total size of the host's unacknowledged messages in the backlog and its spool.
+
+    A topic counts in full if the host is subscribed to it at any point after its base.
+    """
+    entries, size = len(record.spool), record.spool_bytes
+    base = base_of(station, record)
+    for audience in _audiences(station, record.host_id[0], *subscriptions(station, record)):
+        head = station.queues.queues[audience].head.row
+        after = record.acked_cursor
+        if head.n <= entry(base, head.slot):
+            after = max(after, _skip_to(station, record, base))
+        more_entries, more_size = station.queues.size_after(audience, after)
+        entries += more_entries
+        size += more_size
+    return entries, size
 
 
 def first_pending(station: StationState, record: Record) -> int:
@@ -137,56 +230,21 @@ def first_pending(station: StationState, record: Record) -> int:
 
 def passed_vector(station: StationState, record: Record) -> Vector:
     """Return the vector of all that the host has acknowledged or does not need, up to its first pending entry."""
-    return raised(record.base, station.table.vector_at(first_pending(station, record) - 1))
+    return raised(base_of(station, record), station.table.vector_at(first_pending(station, record) - 1))
 
 
-def advance(station: StationState, record: Record, position: int, vector: Vector | None = None) -> None:
-    """Move `record.base` and the subscriptions to `position`, and forget ended subscriptions that are obsolete.
+def acked_vector(station: StationState, record: Record) -> Vector:
+    """Return the entries that the host has acknowledged, as far as the record proves it; otherwise ().
 
-    The host must have received everything up to `position`, or its spool must contain it. `vector` is the DELIV vector
-    at that position, if the caller has it. The caller saves the record.
+    Only the agent knows that in a session with a token. A base that covers a spool counts once the spool is empty.
     """
-    record.set_subs(subs_after(station, record, position))
-    record.base = raised(record.base, station.table.vector_at(position) if vector is None else vector)
-    if record.ended_subs:
-        base = record.base
-        # An acknowledged later SUB on the same topic makes the report of an earlier end unnecessary.
-        subscribed = {station.topic_name(topic) for topic in record.subs}
-        kept = {
-            sub: (name, reported)
-            for sub, (name, reported) in record.ended_subs.items()
-            if sub[1] > entry(base, sub[0]) or not (reported or name in subscribed)
-        }
-        if kept != record.ended_subs:
-            record.set_ended_subs(kept)
-
-
-def move_to_spool(
-    station: StationState, record: Record, entries: Sequence[PendingEntry], end: int, vector: Vector
-) -> list[Write]:
-    """Spool `entries`, which are all pending entries up to position `end`, and advance the record to `end`.
-
-    `vector` is the DELIV vector at `end`. Return the writes, which the caller persists atomically with the record.
-    """
-    trimmed = station.spools.trim(record, record.acked_cursor)
-    advance(station, record, end, vector)
-    record.base_cursor = record.acked_cursor
-    return [*trimmed, *station.spools.add(record, entries)]
-
-
-def has_subscription_in_flight(station: StationState, record: Record) -> bool:
-    """Return whether another station may order one of the host's subscription changes differently.
-
-    That is so if `base` does not cover a change, or if some of the host's own messages have not arrived here yet.
-    """
-    return not covers(station.vector(), record.send_floor) or any(True for _ in changes(station, record))
+    if record.tokens:
+        return record.acked
+    if record.spool and record.spool[-1].position > record.acked_cursor:
+        return ()
+    return raised(record.base, station.table.vector_at(record.acked_cursor))
 
 
 def vector_pairs(station: StationState, vector: Vector) -> tuple[tuple[int, int], ...]:
     """Return `vector` as (slot, n) pairs for WELCOME or PONG. The result is never empty, since that means unknown."""
-    return tuple((slot, n) for slot, n in enumerate(vector) if n or slot == station.own)
-
-
-def is_past_arrival(station: StationState, record: Record) -> bool:
-    """Return whether the host is past its arrival position, and so needs nothing that its former station retains."""
-    return first_pending(station, record) > record.arrival_position
+    return tuple((slot, n) for slot, n in enumerate(vector) if n or slot == station.own) or ((station.own, 0),)

@@ -2,7 +2,7 @@
 
 `StationCore` composes the protocol parts and routes input to them. Its driver works in ticks: `begin`, any inputs,
 `expire`, `flush`. The effects that `flush` returns are ordered, and each `Persist` must be durable before any later
-effect leaves the process.
+effect leaves the process and before the next tick begins. The core reads its backlog through `image.backlog`.
 
 A core is in one of three phases. A joining station only fetches its sponsor's snapshot, and is then rebuilt from its
 store. A member runs every part. A retiring station that is handing over (`view.handing_over`) redirects hosts and
@@ -14,12 +14,16 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from roamcast.middleware.custody.admission import Admission
 from roamcast.middleware.custody.expiry import Expiry
+from roamcast.middleware.custody.failover import Failover
 from roamcast.middleware.custody.handoff import Handoff
+from roamcast.middleware.custody.migration import Migration
+from roamcast.middleware.custody.progress import Progress
 from roamcast.middleware.custody.retention import Retention
-from roamcast.middleware.custody.retries import Retries
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.uplink import Uplink
+from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.presence import Presence
@@ -28,13 +32,13 @@ from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.live.service import Live
 from roamcast.middleware.membership.drain import Drain
 from roamcast.middleware.membership.group import Group
-from roamcast.middleware.membership.recovery import Recovery
 from roamcast.middleware.membership.reservation import Reservation
 from roamcast.middleware.membership.snapshot import JoiningStation, Sponsor
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.effects import Channel, Effect, Halt
-from roamcast.middleware.model.host_frames import Move, Seen, UpFrame
+from roamcast.middleware.model.host_frames import Hello, Move, Seen, UpFrame
+from roamcast.middleware.model.host_state import HostProgress, pack_progress
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import LiveCast
@@ -46,6 +50,7 @@ from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
+from roamcast.middleware.station.control_entries import ControlEntries
 from roamcast.middleware.station.delivery import Delivery
 from roamcast.middleware.station.status import core_status
 from roamcast.middleware.station.topology import Topology
@@ -82,37 +87,35 @@ class StationCore:
         layout: Layout = FLAT,
         placement: Placement | None = None,
     ) -> None:
-        self.station = StationState(slot, founders, settings, image, encode_item, layout, placement)
-        self.retries = Retries(self.station)
-        self.subscriptions = Subscriptions(self.station)
-        self.bodies = Bodies(self.station)
-        self.downlink = Downlink(self.station, self.subscriptions, self.bodies)
-        self.live = Live(self.station, self.downlink, self.subscriptions)
-        self.backpressure = Backpressure(self.station)
-        shared = self.station, self.downlink, self.retries
-        self.expiry = Expiry(*shared, self.backpressure, self.subscriptions)
+        station = self.station = StationState(slot, founders, settings, image, encode_item, layout, placement)
+        self.backpressure = Backpressure(station)
+        self.subscriptions = Subscriptions(station)
+        self.presence = Presence(station)
+        self.bodies = Bodies(station)
+        self.downlink = Downlink(station, self.subscriptions, self.bodies)
+        self.live = Live(station, self.downlink, self.subscriptions)
         self.sessions = Sessions(
-            *shared,
-            self.expiry,
-            self.backpressure,
-            self.subscriptions,
-            live=self.live,
-            # Sessions and recovery call each other, so these two calls look up `recovery` when they run.
-            query_host=lambda pending: self.recovery.request(pending),
-            opened=lambda record: self.recovery.opened(record),
+            station, self.downlink, self.backpressure, self.subscriptions, self.presence, self.live
         )
-        self.presence = Presence(self.station, self.backpressure)
-        self.uplink = Uplink(*shared, self.expiry, self.backpressure, self.sessions, self.subscriptions, self.presence)
-        self.handoff = Handoff(self.station, self.sessions, self.retries, self.expiry, self.backpressure)
-        self.retention = Retention(*shared, self.expiry, self.bodies)
-        self.recovery: Recovery = Recovery(self.station, self.sessions, self.retries, self.backpressure, self.bodies)
-        self.drain = Drain(self.station, self.sessions, self.retries, self.retention, self.presence, self.bodies)
-        self.group = Group(self.station)
-        self._delivery = Delivery(self.station, self.expiry, self.downlink, self.subscriptions, self.live)
-        self.reservation = Reservation(self.station, dict(image.reserved))
-        self.sponsor = Sponsor(self.station)
-        sponsored = self.station.view.sponsor
-        self.joining_station = JoiningStation(self.station, image.last_position, len(image.rows)) if sponsored else None
+        self.expiry = Expiry(station, self.sessions)
+        self.migration = Migration(station)
+        self.handoff = Handoff(station, self.sessions, self.migration, self.expiry.takeovers)
+        self.admission = Admission(station, self.sessions, self.handoff, self.backpressure, self.expiry.takeovers)
+        self.failover = Failover(station, self.sessions, self.admission)
+        self.uplink = Uplink(
+            station, self.downlink, self.expiry, self.backpressure, self.sessions, self.subscriptions, self.live
+        )
+        self.progress = Progress(station, self.sessions, self.migration)
+        self.watermark = Watermark(station)
+        self.retention = Retention(station, self.progress, self.watermark, self.expiry, self.bodies)
+        self.drain = Drain(station, self.sessions, self.admission, self.bodies)
+        self.group = Group(station)
+        control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
+        self._delivery = Delivery(station, self.sessions, self.uplink, control)
+        self.reservation = Reservation(station, dict(image.reserved))
+        self.sponsor = Sponsor(station)
+        self.joining_station = JoiningStation(station, bool(image.rows)) if station.view.sponsor else None
+        self._unused_items = [] if station.view.sponsor else station.spools.unused(image)
         self._closed_by_driver: str | None = None
         self._started = False
 
@@ -127,6 +130,11 @@ class StationCore:
             station.clock_jumped_at = now
         station.now = now
         station.wall = wall
+        station.queues.committed()
+        if station.next_tick:
+            steps, station.next_tick = station.next_tick, []
+            for step in steps:
+                step()
         self.live.follow()
 
     def _start(self, now: int, wall: int) -> None:
@@ -137,15 +145,19 @@ class StationCore:
         station.wall = wall
         station.clock_jumped_at = now
         self.live.start()
-        for record in station.all_records():
-            record.away_from = now
-            record.away_since = record.away_since or wall
-            self.retries.schedule(record)
+        self.failover.start()
         if self.joining_station is not None:
             return
-        self.presence.start()
-        if writes := station.retained.catch_up():
-            station.persist(*writes)
+        if self._unused_items:
+            station.persist(*self._unused_items)
+        self.migration.start()
+        for record in station.all_records():
+            is_unpublished = record.last_epoch > station.registry.state(record.host_id[0]).epoch
+            if is_unpublished or record.legacy is not None or record.sent > station.table.last_position:
+                station.touched[record] = None
+            record.sent = min(record.sent, station.table.last_position)
+            record.away_from = now
+            record.away_since = record.away_since or wall
         for slot in station.view.final:
             self._ended(slot)  # a crash may have interrupted this
         for slot in station.fifo.origins:
@@ -156,7 +168,8 @@ class StationCore:
         station = self.station
         if self.joining_station is None:
             self._advance_group()
-            self._delivery.run(station.own)
+            self._deliver_own_entries()
+            self.watermark.announce()
             station.out += self.live.tagged(station.fifo.pump(station.now))
             self.uplink.flush()
             self.live.flush()
@@ -165,18 +178,34 @@ class StationCore:
         out, station.out = station.out, []
         return out
 
+    def _deliver_own_entries(self) -> None:
+        """Deliver this station's entries, and admit the hosts that waited for them, which may write further ones."""
+        station = self.station
+        own = station.table.origins[station.own]
+        self._delivery.run(station.own)
+        if self.subscriptions.has_ends:
+            self.subscriptions.publish_ends()
+        stored = -1
+        while stored != own.stored:
+            stored = own.stored
+            self._delivery.run(station.own)
+            self.admission.resume()
+
     # ---- inputs ----
 
     def receive_host(self, channel: Channel, host: int, frame: UpFrame) -> None:
         """Handle a frame from a host. `host` is the number of the host that the driver has authenticated."""
-        if self.joining_station is not None or self.station.view.handing_over:
-            self.station.send_to_host(channel, Move(self.station.stations))
-            return
-        if isinstance(frame, Seen):
-            self.recovery.seen(channel, host, frame)
-            return
-        self.uplink.receive(channel, host, frame)
-        self._delivery.run(self.station.own)
+        station = self.station
+        if self.joining_station is not None or station.view.handing_over or self.failover.redirects(frame):
+            station.send_to_host(channel, Move(station.stations))
+        elif isinstance(frame, Hello):
+            self.admission.hello(channel, host, frame)
+            self._deliver_own_entries()
+        elif isinstance(frame, Seen):
+            self.admission.seen(channel, frame)
+        else:
+            self.uplink.receive(channel, host, frame)
+            self._delivery.run(station.own)
 
     def receive_peer(self, slot: int, frame: sf.PeerFrame) -> None:
         """Handle a frame from the linked station `slot`."""
@@ -222,10 +251,15 @@ class StationCore:
         """Set the measured round trips to linked peers, by slot, in microseconds."""
         self.station.fifo.timing.round_trips = round_trips
 
+    def peer_lost(self, slot: int) -> None:
+        """Note that the connection to station `slot` has closed or was refused. It is down until its next frame."""
+        if self.joining_station is None and slot in self.station.fifo.peers:
+            self.station.fifo.disconnected.add(slot)
+            self.admission.peer_is_down(slot)
+
     def _note_alive(self, slot: int) -> None:
         if self.station.fifo.hear(slot, self.station.now):
-            self.retries.peer_is_back(slot)
-            self.handoff.peer_is_back(slot)
+            self.admission.ask_again(slot)
 
     def _receive_group(self, slot: int, frame: sf.CustodyFrame | sf.GroupFrame) -> None:
         """Route a frame about custody or membership."""
@@ -244,17 +278,17 @@ class StationCore:
                 self.sponsor.receive(slot, frame)
             case sf.Snapshot():
                 return  # a late duplicate: the snapshot is complete
-            case _ if self.station.view.handing_over or self.drain.holds(frame.host_id):
-                return  # the successor answers, once the station that had custody has ended
-            case sf.Claimed() | sf.Noted() | sf.GroupQuery():
-                self.recovery.receive(slot, frame)
+            case sf.HandoffReq():
+                # The successor of a retiring station answers, once that station has ended.
+                if not self.station.view.handing_over and not self.drain.holds(frame.host_id):
+                    self.handoff.receive(slot, frame)
             case _:
-                self.handoff.receive(slot, frame)
+                self.admission.receive(slot, frame)
         self._delivery.run(self.station.own)
 
     def channel_lost(self, channel: Channel) -> None:
         """Handle the end of a host's connection."""
-        self.sessions.channel_lost(channel)
+        self.admission.channel_lost(channel)
 
     def channel_full(self, channel: Channel, prev: int | None = None) -> None:
         """Pause delivery to a channel whose send queue is full.
@@ -281,17 +315,20 @@ class StationCore:
         if self.joining_station is not None or station.view.retiring or not station.view.serving:
             return  # drivers check this first, and refuse the command
         base = station.vector()
-        record = Record((number, 0), 0, base=base, arrival_vector=base, away_since=station.wall, away_from=station.now)
+        record = Record((number, 0), 0, base=base, away_since=station.wall, away_from=station.now)
         station.add(record)
         log_enrolled(station, record)
-        station.write_row(Kind.ENROL, number, 0, PutRecord(record.image()))
+        station.write_row(
+            Kind.ENROL, number, 0, PutRecord(record.image()), body=pack_progress([HostProgress(number, 0, base)])
+        )
         self._delivery.run(station.own)
 
     def revoke(self, number: int) -> None:
-        """Revoke a host, and end its custody if this station has it."""
-        if self.joining_station is None and not self.station.view.handing_over:
+        """Revoke a host: end its sessions, and keep no more messages for it."""
+        if self.joining_station is None:
             self.expiry.revoke(number)
-        self.station.revoked.add(number)  # the successor ends a record that is being handed over
+            self.retention.want()
+        self.station.revoked.add(number)
         self._delivery.run(self.station.own)
 
     def set_topics(self, topics: Topics) -> None:
@@ -303,6 +340,8 @@ class StationCore:
 
     def configure(self, settings: Settings) -> None:
         """Replace the settings."""
+        if settings.failover and not self.station.settings.failover:
+            self.station.next_tick.append(self.failover.enabled)
         self.station.settings = self.station.fifo.settings = settings
         self.live.configure()
 
@@ -351,37 +390,33 @@ class StationCore:
             self.group.close(slot, heir)
 
     def release_station(self, slot: int) -> None:
-        """Stop retaining messages for the hosts of the lost station `slot`. Hosts that return are notified of a gap."""
+        """Let the hosts of the lost station `slot` expire, unless they have attached elsewhere."""
         self.group.release(slot)
 
     def _advance_group(self) -> None:
-        """Finalize the ended stations that can be finalized, and handle the frames that this station sent itself."""
+        """Finalize the ended stations that can be finalized."""
         station, group = self.station, self.group
         if len(station.view.members) > 1:
             for slot in group.advance():
                 ending = station.view.final[slot]
                 self._ended(slot)
                 station.notice("warning", "station-ended", slot=slot, heir=ending.successor, cut=ending.cut)
-            group.release_holds()
             for origin in group.take_deliverable():
                 self._delivery.run(origin)
-            self.recovery.rebind_incarnations()
-        while station.loopback:
-            frames, station.loopback = station.loopback, []
-            for frame in frames:
-                self._receive_group(station.own, frame)
 
     def _ended(self, slot: int) -> None:
         """Apply the end of a station to the hosts that this station holds or is waiting for."""
-        if successor := self.station.view.successor_of(slot):
-            self.drain.apply_succession(slot, successor)
-            if successor == self.station.own:
-                self.live.pause()
-        else:
-            self.drain.discard_held(slot)
+        self.drain.apply_succession(slot)
+        if self.station.view.successor_of(slot) == self.station.own:
+            self.live.pause()
         self.presence.ended(slot)
-        self.recovery.settle()
-        self.sessions.redirect_attempts(slot)
+        self.admission.redirect(slot)
+        self.retention.want()
+
+    def stop(self) -> None:
+        """Prepare a planned stop: with failover, send all hosts to other stations. See `has_flushed`."""
+        if self.joining_station is None:
+            self.failover.stop()
 
     # ---- admission of messages ----
 
@@ -391,7 +426,8 @@ class StationCore:
 
     def set_linked(self) -> None:
         """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""
-        self.backpressure.linked = True
+        self.station.linked = True
+        self.admission.ask_again(self.station.own)
         self._release()
 
     def set_uplinks(self, reason: str | None) -> None:
@@ -413,7 +449,6 @@ class StationCore:
     def _release(self) -> None:
         """Resume the waiting hosts, unless another cause of backpressure remains."""
         if self.backpressure.blocked_reason() is None:
-            self.sessions.release_held()
             self.uplink.resume()
 
     # ---- timers ----
@@ -427,18 +462,17 @@ class StationCore:
         self.reservation.run_timers()
         self.live.run_timers()
         self.drain.run_timers()
-        self.recovery.run_timers()
+        self.failover.run_timers()
         if not station.view.handing_over:
-            self.retries.run_timers()
-            self.handoff.run_timers()
+            self.admission.run_timers()
+            self.progress.run_timers()
             self.presence.run_timers()
             self.bodies.run_timers()
-        due = self.retention.due()
-        if due is not None and due <= station.now and not station.view.handing_over:
-            self.retention.collect()
-            self._check_uplinks()
+            due = self.retention.due()
+            if due is not None and due <= station.now:
+                self.retention.collect()
+                self._check_uplinks()
         self.uplink.close_silent()
-        self.sessions.remind_held()
         self._delivery.run(station.own)
 
     def next_deadline(self) -> int | None:
@@ -446,20 +480,21 @@ class StationCore:
         station = self.station
         if self.joining_station is not None:
             return self.joining_station.next_deadline()
+        if station.next_tick or self.downlink.has_due or self.subscriptions.has_ends:
+            return station.now
         candidates = [
             self.reservation.next_deadline(),
             self.live.next_deadline(),
             self.drain.next_deadline(),
-            self.recovery.next_deadline(),
+            self.failover.next_deadline(),
             *([] if station.view.handing_over else self._custody_deadlines()),
             station.fifo.next_deadline(station.now),
             self.uplink.silence_at if station.channels else None,
-            min((wait_at for _, _, wait_at in self.sessions.held.values()), default=None),
         ]
         return min((due for due in candidates if due is not None), default=None)
 
     def _custody_deadlines(self) -> list[int | None]:
-        parts = self.retries, self.handoff, self.presence, self.bodies
+        parts = self.admission, self.progress, self.presence, self.bodies
         return [*(part.next_deadline() for part in parts), self.retention.due()]
 
     # ---- queries: membership ----
@@ -546,6 +581,26 @@ class StationCore:
         return self.station.table.bytes_total
 
     @property
+    def backlog_bytes(self) -> int:
+        """The total payload size of the backlog on disk."""
+        return self.station.queues.bytes
+
+    @property
+    def copies(self) -> int:
+        """The number of stations that must store a message before it is acknowledged."""
+        return self.station.fifo.copies
+
+    @property
+    def is_isolated(self) -> bool:
+        """Whether the station sends hosts away, because it is cut off from the stations that must copy its entries."""
+        return self.failover.is_isolated
+
+    @property
+    def has_flushed(self) -> bool:
+        """Whether the process may exit after `stop` without causing duplicates. The driver limits the wait."""
+        return self.failover.has_flushed
+
+    @property
     def clock_jumped_at(self) -> int:
         """The monotonic time of the last jump of the UTC clock, or of the first tick."""
         return self.station.clock_jumped_at
@@ -574,7 +629,8 @@ class StationCore:
         return core_status(
             self.station,
             backpressure_reason=self.backpressure_reason(),
-            sessions=self.sessions,
+            admission=self.admission,
+            failover=self.failover,
             downlink=self.downlink,
             bodies=self.bodies,
             retention=self.retention,
@@ -589,19 +645,14 @@ class StationCore:
         return self.station
 
     @property
-    def asking(self) -> Retries:  # released name
-        """Alias of `retries`."""
-        return self.retries
+    def asking(self) -> Admission:  # released name
+        """Alias of `admission`."""
+        return self.admission
 
     @property
     def gate(self) -> Backpressure:  # released name
         """Alias of `backpressure`."""
         return self.backpressure
-
-    @property
-    def admission(self) -> Recovery:  # released name
-        """Alias of `recovery`."""
-        return self.recovery
 
     @property
     def heir(self) -> Drain:  # released name

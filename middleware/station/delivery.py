@@ -2,28 +2,32 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.expiry import Expiry
-from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.delivery.subscriptions import Subscriptions
-from roamcast.middleware.live.service import Live
-from roamcast.middleware.model.rows import CONTROL_KINDS, SUBSCRIPTION_KINDS, Kind
-from roamcast.middleware.model.writes import PlaceRow
+from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.custody.uplink import Uplink
+from roamcast.middleware.model.backlog import NOBODY, Duplicate, audience_of
+from roamcast.middleware.model.host_frames import NoSession
+from roamcast.middleware.model.rows import CONTROL_KINDS, PRESENCE_KINDS, STATION_KINDS, SUBSCRIPTION_KINDS, Kind, Row
+from roamcast.middleware.model.writes import PlaceRow, PutDuplicate, Write
+from roamcast.middleware.state.host_rules import after_change, after_duplicate_change
 from roamcast.middleware.state.log_events import log_order
 from roamcast.middleware.state.retained import SETTING_KINDS
 from roamcast.middleware.state.station import StationState
+from roamcast.middleware.station.control_entries import ControlEntries
 
 
 class Delivery:
     """The step that takes causally ready entries from the message table and applies them to the other parts."""
 
-    def __init__(
-        self, station: StationState, expiry: Expiry, downlink: Downlink, subscriptions: Subscriptions, live: Live
-    ) -> None:
+    def __init__(self, station: StationState, sessions: Sessions, uplink: Uplink, control: ControlEntries) -> None:
         self.station = station
-        self._expiry = expiry
-        self._downlink = downlink
-        self._subscriptions = subscriptions
-        self._live = live
+        self._sessions = sessions
+        self._downlink = sessions.downlink
+        self._subscriptions = sessions.subscriptions
+        self._presence = sessions.presence
+        self._live = sessions.live
+        self._uplink = uplink
+        self._control = control
+        station.causal.is_hidden = self._is_hidden
 
     def run(self, origin: int) -> None:
         """Deliver the next entries of the stream `origin` that are ready, and all entries that they unblock."""
@@ -32,17 +36,76 @@ class Delivery:
             return
         for row in station.causal.deliver(origin, station.fifo.copied):
             station.merge_clock(row.hlc)
-            log_order(station, row)
             place = PlaceRow(row.slot, row.n, row.position or 0, row.hlc)
-            if row.kind is Kind.BROADCAST:
-                station.persist(place)
-            elif row.kind in CONTROL_KINDS:
-                station.persist(place, *self._expiry.membership(row))
-                self._expiry.after(row)
+            if row.kind in CONTROL_KINDS:
+                log_order(station, row)
+                self._control.placed(row, place)
+            elif row.kind in PRESENCE_KINDS:
+                self._presence_placed(row, place)
+            elif self._is_duplicate(row):
+                self._duplicate_placed(row, place)
             else:
-                is_setting = row.kind in SETTING_KINDS and not station.topics.was_removed(row.addressee)
-                station.persist(place, *(station.retained.placed(row) if is_setting else ()))
-                self._downlink.placed(row)
-                if row.kind in SUBSCRIPTION_KINDS:
-                    self._subscriptions.placed(row)
+                self._message_placed(row, place)
+            is_own_message = row.slot == station.own and row.kind not in STATION_KINDS
+            if is_own_message and station.registry.entered.get((row.host, row.incarnation)) == row.number:
+                del station.registry.entered[row.host, row.incarnation]
             self._live.placed()
+
+    def _is_duplicate(self, row: Row) -> bool:
+        return row.number <= self.station.registry.delivered.get((row.host, row.incarnation), 0)
+
+    def _is_hidden(self, row: Row) -> bool:
+        return self._is_duplicate(row) and row.kind not in STATION_KINDS and row.kind is not Kind.REFUSED
+
+    def _message_placed(self, row: Row, place: PlaceRow) -> None:
+        """Apply the first entry of a host's message."""
+        station = self.station
+        registry = station.registry
+        registry.delivered[row.host, row.incarnation] = row.number
+        registry.changed_at[row.host] = place.position
+        log_order(station, row)
+        self._uplink.delivered(row)
+        if row.kind is Kind.BROADCAST:
+            station.persist(place)
+        elif row.kind not in SUBSCRIPTION_KINDS:
+            station.persist(place, *self._retained(row))
+            self._downlink.placed(row)
+        elif station.is_current((row.host, row.incarnation)):
+            station.persist(place, registry.put(after_change(registry.state(row.host), row)))
+            self._downlink.placed(row)
+            self._subscriptions.placed(row)
+        else:
+            station.persist(place)
+
+    def _retained(self, row: Row) -> list[Write]:
+        station = self.station
+        is_setting = row.kind in SETTING_KINDS and not station.topics.was_removed(row.addressee)
+        return station.retained.placed(row) if is_setting else []
+
+    def _duplicate_placed(self, row: Row, place: PlaceRow) -> None:
+        """Remember a duplicate as an alias of the first entry. Only a refusal is passed on, to the sender."""
+        station = self.station
+        host_id = (row.host, row.incarnation)
+        audience = NOBODY if row.kind is Kind.REFUSED else audience_of(row)
+        duplicate = Duplicate(row.slot, row.n, place.position, *host_id, row.number, audience)
+        station.duplicates.add(duplicate)
+        log_order(station, row)
+        before = state = station.registry.state(row.host)
+        if row.kind in (Kind.SUB, Kind.NOSUB) and station.is_current(host_id):
+            state = after_duplicate_change(before, row, station.topic_name)
+        is_changed = state != before
+        station.persist(place, PutDuplicate(duplicate), *([station.registry.put(state)] if is_changed else []))
+        if is_changed:
+            self._subscriptions.state_changed(host_id, before)
+        if row.kind is Kind.REFUSED:
+            self._downlink.placed(row)
+
+    def _presence_placed(self, row: Row, place: PlaceRow) -> None:
+        station = self.station
+        log_order(station, row)
+        station.persist(place, *self._retained(row))
+        self._downlink.placed(row)
+        self._presence.placed(row)
+        for record in list(self._downlink.records_of(row.host)):
+            if self._presence.is_contradicted(record):
+                self._sessions.end(record, NoSession(), "another station has published the host as offline")

@@ -4,20 +4,23 @@ from __future__ import annotations
 
 from typing import Any
 
+from roamcast.middleware.custody.admission import Admission
+from roamcast.middleware.custody.failover import Failover
 from roamcast.middleware.custody.retention import Retention
-from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.live.service import Live
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import backlog_size
 
 
 def core_status(
     station: StationState,
     *,
     backpressure_reason: str | None,
-    sessions: Sessions,
+    admission: Admission,
+    failover: Failover,
     downlink: Downlink,
     bodies: Bodies,
     retention: Retention,
@@ -35,16 +38,23 @@ def core_status(
         "records": [_record(station, downlink, record) for record in records],
         "pending": [
             {"host": station.name_of(number), "epoch": each.hello.epoch, "former": each.hello.last, "since": each.since}
-            for (number, _), each in sorted(sessions.pending.items())
+            for (number, _), each in sorted(admission.attempts.items())
         ],
         "streams": [_stream(station, origin) for origin in fifo.origins],
         "oldest_undelivered": _oldest_undelivered(station),
         "rows": table.rows_total,
         "row_bytes": table.bytes_total,
         "spool_items": len(station.spools),
+        "backlog": {"entries": station.queues.entries, "bytes": station.queues.bytes},
+        "failover": {
+            "enabled": station.settings.failover,
+            "copies": fifo.copies,
+            "isolated": failover.is_isolated,
+            "duplicates": len(station.duplicates),
+        },
         "lean_rows": table.lean_total,
         "bodies_awaited": len(bodies),
-        "collection_held_by": retention.holder() if table.rows_total else 0,
+        "collection_held_by": retention.holder() if table.rows_total or station.queues.entries else 0,
         "live": dict(sorted(live.counts.items())),
         "live_refused": live.refusal_reason(),
         "peers": [{"slot": slot, "live": fifo.is_live(slot, station.now)} for slot in fifo.peers],
@@ -52,23 +62,24 @@ def core_status(
 
 
 def _record(station: StationState, downlink: Downlink, record: Record) -> dict[str, Any]:
+    waiting, waiting_bytes = backlog_size(station, record)
     return {
         "host": station.name_of(record.host_id[0]),
         "number": record.host_id[0],
-        "state": record.state,
+        "state": "open" if record.moved_to is None or record.moved_to[0] == station.own else "moved",
         "epoch": record.highest_epoch,
         "arrived": record.arrival_epoch,
         "attached": record.channel is not None,
         "confirmed": record.confirmed,
-        "link": record.link,
-        "ready": record.ready,
-        "former": record.prev,
+        "link": False,  # released name
+        "ready": True,  # released name
+        "former": record.former or None,
         "moved_to": record.moved_to,
         "join": bool(record.join),
         "acknowledged": record.acked_cursor,
         "sent": downlink.sent_to(record),
-        "spooled": len(record.spool),
-        "spool_bytes": record.spool_bytes,
+        "spooled": waiting,
+        "spool_bytes": waiting_bytes,
         "away_since": record.away_since,
     }
 
@@ -80,6 +91,7 @@ def _stream(station: StationState, origin: int) -> dict[str, int]:
         "stored": stream.stored,
         "delivered": stream.delivered,
         "floor": stream.floor,
+        "settled": stream.settled,
         "known": station.fifo.known[origin],
         "stable": station.fifo.stable[origin],
         "rows": len(stream.rows),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from roamcast.middleware.model.rows import STATION_KINDS, SUBSCRIPTION_KINDS, MessageId, Row
+from roamcast.middleware.simulator.engine.disk import stored_rows
 from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.group import Group
@@ -36,14 +37,14 @@ class Losses:
             cut = self._cut(slot)
             if cut is None:
                 continue
-            for (origin, n), row in self._group.stations[slot].disk.state.rows.items():
+            for (origin, n), row in stored_rows(self._group.stations[slot].disk.state).items():
                 if origin == slot and n > cut and self._label(row) == label:
                     return True
         return False
 
     def give_up(self, message: MessageId) -> None:
         """Record that the body of a direct message is lost."""
-        rows = (node.disk.state.rows.get(message) for node in self._group.stations.values())
+        rows = (stored_rows(node.disk.state).get(message) for node in self._group.stations.values())
         self.bodies |= {self._label(row) for row in rows if row is not None and not row.lean}
 
     def holders(self, label: str) -> list[int]:
@@ -52,7 +53,7 @@ class Losses:
             slot
             for slot in self._group.slots
             if self._group.stations[slot].serves()
-            for row in self._group.stations[slot].disk.state.rows.values()
+            for row in stored_rows(self._group.stations[slot].disk.state).values()
             if self._label(row) == label
         ]
 
@@ -77,7 +78,7 @@ def check_body_lost(group: Group, losses: Losses | None, message: MessageId) -> 
     wrong = [] if message[0] in group.lost else [f"station {message[0]}, its origin, is not lost"]
     for slot in group.slots:
         state = group.stations[slot].disk.state
-        row = state.rows.get(message)
+        row = stored_rows(state).get(message)
         if (row is not None and not row.lean) or message in state.items:
             wrong.append(f"station {slot} has it")
     if wrong or losses is None:

@@ -1,4 +1,4 @@
-"""Conditions that must hold at quiescence: empty logs and spools, one custody record per host, and idle links.
+"""Conditions at quiescence: empty logs, backlogs and spools, one custody record per host, and idle links.
 
 The functions read the stations' disks and return one sentence for each condition that does not hold yet.
 """
@@ -8,20 +8,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from roamcast.middleware.model.backlog import EVERYBODY
 from roamcast.middleware.model.host_frames import Ping, Pong
-from roamcast.middleware.model.station_frames import Claims, PeerFrame
+from roamcast.middleware.model.station_frames import Claims, DataBatch, PeerFrame
 from roamcast.middleware.model.writes import RecordImage
 from roamcast.middleware.simulator.engine.links import RadioNet, WiredNet
 from roamcast.middleware.simulator.engine.world import World
 from roamcast.middleware.simulator.nodes.group import Group
 from roamcast.middleware.simulator.nodes.host import HostNode
 
-CUSTODY_RETRIES = ("Query", "Probe", "NoRec", "Cancel", "Spooled", "Expire", "XAck", "Accept", "Released", "GroupQuery")
-"""Custody frames that stations may repeat, at growing intervals, if a host vanished during a handoff."""
-
 
 def undrained(group: Group) -> list[str]:
-    """Describe log entries that stations still hold. An absent host has a spool, so it must not retain any."""
+    """Describe log entries that stations still hold. An absent host's messages are in the backlog instead."""
     left = []
     for slot in group.slots:
         station = group.stations[slot]
@@ -34,7 +32,7 @@ def undrained(group: Group) -> list[str]:
 
 
 def unsettled(group: Group, living: Sequence[HostNode]) -> list[str]:
-    """Describe unacknowledged spools, unreferenced payloads, and hosts without exactly one open, unlinked record."""
+    """Describe unacknowledged spools, unreferenced payloads, and hosts without exactly one record."""
     left = []
     for slot in group.slots:
         station = group.stations[slot]
@@ -46,9 +44,26 @@ def unsettled(group: Group, living: Sequence[HostNode]) -> list[str]:
         kept = {(value.slot, value.n) for value in state.last.values()}
         if (idle := state.items.keys() - kept) and not any(state.spools.values()):
             left.append(f"station {slot} holds payloads {sorted(idle)[:3]} that no spool or topic refers to")
+        left += _backlog(group, slot, living)
     for host in living:
         left += _custody(group, host)
     return left
+
+
+def _backlog(group: Group, slot: int, living: Sequence[HostNode]) -> list[str]:
+    """Describe what a station still keeps although no host that stays away can need it."""
+    state = group.stations[slot].disk.state
+    absent = {host.number for host in group.hosts if not _is_living(host.number, living)} | (
+        state.host_states.keys() - {host.number for host in group.hosts}
+    )
+    absent = {host for host in absent if host in state.hosts and not state.hosts[host].gone}
+    for first, _ in state.backlog.ends():
+        is_shared = first.audience >= EVERYBODY
+        if not (absent if is_shared else -first.audience in absent):
+            return [f"station {slot} still has {first.row.kind.name} {first.row.id} in its backlog"]
+    if state.duplicates and not absent:
+        return [f"station {slot} still remembers the duplicates {sorted(state.duplicates)[:3]}"]
+    return []
 
 
 def _custody(group: Group, host: HostNode) -> list[str]:
@@ -57,16 +72,11 @@ def _custody(group: Group, host: HostNode) -> list[str]:
         (slot, record)
         for slot in group.slots
         for record in group.stations[slot].disk.state.records.values()
-        if record.host_id[0] == host.number and record.state != "tomb" and not _never_joined(record, incarnation)
+        if record.host_id[0] == host.number and not _never_joined(record, incarnation)
     ]
-    if len(records) == 1:
-        record = records[0][1]
-        if record.state == "open" and not record.link and record.host_id[1] == incarnation:
-            return []
-    words = [
-        f"{record.state} record ({record.host_id[1] & 0xFFFF:04x}, {record.arrival_epoch}) at {slot}"
-        for slot, record in records
-    ]
+    if len(records) == 1 and records[0][1].host_id[1] == incarnation:
+        return []
+    words = [f"record ({record.host_id[1] & 0xFFFF:04x}, {record.arrival_epoch}) at {slot}" for slot, record in records]
     return [f"{host.name} ({incarnation & 0xFFFF:04x}) has {', '.join(words) or 'no custody record'}"]
 
 
@@ -112,16 +122,14 @@ class IdleMeter:
         self._since = world.now
         self._claims = dict.fromkeys(group.slots, 0)
         self._noise: list[str] = []
-        # A host's LEAVE may have disappeared with a lost station.
-        vanished = any(host.vanished or (group.lost and host.left) for host in group.hosts)
-        self._excused = CUSTODY_RETRIES if vanished or expiring else ()
+        self._expiring = expiring
         wired.tap = self._on_wired
         radio.tap = self._on_radio
 
     def _on_wired(self, slot: int, frame: PeerFrame) -> None:
         if isinstance(frame, Claims):
             self._claims[slot] += 1
-        elif type(frame).__name__ not in self._excused:
+        elif not (self._expiring and isinstance(frame, DataBatch)):
             self._noise.append(f"{type(frame).__name__} of station {slot} at {self._world.now} us")
 
     def _on_radio(self, frame: Any) -> None:

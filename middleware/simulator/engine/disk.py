@@ -6,14 +6,17 @@ units survive in order: a crash keeps a prefix of the unsynced ones.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 from typing import Any, Generic, TypeVar
 
 from roamcast.middleware.errors import ensure
+from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.config_records import LanImage
 from roamcast.middleware.model.invitations import InvitationImage
+from roamcast.middleware.model.rows import MessageId, Row
 from roamcast.middleware.model.writes import DurableState
 
 State = TypeVar("State")
@@ -176,13 +179,21 @@ def copy_state(state: DurableState) -> DurableState:
         reserved=dict(state.reserved),
         invitations=InvitationImage(dict(state.invitations.invitations)),
         lan=copy_lan(state.lan),
+        host_states=dict(state.host_states),
+        duplicates=dict(state.duplicates),
+        backlog=MemoryBacklog(state.backlog.following(0, sys.maxsize)),
     )
+
+
+def stored_rows(state: DurableState) -> dict[MessageId, Row]:
+    """Return the entries of the log and the backlog, by id."""
+    return {entry.row.id: entry.row for entry in state.backlog.following(0, sys.maxsize)} | state.rows
 
 
 def stored_item(disk: Disk[DurableState], slot: int, n: int) -> bytes:
     """Sync the disk and return the encoded payload of a message that the core has evicted from memory."""
     disk.sync()
-    row = disk.state.rows.get((slot, n))
+    row = stored_rows(disk.state).get((slot, n))
     item = row.item if row is not None and not row.lean else disk.state.items[slot, n].item
     ensure(item is not None, "the store has no payload for this message")
     return item or b""

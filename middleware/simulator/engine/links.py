@@ -73,6 +73,9 @@ class StationSide(Protocol):
     def receive_host(self, connection: Connection, frame: UpFrame) -> None:
         """Handle a frame from a host."""
 
+    def peer_lost(self, slot: int) -> None:
+        """Handle the notification that the connection to a peer has closed."""
+
     def receive_peer(self, slot: int, frame: PeerFrame) -> None:
         """Handle a frame from a peer station."""
 
@@ -315,6 +318,8 @@ def has_lapsed(frame: PeerFrame, state: DurableState) -> bool:
     match frame:
         case SpoolPart(entries=entries):
             held = list(entries)
+        case AdoptPart(entries=placed):
+            held = [one for _, one in placed]
         case Snapshot(values=values):
             held = [kept for _, kept in values]
         case _:
@@ -338,7 +343,7 @@ def on_the_wire(frame: PeerFrame, load: Callable[[int, int], bytes]) -> PeerFram
             kept = tuple(
                 (v, replace(one, item=load(one.slot, one.n)) if one.item is None else one) for v, one in values
             )
-            return replace(frame, rows=tuple((at, copy_row(row, load)) for at, row in placed), values=kept)
+            return replace(frame, rows=tuple((*line[:3], copy_row(line[3], load)) for line in placed), values=kept)
         case _:
             return frame
 
@@ -367,4 +372,5 @@ def copy_row(row: Row, load: Callable[[int, int], bytes]) -> Row:
         None,
         row.lean,
         row.steps,
+        row.timestamp,
     )

@@ -84,7 +84,7 @@ class ClusterStationNode(LiveStationNode):
         station = self.core.station
         for j in station.fifo.origins:
             value = level[j]
-            if value > max(checked.get(j, 0), station.table.origins[j].floor):
+            if value > max(checked.get(j, 0), station.table.origins[j].settled):
                 for slot in station.view.living:
                     if slot == self.slot or slot not in self.others or self._needs_nothing(slot, j, value):
                         continue
@@ -94,10 +94,10 @@ class ClusterStationNode(LiveStationNode):
             checked[j] = value
 
     def _needs_nothing(self, slot: int, origin: int, n: int) -> bool:
-        """Return whether `slot` is still receiving its snapshot and some station has already deleted the entry."""
+        """Return whether `slot` is still receiving its snapshot and the entry was settled without it."""
         state = self.others[slot].disk.state
         dropped = (node.disk.state.streams.get(origin) for node in self.others.values())
-        return bool(state.view and state.view.sponsor) and n <= max(stream.floor for stream in dropped if stream)
+        return bool(state.view and state.view.sponsor) and n <= max(stream.settled for stream in dropped if stream)
 
     def _perform(self, effect: Effect) -> None:
         if self.watched and isinstance(effect, Broadcast) and isinstance(effect.frame, DataBatch):
@@ -123,7 +123,7 @@ class ClusterStationNode(LiveStationNode):
             self.sends["directly"] += 1
             shared = layout.group(layout.of(self.slot)[0], layout.of(slot)[0])
             for gateway in (i for i in shared if i in living):
-                if self._is_reported_down(gateway, slot):
+                if self._is_reported_down(gateway, slot) or gateway in fifo.disconnected:
                     break
                 if now - fifo.last_heard.get(gateway, now - down_after) < down_after:
                     claim = f"station {self.slot} sends entries of {batch.origin} to {slot} in another cluster"

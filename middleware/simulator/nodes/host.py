@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import Any
@@ -27,7 +28,7 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, NewIncarnation
-from roamcast.middleware.model.host_frames import DownFrame, UpFrame
+from roamcast.middleware.model.host_frames import VERSION_1_3, DownFrame, Hello, UpFrame
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
@@ -66,6 +67,8 @@ class HostNode:
         self.radio_on = True
         self.vanished = False
         self.left = False
+        self.offers_token = False
+        """Whether the agent offers host link 1.3. Otherwise it behaves like one of release 0.1.0."""
         self.kill_in: int | None = None
         """If set, the process is killed after this many more effects."""
         self.behaviour = behaviour
@@ -196,7 +199,13 @@ class HostNode:
     def receive(self, connection: Connection, frame: DownFrame) -> None:
         """Pass a frame to the core, unless it arrived on an earlier connection."""
         if connection is self.connection:
-            self.act(lambda core: core.receive(frame))
+            self._receive(lambda core: core.receive(frame))
+
+    def _receive(self, call: Callable[[AgentCore], None]) -> None:
+        """Run `call`, which passes a frame to the core. A token is saved before the application sees the frame."""
+        self.act(call, pump=not self.offers_token)
+        if self.offers_token:
+            self.act(None)
 
     def _later(self, action: Callable[[], None], boot: int | None = None) -> None:
         """Run `action` now, or at the end of a freeze. It is dropped if the process restarts first."""
@@ -393,6 +402,8 @@ class HostNode:
             self.connection = None
 
     def _send(self, frame: UpFrame) -> None:
+        if self.offers_token and isinstance(frame, Hello):
+            frame = replace(frame, version=VERSION_1_3)
         if self.connection is not None:
             self._radio.send_up(self.connection, frame)
 

@@ -46,7 +46,7 @@ class LiveHost(HostNode):
     def receive(self, connection: Connection, frame: DownFrame) -> None:
         """Pass a frame to the core. For a live message, first report the latest time at which it may be delivered."""
         if isinstance(frame, LiveMsg) and connection is self.connection:
-            self.act(lambda core: self._receive_live(core, connection, frame))
+            self._receive(lambda core: self._receive_live(core, connection, frame))
         else:
             super().receive(connection, frame)
 

@@ -43,6 +43,7 @@ from roamcast.middleware.station.core import StationCore
 
 WALL_ZERO = 1_800_000_000_000_000
 """UTC microseconds at virtual time 0."""
+STOP_POLLS = 20
 
 
 def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
@@ -169,6 +170,12 @@ class StationNode:
         if self.up:
             self.put(method, *arguments)
 
+    def reconfigure(self, settings: Settings) -> None:
+        """Replace the settings, now and for every later start."""
+        self.settings = settings
+        if self.up:
+            self.put("configure", settings)
+
     def serves(self) -> bool:
         """Return whether the station accepts hosts, according to its disk."""
         view = self.disk.state.view
@@ -207,11 +214,29 @@ class StationNode:
         for connection in self._channels.values():
             self._radio.break_(connection)
         self.disk.crash()
+        for slot, peer in self._wired.stations.items():
+            if slot != self.slot:
+                self._world.after(self._wired.model.wired_delay[1], peer.peer_lost, self.slot)
 
     def crash_and_restart(self) -> None:
         """Crash, and restart after a random downtime."""
         self.crash()
         self._world.after(self._rng.randint(*self.faults.down_time), self._restart, self.boot)
+
+    def stop(self, limit: int) -> None:
+        """Stop the process in order, as with SIGTERM: it exits once the core has flushed, or after `limit`."""
+        if self.up:
+            self.put("stop")
+            self._world.after(limit // STOP_POLLS, self._exit, self.boot, limit // STOP_POLLS, STOP_POLLS)
+
+    def _exit(self, boot: int, interval: int, polls_left: int) -> None:
+        if boot != self.boot or self.core is None:
+            return
+        if polls_left and not self.core.has_flushed:
+            self._world.after(interval, self._exit, boot, interval, polls_left - 1)
+        else:
+            self.disk.sync()
+            self.crash_and_restart()
 
     def thaw(self) -> None:
         """Resume a frozen process, as with SIGCONT."""
@@ -233,6 +258,11 @@ class StationNode:
     def receive_peer(self, slot: int, frame: PeerFrame) -> None:
         """Queue a frame from a peer station."""
         self.put("receive_peer", slot, frame)
+
+    def peer_lost(self, slot: int) -> None:
+        """Queue the notification that the connection to a peer has closed."""
+        if self.up:
+            self.put("peer_lost", slot)
 
     def learn(self, number: int, name: str) -> None:
         """Add a host that another station has enrolled to the registry."""
@@ -369,10 +399,10 @@ class StationNode:
                 self._store(list(writes))
             case Logged():
                 self._unlogged.append((WALL_ZERO + self._world.now + self._skew, effect))
-            case Deliver(channels, prev, last, entries):
+            case Deliver(channels, prev, last, entries, skipped, clock):
                 self.disk.sync()
                 held = [(position, one.item or self._load(one.slot, one.n)) for position, one in entries]
-                frame = Msg(prev, last, tuple((position, decode_item(item)) for position, item in held))
+                frame = Msg(prev, last, tuple((position, decode_item(item)) for position, item in held), skipped, clock)
                 if self.check_delivery is not None and self.core is not None:
                     self.check_delivery(self.core, [self._channels[channel].host for channel in channels], frame)
                 for channel in channels:

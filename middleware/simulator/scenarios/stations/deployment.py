@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
@@ -51,6 +52,7 @@ class Deployment:
         founders = tuple(range(1, options.stations + 1))
         self.layout = draw_layout(stream(seed, "clusters"), founders) if options.clusters else FLAT
         self._layout_version = 0
+        self._is_failover_on = not options.failover_late
         self._seed = seed
         self._disk_faults = sorted(disk_faults)
         self._replicas = ReplicaChecker(group.stations)
@@ -72,7 +74,7 @@ class Deployment:
             self.wired,
             slot=slot,
             founders=founders,
-            settings=options.settings(),
+            settings=replace(options.settings(), failover=options.failover and self._is_failover_on),
             disk=Disk(state, self._replicas.apply, copy_state, stream(self._seed, f"disk {slot}"), faults),
             faults=StationFaults(),
             rng=rng,
@@ -127,6 +129,13 @@ class Deployment:
         """Return (name, slot, address, key) of each station that has not ended."""
         return tuple((f"s{slot}", slot, "", b"") for slot in self.group.slots)
 
+    def enable_failover(self, rng: Random) -> None:
+        """Turn failover on. Each station learns of it after a random delay."""
+        self._is_failover_on = True
+        for station in self.group.stations.values():
+            delay = rng.randint(0, 10 * self.options.wired_delay)
+            self.world.after(delay, station.reconfigure, self.options.settings())
+
     def relayout(self, layout: Layout, rng: Random) -> None:
         """Change the cluster layout. Each station learns of it after a random delay."""
         self.layout = layout
@@ -161,6 +170,8 @@ class Deployment:
         host = LiveHost(
             self.world, self.trace, self.radio, group.stations, name, number, settings, behaviour, disk, rng
         )
+
+        host.offers_token = stream(self._seed, f"version {name}").random() >= self.options.old_agents
 
         def done() -> None:
             self.trace.report("member", name)

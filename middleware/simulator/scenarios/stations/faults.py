@@ -62,6 +62,19 @@ class Adversary:
         self._repeat("joins", options.added_count, self._operators.join)
         self._repeat("retirements", options.retired_count, self._operators.retire)
         self._repeat("losses", options.lost_count, self._operators.lose)
+        self._repeat("stops", options.stops_count, self._stop)
+        if options.failover and options.failover_late:
+            rng = stream(self._seed, "failover on")
+            world.after(rng.randint(0, options.duration), self._deployment.enable_failover, rng)
+
+    def begin_load(self, duration: int) -> None:
+        """Send, subscribe and roam for another `duration`, at about the rates of the fault phase but without faults."""
+        options = self._options
+        self._end = self._world.now + duration
+        self._repeat("more load", options.messages, self._send)
+        self._repeat("more live", options.live, self._send_live)
+        self._repeat("more hops", options.hops_count, self._hop)
+        self._repeat("more changes", options.changes_count, self._change)
 
     def _repeat(self, name: str, count: int, action: Callable[[Random], None]) -> None:
         """Schedule `action` as a Poisson process with `count` expected calls in the phase."""
@@ -211,6 +224,9 @@ class Adversary:
             station.crash_in = rng.randint(0, 20)
         elif station.up:
             station.crash_and_restart()
+
+    def _stop(self, rng: Random) -> None:
+        self._station(rng).stop(self._options.duration // 4)
 
     def _freeze(self, rng: Random) -> None:
         self._station(rng).frozen_until = self._world.now + rng.randint(0, self._options.duration // 3)

@@ -10,14 +10,17 @@ from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.model.settings import DAY, MS, SECOND, Settings
+from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MS, SECOND, Settings
 from roamcast.middleware.simulator.engine.links import LinkModel
 from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.scenarios.runner import Draw, require_one_of
 
-SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite")
+SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover")
 FLAVOURS = ("mixed", "mixed", "mixed", "few", "few", "group")
 """The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
+FAILOVER_FLAVOURS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
+"""The scenarios to which `failover` adds resume tokens and an outage. One is drawn for each seed."""
+OUTAGES = ("kill", "freeze", "cut", "stop")
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +150,15 @@ class Options(RunOptions):
     layouts_count: int
     """Changes of the cluster layout."""
     heartbeat: int
+    failover: bool
+    failover_late: bool
+    """Whether failover is turned on only during the fault phase, at each station at a different time."""
+    old_agents: float
+    """Probability that a host's agent does not support the resume token."""
+    stops_count: int
+    """Orderly restarts of a station."""
+    outage: str
+    """One of `OUTAGES`: the way in which one station is taken out after the fault phase; empty for none."""
 
     def link_model(self) -> LinkModel:
         """Return the parameters of the links in the fault phase."""
@@ -174,6 +186,9 @@ class Options(RunOptions):
             poll_timeout=6 * self.claims_tick + 2 * self.wired_delay,
             poll_timeout_max=SECOND,
             copies=self.copies,
+            failover=self.failover,
+            failover_timeout=4 * self.wired_delay + self.handoff_retry,
+            isolation_timeout=max(300 * MS, 3 * self.heartbeat // 2),
             lean_bytes=self.lean_bytes,
             send_window=self.send_window,
             out_of_order_max=self.out_of_order_max,
@@ -184,7 +199,6 @@ class Options(RunOptions):
             presence_grace=self.presence_grace,
             spool_grace=self.spool_grace,
             spool_behind_rows=self.spool_behind_rows,
-            spool_behind_time=10 * self.spool_grace,
             spool_bytes_max=self.spool_bytes_max or 256 << 20,
             away_max=expires,
             ephemeral_away_max=min(expires, 60 * SECOND),
@@ -194,8 +208,6 @@ class Options(RunOptions):
             handoff_retry_max=max(self.handoff_retry, 500 * MS),
             pull_retry=self.handoff_retry,
             pull_retry_max=max(self.handoff_retry, 500 * MS),
-            custody_retry=2 * self.handoff_retry,
-            custody_retry_max=2 * SECOND,
             spool_part_bytes=self.spool_part_bytes,
             spool_parts_per_answer=1 + self.spool_part_bytes % 4,
             wait_interval=300 * MS,
@@ -235,15 +247,37 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     """Return the options of a seed. Raises ValueError for an unknown scenario or option."""
     require_one_of("scenario", scenario, SCENARIOS)
     source = Draw(Options, seed, overrides)
+    is_failover = scenario == "failover"
+    scenario = source.choice("failover flavour", *FAILOVER_FLAVOURS) if is_failover else scenario
     flavour = source.choice("flavour", *FLAVOURS) if scenario in ("topics", "mixed-live") else scenario
     flavour = "group" if scenario == "composite" else flavour
-    return source.build(
+    drawn = (
         _draw(flavour, source)
         | _draw_operators(flavour, source)
         | _draw_topics(scenario, source)
         | _draw_live(scenario, source)
         | _draw_clusters(scenario, source)
     )
+    return source.build(drawn | (_draw_failover(drawn, source) if is_failover else _NO_FAILOVER))
+
+
+_NO_FAILOVER = {"failover": False, "failover_late": False, "old_agents": 1.0, "stops_count": 0, "outage": ""}
+
+
+def _draw_failover(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str, Any]:
+    pick = source.choice
+    return {
+        "failover": True,
+        "failover_late": pick("failover_late", False, False, False, True),
+        "stations": max(3, drawn["stations"]),
+        "copies": pick("failover copies", 2, 2, AUTO_COPIES, AUTO_COPIES, 1),
+        "old_agents": pick("old_agents", 0.0, 0.0, 0.3, 0.6),
+        "stops_count": pick("stops", 0, 0, 2),
+        "freezes_count": pick("failover freezes", 0, 2, 4),
+        "partitions_count": pick("failover partitions", 0, 2, 6),
+        "heartbeat": pick("failover heartbeat", 80 * MS, 250 * MS),
+        "outage": pick("outage", *OUTAGES),
+    }
 
 
 def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:

@@ -2,8 +2,9 @@
 
 1. Set-up: stations start and hosts are enrolled.
 2. Fault phase: hosts send and roam while the adversary injects faults.
-3. Away phase: faults end and some hosts stay absent. All logs must drain nevertheless.
-4. Return phase: hosts come back. All pending messages must arrive, and then the links must become idle.
+3. Outage phase, with failover: one station is out, and the hosts with a token must get everything meanwhile.
+4. Away phase: faults end and some hosts stay absent. All logs must drain nevertheless.
+5. Return phase: hosts come back. All pending messages must arrive, and then the links must become idle.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.model.delivery_log import DUPLICATE, RESUMED
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
@@ -32,15 +34,17 @@ from roamcast.middleware.simulator.scenarios.stations.deployment import Deployme
 from roamcast.middleware.simulator.scenarios.stations.faults import Adversary
 from roamcast.middleware.simulator.scenarios.stations.operators import Operators
 from roamcast.middleware.simulator.scenarios.stations.options import Options, draw
+from roamcast.middleware.simulator.scenarios.stations.outage import Outage
 
 SETUP_MAX = 20 * SECOND
+OUTAGE_MAX = 20 * SECOND
 AWAY_MAX = 240 * SECOND
 RETURN_MAX = 240 * SECOND
 QUIET_TRIES = 5
 """Number of attempts to observe idle links. An undetected broken connection may still cause traffic in the first."""
 STEP = 100 * MS
 """Base interval for polling whether a phase is complete."""
-COUNTED_FRAMES = ("State", "Spooled", "SpoolPart", "NoRec", "Expire", "Pull", "Body", "Keep")
+COUNTED_FRAMES = ("State", "SpoolPart", "Pull", "Body", "Keep")
 """Frames between stations that appear in the activity counters."""
 
 
@@ -65,6 +69,7 @@ class Simulation(Run[Options]):
         self.checker.topics.permissions = self.permissions
         self.operators = Operators(seed, self.deployment, losses)
         self._seed = seed
+        self._outages = 0
         self._away_rng = stream(seed, "who is away")
 
     # ---- phases ----
@@ -81,6 +86,8 @@ class Simulation(Run[Options]):
         adversary.begin()
         self.advance_by(options.duration)
         self._heal()
+        if options.outage and options.failover:
+            self._outage(adversary)
         self._away()
         self._return()
 
@@ -129,6 +136,32 @@ class Simulation(Run[Options]):
         self.permissions.publish_immediately()
         self.trace.note("healed")
 
+    def _outage(self, adversary: Adversary) -> None:
+        """Take one station out under load. Unless the group cannot survive that, no host with a token may wait."""
+        hosts = [host for host in self.hosts if not host.left]
+        for host in hosts:
+            host.behaviour.kill_per_effect = 0.0
+            host.kill_in = None
+            self._bring_back(host)
+        outage = Outage(stream(self._seed, "outage"), self.deployment)
+        self._wait("no tokens", AWAY_MAX, lambda: self.operators.unfinished() or outage.unprepared(hosts))
+        if not outage.is_survivable():
+            return
+        duration = self.options.duration // 2
+        adversary.begin_load(duration)
+        outage.schedule(hosts, duration)
+        self.advance_by(duration)
+        outage.wake_sleepers()
+        names = [host.name for host in hosts if host.offers_token]
+        self._wait("stalled by an outage", OUTAGE_MAX, lambda: self._missing(names))
+        self.checker.reset_missing()
+        outage.end()
+        self._outages += 1
+
+    def _missing(self, names: list[str]) -> list[str]:
+        found = self.checker.missing(names)
+        return ["{} waits for {}".format(*found)] if found else []
+
     def _away(self) -> None:
         """Keep some hosts absent, and wait until every log has drained."""
         rng = self._away_rng
@@ -146,14 +179,12 @@ class Simulation(Run[Options]):
             host = rng.choice(self.hosts)
             host.kill()
             host.vanished = True
-        # Stations retain the log for the hosts of a lost station until the operator releases them.
-        retained = bool(self.group.lost) and not options.release
         self._wait(
             "logs do not drain",
             AWAY_MAX,
-            lambda: self.operators.unfinished() or ([] if retained else undrained(self.group)) or self._presence(),
+            lambda: self.operators.unfinished() or undrained(self.group) or self._presence(),
         )
-        if options.restart_empty and not retained:
+        if options.restart_empty:
             station = self.stations[rng.choice(self.group.slots)]
             station.crash()
             station.start()
@@ -178,12 +209,8 @@ class Simulation(Run[Options]):
         living = [host for host in living if not host.left]
         names = [host.name for host in living]
 
-        def missing() -> list[str]:
-            found = self.checker.missing(names)
-            return ["{} waits for {}".format(*found)] if found else []
-
         def waiting() -> list[str]:
-            if left := missing():
+            if left := self._missing(names):
                 return left
             self.operators.release()
             unreported = self.checker.unreported(names)
@@ -192,7 +219,7 @@ class Simulation(Run[Options]):
             late = late or self._presence() or self._topic_differences(names)
             if not late:
                 self.checker.reset_missing()
-            return late or missing()
+            return late or self._missing(names)
 
         try:
             self._wait("no quiescence", RETURN_MAX, waiting)
@@ -259,7 +286,16 @@ class Simulation(Run[Options]):
             **{name: self.wired.counts.get(name, 0) for name in COUNTED_FRAMES},
             **(self._cluster_counts() if self.options.clusters else {}),
             **({"live": self.live.sent, "live-given": self.live.delivered} if self.options.live else {}),
+            **(self._failover_counts() if self.options.failover else {}),
             "given-up": 0 if checker.losses is None else len(checker.losses.bodies),
+        }
+
+    def _failover_counts(self) -> dict[str, int]:
+        events = [event for node in self.stations.values() for _, event in node.log]
+        return {
+            "outages": self._outages,
+            "failovers": sum(event.event == RESUMED and event.values[3] for event in events),
+            "duplicates": sum(event.event == DUPLICATE for event in events),
         }
 
     def _cluster_counts(self) -> dict[str, int]:

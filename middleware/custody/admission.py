@@ -1,0 +1,356 @@
+"""Admission: from a host's HELLO to its session (docs/internals/custody.md, docs/internals/failover.md).
+
+A HELLO starts an *attempt*, identified by an epoch that the host increments. It also names the host's last session:
+station, epoch and cursor. An attempt takes three steps:
+
+1. Find the host's position. The former station is asked first (`custody.handoff`), and may be this one. With failover,
+   a host's resume token suffices once that station is known to be down or has not answered in time. If it is lost, see
+   `custody.recovery`.
+2. Wait until this station has delivered everything that the host may have received or sent.
+3. Open the session (`custody.arrival`).
+
+A timeout only decides when the token suffices. Admitting a host early costs duplicates, which are suppressed.
+"""
+
+from __future__ import annotations
+
+from roamcast.middleware.custody.arrival import Arrival, Outcome
+from roamcast.middleware.custody.attempt import LOST, Attempt
+from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
+from roamcast.middleware.custody.recovery import past_of_lost_stations, seen_fault, seen_vector
+from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.custody.takeovers import Takeovers
+from roamcast.middleware.live.service import check_extensions
+from roamcast.middleware.model.effects import Channel, Reject
+from roamcast.middleware.model.host_frames import Ask, Hello, Move, Replaced, Seen, Stale, Wait
+from roamcast.middleware.model.rows import HostId, Vector, entry, merged
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
+from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.state.station import StationState
+
+
+class Admission:
+    """The attempts at one station."""
+
+    def __init__(
+        self,
+        station: StationState,
+        sessions: Sessions,
+        handoff: Handoff,
+        backpressure: Backpressure,
+        takeovers: Takeovers,
+    ) -> None:
+        self.station = station
+        self.sessions = sessions
+        self._handoff = handoff
+        handoff.on_request = self._overtake
+        self._backpressure = backpressure
+        self._takeovers = takeovers
+        self._arrival = Arrival(station, sessions)
+        self.attempts: dict[HostId, Attempt] = {}
+        """The open attempts, at most one per incarnation."""
+        self._by_channel: dict[Channel, Attempt] = {}
+        self._answered: dict[Attempt, None] = {}
+        """The attempts that wait for log entries."""
+        self._checked: tuple[object, ...] = ()
+        """The state of the log and the view when those were last checked."""
+        self._due = 0
+        """A lower bound of the timers of all attempts."""
+
+    # ---- frames from hosts ----
+
+    def hello(self, channel: Channel, host: int, frame: Hello) -> None:
+        """Handle a HELLO: start an attempt, or refuse it."""
+        station = self.station
+        host_id = (host, frame.incarnation)
+        self.channel_lost(channel)
+        if self._refuse(channel, host_id, frame):
+            return
+        if (older := self.attempts.get(host_id)) is not None:
+            self.cancel(older)
+            station.close_channel(older.channel, "a newer attempt of the host")
+        now = station.now
+        delay = station.settings.handoff_retry
+        former = self._former(host, frame)
+        attempt = Attempt(host_id, frame, channel, former, station.wall, now + delay, delay, now + delay)
+        if former not in (station.own, LOST):
+            station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
+            is_down = not station.fifo.is_live(former, now)
+            if frame.token is not None and station.settings.failover:
+                patience = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
+                attempt.alone_at = now if is_down else now + patience
+            elif is_down:
+                attempt.wait_at = now
+        self.attempts[host_id] = self._by_channel[channel] = attempt
+        self._due = min(self._due, self._next_timer(attempt))
+        self._request(attempt)
+
+    def _refuse(self, channel: Channel, host_id: HostId, frame: Hello) -> bool:
+        """Answer a HELLO that cannot start an attempt, and return whether it is one."""
+        station = self.station
+        host = host_id[0]
+        older = self.attempts.get(host_id)
+        highest = max(station.highest_epoch(host_id), older.hello.epoch if older else 0)
+        own_stored = station.table.origins[station.own].stored
+        if host in station.revoked or host not in station.names:
+            station.refuse(channel, "revoked", "this host is not enrolled here or was revoked")
+        elif station.has_left(host):
+            station.refuse(channel, "gone", "this host has left; enrol it again under a new name")
+        elif not station.view.serving or station.view.retiring:
+            station.send_to_host(channel, Move(station.stations))
+        elif self._takeovers.suspended(host):
+            self._takeovers.refuse(channel)
+        elif frame.last not in station.view.members or (frame.last_epoch == 0 and frame.last != host >> 32):
+            station.refuse(channel, "bad-last", f"slot {frame.last} is not a station, or did not enrol the host")
+        elif station.is_replaced(host_id):
+            station.send_to_host(channel, Replaced(0))
+        elif frame.epoch <= highest:
+            station.send_to_host(channel, Stale(highest))
+        elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
+            station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
+        elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
+            station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
+            station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
+        else:
+            return False
+        return True
+
+    def _former(self, host: int, frame: Hello) -> int:
+        """Return the slot to ask for the host's position: its last session's station, its successor, or `LOST`."""
+        station = self.station
+        successor = station.view.successor_of(frame.last)
+        if successor == LOST and frame.last_epoch == 0 and station.bound_order((host, frame.incarnation)) is None:
+            return min(station.view.living)  # it assigns the join orders in place of a lost enrolling station
+        return successor
+
+    def seen(self, channel: Channel, frame: Seen) -> None:
+        """Handle SEEN, the answer to ASK."""
+        attempt = self._by_channel.get(channel)
+        if attempt is None or not attempt.asked_at or attempt.hello.epoch != frame.epoch or attempt.seen is not None:
+            return
+        if (fault := seen_fault(self.station, frame)) is not None:
+            self.cancel(attempt)
+            self.station.refuse(channel, "bad-seen", fault)
+            return
+        attempt.seen = frame
+        self._proceed(attempt)
+
+    def channel_lost(self, channel: Channel) -> None:
+        """End the session or attempt on `channel`, which is lost or carries a new HELLO."""
+        if (record := self.station.channels.get(channel)) is not None:
+            self.sessions.detach(record)
+        if (attempt := self._by_channel.get(channel)) is not None:
+            self.cancel(attempt)
+
+    def cancel(self, attempt: Attempt) -> None:
+        """Forget an attempt."""
+        del self.attempts[attempt.host_id], self._by_channel[attempt.channel]
+        self._answered.pop(attempt, None)
+
+    def _overtake(self, host_id: HostId, epoch: int) -> None:
+        """Cancel the host's attempt here if it is older than its attempt `epoch` at another station."""
+        attempt = self.attempts.get(host_id)
+        if attempt is not None and attempt.hello.epoch < epoch:
+            self._stale(attempt, epoch)
+
+    def _stale(self, attempt: Attempt, highest: int) -> None:
+        station = self.station
+        self.cancel(attempt)
+        name = station.name_of(attempt.host_id[0])
+        station.notice("info", "handoff-overtaken", host=name, epoch=attempt.hello.epoch, former=attempt.former)
+        if highest <= attempt.hello.epoch + EPOCH_LEAP_MAX:
+            station.send_to_host(attempt.channel, Stale(max(highest, attempt.hello.epoch)))
+
+    # ---- the host's position ----
+
+    def _request(self, attempt: Attempt) -> None:
+        """Ask the former station, with the spool parts that have arrived, or the host if that station is lost."""
+        station = self.station
+        hello = attempt.hello
+        if attempt.former == LOST:
+            self._ask_host(attempt)
+            return
+        has_token = hello.token is not None
+        parts = tuple(sorted(attempt.parts))
+        request = HandoffReq(attempt.host_id, hello.epoch, hello.last_epoch, hello.cursor, has_token, parts)
+        if attempt.former != station.own:
+            station.send_to_peer(attempt.former, request)
+        elif (answer := self._handoff.answer(station.own, request)) is not None:
+            self.receive(station.own, answer)
+        elif not station.may_write:
+            attempt.wait_at = min(attempt.wait_at, station.now)
+            self._due = station.now
+
+    def _ask_host(self, attempt: Attempt) -> None:
+        """Send ASK once the lost station's past is delivered here, if the host must answer one. Drop a silent host."""
+        station = self.station
+        timeout = 2 * attempt.hello.ping_s * SECOND + station.settings.silence_slack
+        if attempt.is_answered:
+            self._proceed(attempt)
+        elif attempt.asked_at and station.now - attempt.asked_at > timeout:
+            self.cancel(attempt)
+            station.close_channel(attempt.channel, "silent")
+        elif station.has_delivered(past_of_lost_stations(station)):
+            attempt.asked_at = attempt.asked_at or station.now or 1
+            station.send_to_host(attempt.channel, Ask(attempt.hello.epoch))
+
+    def receive(self, peer: int, frame: State | SpoolPart | HandoffNack) -> None:
+        """Handle a part of the former station's answer."""
+        attempt = self.attempts.get(frame.host_id)
+        if attempt is None or attempt.hello.epoch != frame.epoch or attempt.former != peer or attempt.is_answered:
+            return
+        match frame:
+            case State():
+                self._state(attempt, frame)
+            case SpoolPart():
+                self._part(attempt, frame)
+            case HandoffNack(code="stale"):
+                self._stale(attempt, frame.highest)
+            case HandoffNack(code="reset"):
+                self.cancel(attempt)
+                self._arrival.reset(attempt)
+            case HandoffNack():
+                self.cancel(attempt)
+                text = f"position {attempt.hello.cursor} was never sent by the former station"
+                self.station.refuse(attempt.channel, "bad-claim", text)
+
+    def _state(self, attempt: Attempt, frame: State) -> None:
+        station = self.station
+        stored = station.table.origins[station.own].stored
+        if (known := entry(merged(frame.base, frame.past), station.own)) > stored:
+            station.notice("alarm", "store-went-back", peer=attempt.former, peer_knows=known, stored=stored)
+            return
+        try:
+            if max(len(frame.base), len(frame.past)) > station.table.width:
+                raise ValueError("STATE has more slots than the configuration")
+            check_extensions(frame.extensions)
+        except ValueError as error:
+            station.out.append(Reject(attempt.former, "bad-state", str(error)))
+            return
+        if attempt.state is None or attempt.state.parts != frame.parts:
+            attempt.state, attempt.parts = frame, {}
+            if frame.parts:  # the transfer may take several rounds; keep the host from trying elsewhere
+                self._send_wait(attempt)
+        self._proceed(attempt)
+
+    def _part(self, attempt: Attempt, frame: SpoolPart) -> None:
+        if attempt.state is None or frame.count != attempt.state.parts or frame.index in attempt.parts:
+            return  # early, mismatched or duplicate; a part that is still needed is requested again
+        if 0 <= frame.index < frame.count:
+            attempt.parts[frame.index] = frame.entries
+            if attempt.is_answered:
+                self._proceed(attempt)
+            elif len(attempt.parts) % self.station.settings.spool_parts_per_answer == 0:
+                attempt.retry_at = self.station.now + attempt.retry_delay
+                self._request(attempt)
+
+    # ---- waiting for log entries ----
+
+    def _proceed(self, attempt: Attempt) -> None:
+        """Admit the host if its position is known and its past is delivered; otherwise wait for `resume`."""
+        if not attempt.is_answered:
+            return
+        if self.station.has_delivered(self._past(attempt)) and self._arrival.admit(attempt) is Outcome.ANSWERED:
+            self.cancel(attempt)
+        else:
+            self._answered[attempt] = None
+
+    def _past(self, attempt: Attempt) -> Vector:
+        """Return the entries that must be delivered before the host is admitted."""
+        station = self.station
+        past = merged(attempt.prepared, _token_past(attempt.hello))
+        if attempt.state is not None:
+            past = merged(past, merged(attempt.state.past, attempt.state.base))
+        if attempt.former == LOST:
+            past = merged(past, past_of_lost_stations(station))
+        return past if attempt.seen is None else merged(past, seen_vector(station, attempt.seen))
+
+    def resume(self) -> None:
+        """Continue the attempts that wait for log entries, if anything has changed since the last call."""
+        station = self.station
+        state = (station.table.last_position, station.view, station.linked) if self._answered else ()
+        if state != self._checked:
+            self._checked = state
+            for attempt in list(self._answered):
+                self._proceed(attempt)
+
+    # ---- stations ----
+
+    def redirect(self, slot: int) -> None:
+        """Restart the attempts that wait for the removed station `slot`, with its successor or with the host."""
+        for attempt in [attempt for attempt in self.attempts.values() if attempt.former == slot]:
+            self.hello(attempt.channel, attempt.host_id[0], attempt.hello)
+
+    def ask_again(self, slot: int) -> None:
+        """Repeat at once the requests to station `slot`, which has become reachable or able to answer."""
+        for attempt in self.attempts.values():
+            if attempt.former == slot:
+                attempt.retry_at = self._due = self.station.now
+                attempt.retry_delay = self.station.settings.handoff_retry
+
+    def peer_is_down(self, slot: int) -> None:
+        """Stop waiting for station `slot` on behalf of the hosts whose token suffices."""
+        for attempt in self.attempts.values():
+            if attempt.former == slot and attempt.alone_at is not None:
+                attempt.alone_at = self._due = self.station.now
+
+    # ---- timers ----
+
+    def _next_timer(self, attempt: Attempt) -> int:
+        due = attempt.wait_at if attempt.is_answered else min(attempt.wait_at, attempt.retry_at)
+        return due if attempt.alone or attempt.alone_at is None else min(due, attempt.alone_at)
+
+    def next_deadline(self) -> int | None:
+        """Return the monotonic time at which `run_timers` must run, or None."""
+        return self._due if self.attempts else None
+
+    def run_timers(self) -> None:
+        """Give up on former stations, and repeat the requests and WAITs, where that is due."""
+        station = self.station
+        if station.now < self._due:
+            return
+        for attempt in list(self.attempts.values()):
+            if self._next_timer(attempt) <= station.now and self.attempts.get(attempt.host_id) is attempt:
+                self._run_timer(attempt)
+        self._due = min(map(self._next_timer, self.attempts.values()), default=station.now + SECOND)
+
+    def _run_timer(self, attempt: Attempt) -> None:
+        station = self.station
+        if station.has_left(attempt.host_id[0]):
+            self.cancel(attempt)
+            station.refuse(attempt.channel, "gone", "this host has left")
+            return
+        if not attempt.alone and attempt.alone_at is not None and attempt.alone_at <= station.now:
+            attempt.alone = True
+            attempt.state = None  # the entries that it names may exist only at the former station
+            self._proceed(attempt)
+        elif not attempt.is_answered and attempt.retry_at <= station.now:
+            attempt.retry_delay = min(2 * attempt.retry_delay, station.settings.handoff_retry_max)
+            attempt.retry_at = station.now + attempt.retry_delay
+            self._request(attempt)
+        if attempt.wait_at <= station.now and self.attempts.get(attempt.host_id) is attempt:
+            self._send_wait(attempt)
+
+    def _send_wait(self, attempt: Attempt) -> None:
+        station = self.station
+        attempt.wait_at = station.now + station.settings.wait_interval
+        if attempt.former == LOST:
+            reason = "the former station is lost; its last messages are being collected"
+        elif attempt.is_answered and station.may_write:
+            reason = "messages that this host has received or sent have not reached this station yet"
+        elif attempt.former == station.own or attempt.is_answered:
+            reason = self._backpressure.blocked_reason() or "the host's record is being prepared"
+        else:
+            reason = "fetching the backlog from the former station" if attempt.state else "former station"
+        remaining = 0
+        if attempt.hello.token is not None and station.settings.failover:
+            # Another station may already have the entries that this one lacks.
+            remaining = max(0, (attempt.alone_at or 0) - station.now) + station.settings.failover_timeout
+        blocker = 0 if attempt.former == station.own else attempt.former
+        station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))
+
+
+def _token_past(hello: Hello) -> Vector:
+    token = hello.token
+    return () if token is None else merged(token.past, merged(token.given, token.acked))

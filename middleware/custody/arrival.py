@@ -1,0 +1,215 @@
+"""The last step of an admission: decide where the host's stream starts, and open its session.
+
+All log entries that the host depends on have been delivered, so its replicated state is up to date. If that state must
+change first, because the host returns after an expiry, has lost messages with a station or has lost a permission, the
+attempt writes a PROGRESS entry and waits for it. The next station then sees the same, wherever the host moves.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from roamcast.middleware.custody.attempt import LOST, Attempt
+from roamcast.middleware.custody.recovery import lost_numbers, seen_vector
+from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.model.host_frames import Replaced, Reset, Stale
+from roamcast.middleware.model.host_state import HostProgress, HostState, Stage
+from roamcast.middleware.model.rows import SpoolItem, Vector, covers, entry, merged
+from roamcast.middleware.model.writes import PutClock, Write
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import acked_vector
+
+JOINS_MAX = 4
+"""The limit on unconfirmed joins per host name, so that a host cannot fill the store with incarnations."""
+
+
+class Outcome(Enum):
+    """The result of `Arrival.admit`."""
+
+    ANSWERED = auto()  # the session is open, or the host has been refused
+    WAITING = auto()  # try again after more entries have been delivered
+
+
+@dataclass(slots=True)
+class _Start:
+    """The start of a host's stream."""
+
+    base: Vector
+    spool: list[SpoolItem]
+    gap: bool = False
+    """True if some messages before `base` are missing."""
+    skips: bool = False
+    """True if the stream starts at the end of the log instead, with a gap and without subscriptions."""
+
+
+class Arrival:
+    """The rules that turn an answered attempt into a session."""
+
+    def __init__(self, station: StationState, sessions: Sessions) -> None:
+        self.station = station
+        self.sessions = sessions
+
+    def admit(self, attempt: Attempt) -> Outcome:
+        """Open the attempt's session, refuse it, or prepare it."""
+        station = self.station
+        state = station.registry.state(attempt.host_id[0])
+        if self._refuse(attempt, state):
+            return Outcome.ANSWERED
+        is_new = not station.is_current(attempt.host_id)
+        delivered = station.registry.delivered.get(attempt.host_id, 0)
+        if attempt.alone and (is_new or delivered < attempt.hello.first_unacked - 1):
+            return Outcome.WAITING
+        order = attempt.state.order if attempt.state is not None else 0
+        start = self._inherited_start(attempt, state) if order else self._start(attempt, state)
+        if start is None or (is_new and not order and attempt.former != LOST):
+            self.reset(attempt)
+            return Outcome.ANSWERED
+        update = self._preparation(attempt, state, start, is_new)
+        if update != HostProgress(*attempt.host_id):
+            if station.may_write:
+                station.publish([update])
+                self.sessions.subscriptions.report_to_operator(update.host, update.ended)
+                attempt.prepared = station.past()
+            return Outcome.WAITING
+        if is_new and not order:  # the entry that bound the incarnation was lost with a station
+            order = station.next_join_order()
+        self._open(attempt, start, order)
+        return Outcome.ANSWERED
+
+    def _refuse(self, attempt: Attempt, state: HostState) -> bool:
+        """Answer an attempt that the host's replicated state shows as outdated, and return whether it is."""
+        station = self.station
+        hello = attempt.hello
+        is_current = station.is_current(attempt.host_id)
+        if station.has_left(state.number):
+            station.refuse(attempt.channel, "gone", "this host has left")
+        elif station.is_replaced(attempt.host_id):
+            station.send_to_host(attempt.channel, Replaced(0))
+        elif is_current and hello.epoch <= state.epoch:
+            station.send_to_host(attempt.channel, Stale(state.epoch))
+        elif is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor):
+            self.reset(attempt)
+        else:
+            return False
+        return True
+
+    def reset(self, attempt: Attempt) -> None:
+        """Send RESET: the named session is unknown, or the host's state has rolled back (restored or cloned)."""
+        station = self.station
+        host, incarnation = attempt.host_id
+        epoch = attempt.hello.epoch
+        station.send_to_host(attempt.channel, Reset(epoch))
+        name = station.name_of(host)
+        station.notice("warning", "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
+
+    # ---- the start of the stream ----
+
+    def _start(self, attempt: Attempt, state: HostState) -> _Start | None:
+        """Return the start for an incarnation that has attached or been bound before; None if nobody knows it."""
+        station = self.station
+        answer = attempt.state
+        is_known = True
+        if attempt.hello.token is not None:
+            start = _Start(station.view.void(attempt.hello.token.given), [])
+        elif answer is not None:
+            spool = [item for index in range(answer.parts) for item in attempt.parts[index]]
+            start = _Start(station.view.void(answer.base), spool, skips=answer.gap)
+            is_known = answer.found
+        else:
+            seen = () if attempt.seen is None else seen_vector(station, attempt.seen)
+            lacks_spool = state.stage is Stage.SPOOLED or (
+                state.stage is Stage.PROVISIONAL and not covers(seen, state.floor)
+            )
+            start = _Start(seen, [], gap=lacks_spool, skips=attempt.seen is not None and not attempt.seen.seen)
+        start.skips = start.skips or self._has_expired(state, start.base)
+        return start if is_known or start.skips else None
+
+    def _inherited_start(self, attempt: Attempt, state: HostState) -> _Start:
+        """Return the start for a later incarnation of a name: the backlog of the newest one, without its topics."""
+        station = self.station
+        start = _Start((), [], gap=state.stage is Stage.SPOOLED)
+        for older in station.records_of(attempt.host_id[0]):
+            if station.is_current(older.host_id) and older.confirmed:
+                start.base = merged(start.base, acked_vector(station, older))
+                if start.gap and older.moved_to is None and not older.tokens:
+                    unread = (spooled.item for spooled in older.spool if spooled.position > older.acked_cursor)
+                    start = _Start(merged(start.base, older.base), [item for item in unread if not item.topic])
+        start.skips = state.stage is Stage.PROVISIONAL or self._has_expired(state, start.base)
+        return start
+
+    def _has_expired(self, state: HostState, base: Vector) -> bool:
+        """Return whether the host has expired, now or since it was at `base`."""
+        slot, n = state.gap_entry
+        return state.has_expired or n > max(entry(base, slot), entry(state.floor, slot))
+
+    # ---- the session ----
+
+    def _preparation(self, attempt: Attempt, state: HostState, start: _Start, is_new: bool) -> HostProgress:
+        """Return the change of the host's state that must be delivered before the session opens."""
+        station = self.station
+        is_lost = attempt.former == LOST
+        lost = lost_numbers(station, attempt) if is_lost else ()
+        update = HostProgress(*attempt.host_id, life=state.life + 1 if state.has_expired else 0, lost=lost)
+        if is_new:
+            return update
+        if state.stage is Stage.PROVISIONAL:  # no station has the host's migrated record
+            stage = Stage.SPOOLED if start.gap else Stage.COMPLETE
+            update = update._replace(floor=start.base, stage=stage, migrated=(0,))
+        # SEEN does not show where the host's subscriptions began, and a lost message may have changed them.
+        ends_all = start.skips or bool(lost) or attempt.seen is not None
+        has_topics = bool(station.topics or station.topics.presence or state.subs or state.changes)
+        if ends_all and has_topics and state.all_ended_in < attempt.hello.epoch:
+            return update._replace(all_ended=(attempt.hello.epoch, station.registry.accepted(attempt.host_id)))
+        return update._replace(ended=tuple(self.sessions.subscriptions.denied(state.number).values()))
+
+    def _open(self, attempt: Attempt, start: _Start, order: int) -> None:
+        station = self.station
+        hello = attempt.hello
+        is_local = attempt.former == station.own
+        record = station.find(attempt.host_id, hello.last_epoch) if is_local else None
+        for other in list(station.records.get(attempt.host_id, {}).values()):
+            if other is not record and (not other.confirmed or other.session_epoch < hello.last_epoch):
+                self.sessions.discard(other)  # the host can name neither of its sessions any more
+        if order:
+            self._limit_joins(attempt.host_id[0])
+        record = record or Record(attempt.host_id, hello.epoch, join=order)
+        writes: list[Write] = []
+        if start.skips or hello.token is not None:
+            writes += station.spools.trim(record, station.table.last_position)
+        else:
+            spool = start.spool
+            writes += station.spools.add(record, [(index - len(spool), item) for index, item in enumerate(spool)])
+        record.base = station.vector() if start.skips else start.base
+        record.gap = start.gap or start.skips
+        record.former = 0 if is_local else attempt.former or hello.last
+        self._follow_former(attempt, record, writes)
+        self.sessions.open(record, attempt.channel, hello, writes, alone=attempt.alone or attempt.former == LOST)
+
+    def _follow_former(self, attempt: Attempt, record: Record, writes: list[Write]) -> None:
+        """Order the host's next messages after those at its former station, and report how it has arrived."""
+        station = self.station
+        name = station.name_of(attempt.host_id[0])
+        if attempt.state is None:
+            self.sessions.live.pause()
+            if attempt.alone:
+                station.notice("info", "failover", host=name, epoch=attempt.hello.epoch, former=attempt.former)
+            else:
+                station.notice("warning" if record.gap else "info", "host-of-lost-station", host=name, gap=record.gap)
+            return
+        if attempt.state.hlc > station.hlc:
+            station.merge_clock(attempt.state.hlc)
+            writes.append(PutClock(station.hlc))
+        self.sessions.live.inherit(attempt.state.extensions)
+        delivered = station.registry.accepted(attempt.host_id)
+        if attempt.hello.first_unacked > delivered + 1:
+            numbers = {"una": attempt.hello.first_unacked, "lastseq": delivered}
+            station.notice("alarm", "host-knows-more", host=attempt.host_id[0], **numbers)
+
+    def _limit_joins(self, host: int) -> None:
+        """Make room for another unconfirmed join of the name."""
+        joins = [record for record in self.station.records_of(host) if record.join]
+        joins.sort(key=lambda record: (record.channel is not None, record.join))
+        for record in joins[: max(0, len(joins) + 1 - JOINS_MAX)]:
+            self.sessions.discard(record)

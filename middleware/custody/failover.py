@@ -1,0 +1,124 @@
+"""Sending hosts to other stations, when this one is stopping or is cut off (docs/internals/failover.md).
+
+With two copies, a station whose entries no peer stores can neither acknowledge nor deliver them, and one that hears no
+peer receives nothing. Its hosts with a resume token are better served elsewhere. The others stay: no station could
+admit them without this one's answer.
+"""
+
+from __future__ import annotations
+
+from roamcast.middleware.custody.admission import Admission
+from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.model.host_frames import VERSION_1_3, Hello, Move, NoSession, UpFrame
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
+
+CHECKS_PER_TIMEOUT = 6
+
+
+class Failover:
+    """The availability of one station for hosts. It is idle unless `Settings.failover` is on."""
+
+    def __init__(self, station: StationState, sessions: Sessions, admission: Admission) -> None:
+        self.station = station
+        self._sessions = sessions
+        self._admission = admission
+        self.is_isolated = False
+        self.is_stopping = False
+        self._check_at = 0
+        self._started_at = 0
+        self._copied = 0
+        self._copied_at = 0
+        """The last time at which all entries had a second copy, or more of them than before."""
+        self._sent_away: list[Record] = []
+        """The records of the sessions that `stop` has ended."""
+        self._answer_until = 0
+
+    def start(self) -> None:
+        """Start the timeouts, in the first tick."""
+        self._started_at = self._copied_at = self.station.now
+
+    def enabled(self) -> None:
+        """Make the agents that support a resume token attach again, because failover has been turned on."""
+        for record in list(self.station.channels.values()):
+            if not record.tokens and record.version >= VERSION_1_3:
+                self._sessions.end(record, NoSession(), "failover has been turned on")
+
+    def redirects(self, frame: UpFrame) -> bool:
+        """Return whether to answer a host's frame with MOVE."""
+        return self.is_stopping or (self.is_isolated and isinstance(frame, Hello) and frame.token is not None)
+
+    # ---- a planned stop ----
+
+    def stop(self) -> None:
+        """Send all hosts away, and accept no more frames from hosts."""
+        station = self.station
+        if station.settings.failover and station.fifo.peers and not self.is_stopping:
+            self.is_stopping = True
+            self._sent_away = list(station.channels.values())
+            self._answer_until = station.now + station.settings.failover_timeout // 2
+            self._send_away("this station is stopping")
+
+    @property
+    def has_flushed(self) -> bool:
+        """Whether all live peers have this station's entries, and its hosts have had time for an ordinary handoff."""
+        station = self.station
+        fifo = station.fifo
+        if not self.is_stopping:
+            return True
+        stored = station.table.origins[station.own].stored
+        live = [peer for peer in fifo.place.near if fifo.is_live(peer, station.now)]
+        if live and station.now < self._answer_until and any(record.moved_to is None for record in self._sent_away):
+            return False
+        return all(fifo.copies_at.get(peer, 0) >= stored for peer in live)
+
+    def _send_away(self, reason: str) -> None:
+        station = self.station
+        move = Move(station.stations)
+        for record in list(station.channels.values()):
+            if self.is_stopping or record.tokens:
+                self._sessions.end(record, move, reason)
+        for attempt in list(self._admission.attempts.values()):
+            if self.redirects(attempt.hello):
+                self._admission.cancel(attempt)
+                station.send_to_host(attempt.channel, move)
+
+    # ---- isolation ----
+
+    def next_deadline(self) -> int | None:
+        """Return the monotonic time at which `run_timers` must run, or None."""
+        if self.is_stopping and self.station.now < self._answer_until:
+            return self._answer_until
+        return self._check_at if self.station.settings.failover and self.station.fifo.peers else None
+
+    def run_timers(self) -> None:
+        """Check whether the station is isolated: periodically, and in every tick while it is."""
+        station = self.station
+        if station.now < self._check_at and not self.is_isolated:
+            return
+        interval = station.settings.isolation_timeout // CHECKS_PER_TIMEOUT
+        if station.now > self._check_at + station.settings.isolation_timeout:
+            self.start()  # the process was frozen, so the silence is no evidence about the peers
+        self._check_at = station.now + interval
+        was_isolated, self.is_isolated = self.is_isolated, self._lacks_peers()
+        if self.is_isolated and not was_isolated:
+            station.notice("warning", "isolated", hosts=sum(record.tokens for record in station.channels.values()))
+            self._send_away("this station is cut off from the other stations")
+        elif was_isolated and not self.is_isolated:
+            station.notice("info", "isolation-ended")
+
+    def _lacks_peers(self) -> bool:
+        station = self.station
+        fifo = station.fifo
+        now = station.now
+        copied = fifo.copied
+        is_transferring = any(fifo.timing.is_transferring(peer, now) for peer in fifo.peers)
+        if copied > self._copied or copied >= station.table.origins[station.own].stored or is_transferring:
+            self._copied_at = now
+        self._copied = copied
+        if not station.settings.failover or fifo.copies < 2 or not fifo.peers:
+            return False
+        heard_at = max(self._started_at, *(fifo.last_heard.get(peer, 0) for peer in fifo.peers))
+        timeout = station.settings.isolation_timeout + max(map(fifo.timing.allowance, fifo.peers))
+        # A new entry queues behind the ones in transit, so a slow link gets twice the time to confirm it.
+        return now - heard_at >= max(timeout, 2 * station.settings.heartbeat) or now - self._copied_at >= 2 * timeout

@@ -1,0 +1,43 @@
+"""The messages that a host without a resume token may have received and not acknowledged.
+
+Its agent recognizes a replayed message by its id, and relies on a replay not to add predecessors of what it has
+delivered. The next station's own order guarantees neither if a subscription change is in flight or the log may contain
+duplicates. The former station then spools these messages, and the next one repeats them first.
+"""
+
+from __future__ import annotations
+
+from roamcast.middleware.model.rows import raised
+from roamcast.middleware.model.writes import Write
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import PendingEntry, pending_entries, subscriptions
+
+
+def needs_replay(station: StationState, record: Record) -> bool:
+    """Return whether another station could order or name the host's unacknowledged messages differently."""
+    if station.settings.failover or station.duplicates:
+        return True
+    return record.host_id in station.registry.entered or bool(subscriptions(station, record)[1])
+
+
+def spool_in_flight(station: StationState, record: Record) -> list[Write]:
+    """Spool all that may have been sent to an absent host beyond its cursor, and advance `base` past it.
+
+    After a restart the last position sent is unknown, but the downlink's limit on unacknowledged bytes still holds.
+    Return the writes, which the caller persists atomically with the record.
+    """
+    settings = station.settings
+    end = min(max(record.sent, record.sent_before), station.table.last_position)
+    room = 2 * settings.window_bytes + settings.message_bytes_max
+    entries: list[PendingEntry] = []
+    for position, holder in pending_entries(station, record, record.acked_cursor):
+        if position > end or holder.lean or room < 0:
+            break
+        entries.append((position, holder))
+        room -= holder.size
+    if not entries:
+        return []
+    record.base = raised(record.base, station.table.vector_at(entries[-1][0]))
+    record.sent = record.sent_before = entries[-1][0]
+    return station.spools.add(record, entries)

@@ -1,0 +1,186 @@
+"""The resume token: the host's position in a form that every station understands (docs/internals/failover.md).
+
+A station with failover reports its DELIV vector at each entry. The agent orders nothing with these vectors. It merges
+them into the three vectors of a `ResumeToken`, stores two of them, and returns them in HELLO and ACK.
+
+The first session that grants a token may still replay entries by id (`inbox`). The token becomes *valid* once that is
+over, and stays valid for the rest of the incarnation.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import NamedTuple, Protocol
+
+from roamcast.middleware.mobile_host.state import Token
+from roamcast.middleware.model.host_frames import JOINED_AT, Grant, ResumeToken
+from roamcast.middleware.model.rows import Vector, entry, raised
+
+
+class StreamEntry(Protocol):
+    """An entry of the host's stream."""
+
+    slot: int
+    n: int
+
+    @property
+    def passed(self) -> bool:
+        """Whether it has been delivered, or needs no delivery."""
+
+    @property
+    def settled(self) -> bool:
+        """Whether it has been acknowledged, together with any retained message."""
+
+
+class _Mark(NamedTuple):
+    """A point of the stream, and the vector that covers everything up to it."""
+
+    position: int
+    vector: Vector
+    entry: StreamEntry | None
+    """The entry at that point; None if the stream only skipped entries."""
+
+
+class TokenTracker:
+    """The token of one incarnation. It does nothing until a station grants one."""
+
+    def __init__(self, stored: Token) -> None:
+        self.is_valid = bool(stored.acked)
+        self.acked_sub = stored.acked_sub
+        """See `Token`."""
+        self._acked = self._given = stored.acked
+        self._past = stored.past
+        self._saved = stored
+        self._reported: Vector = ()
+        self._received: list[int] | None = None
+        """The vector at the last position received; None unless the session has a grant."""
+        self._marks: deque[_Mark] = deque()
+        """The points that are not acknowledged, in order of delivery, also from earlier sessions."""
+        self._skipped: deque[tuple[int, int, int]] = deque()
+        self._marks_before_frame = 0
+
+    @property
+    def is_granted(self) -> bool:
+        """Whether the current session's frames carry vectors."""
+        return self._received is not None
+
+    # ---- sessions ----
+
+    def open(self, grant: Grant | None, at: int) -> None:
+        """Start a session whose positions begin after `at`."""
+        if grant is None:
+            self.is_valid = False
+            self._acked = self._given = self._past = ()
+            self._marks.clear()
+            return
+        self._received = list(grant.base)
+        self._past = raised(self._past, grant.past)
+        if at in (-1, JOINED_AT):  # no spool comes first
+            self._marks.append(_Mark(at, grant.base, None))
+
+    def close(self) -> None:
+        """End the session: forget the entries that have not been delivered, and note where the next one starts."""
+        self._received = None
+        if not self.is_valid:
+            self._acked = ()
+            self._marks.clear()
+            return
+        passed: deque[_Mark] = deque()
+        for mark in self._marks:
+            if mark.entry is not None and not mark.entry.passed:
+                break
+            passed.append(mark)
+        self._marks = passed
+        self._given = raised(self._given, passed[-1].vector if passed else self._acked)
+
+    def token(self) -> ResumeToken | None:
+        """Return the token for a HELLO, or None if there is no valid one."""
+        return ResumeToken(self._acked, raised(self._given, self._acked), self._past) if self.is_valid else None
+
+    # ---- frames ----
+
+    def begin_frame(self, skipped: tuple[tuple[int, int, int], ...]) -> None:
+        """Start a MSG frame. `received` follows for each entry, and then `end_frame`."""
+        self._skipped = deque(skipped)
+        self._marks_before_frame = len(self._marks)
+
+    def received(self, position: int, stream_entry: StreamEntry) -> None:
+        """Add the frame's next entry. One at a negative position is replayed, and has no vector of its own."""
+        if self._received is not None and position >= 0:
+            self._raise(self._received, stream_entry.slot, stream_entry.n)
+            self._marks.append(_Mark(position, self._vector_at(self._received, position), stream_entry))
+
+    def end_frame(self, last: int) -> None:
+        """End a frame whose positions extend to `last`."""
+        if self._received is None or last < -1:
+            return
+        vector = self._vector_at(self._received, last)
+        if len(self._marks) == self._marks_before_frame:
+            self._marks.append(_Mark(last, vector, None))
+        else:
+            self._marks[-1] = self._marks[-1]._replace(vector=vector)
+        self._past = raised(self._past, vector)
+
+    def _vector_at(self, received: list[int], position: int) -> Vector:
+        while self._skipped and self._skipped[0][0] <= position:
+            self._raise(received, *self._skipped.popleft()[1:])
+        return tuple(received)
+
+    @staticmethod
+    def _raise(received: list[int], slot: int, n: int) -> None:
+        if slot >= len(received):
+            received += [0] * (slot + 1 - len(received))
+        received[slot] = max(received[slot], n)
+
+    def extend_past(self, vector: Vector) -> None:
+        """Add the entries that precede a live message or a notice."""
+        if vector:
+            self._past = raised(self._past, vector)
+
+    # ---- acknowledgements ----
+
+    def advance(self) -> None:
+        """Move a valid token past the acknowledged entries."""
+        marks = self._marks
+        vector = None
+        while marks and ((first := marks[0].entry) is None or first.settled):
+            vector = marks.popleft().vector
+        if vector is not None:
+            self._acked = raised(self._acked, vector)
+
+    def advance_to(self, cursor: int) -> bool:
+        """Move a token that is not valid yet to the session's `cursor`. Return whether it has a vector there."""
+        while self._marks and self._marks[0].position <= cursor:
+            self._acked = self._marks.popleft().vector
+        return bool(self._acked)
+
+    def may_follow(self, slot: int, n: int) -> bool:
+        """Return whether the entry (slot, n) from an earlier session can still be replayed."""
+        return entry(self._acked, slot) < n <= entry(self._past, slot)
+
+    def validate(self) -> None:
+        """Start using the token. `advance_to` must have returned True."""
+        self.is_valid = True
+
+    def sub_acknowledged(self, number: int) -> None:
+        """Remember a SUB that is acknowledged before its retained message, so that a restart does not repeat it."""
+        self.acked_sub = number
+
+    @property
+    def is_unreported(self) -> bool:
+        """Whether the station has yet to learn of the token's progress."""
+        return self.is_valid and self._acked != self._reported
+
+    def report(self) -> Vector:
+        """Return the vector for an ACK or PING; () without a valid token."""
+        self._reported = self._acked if self.is_valid else ()
+        return self._reported
+
+    def take_unsaved(self) -> Token | None:
+        """Return the fact to save in this tick, or None if nothing has changed."""
+        saved = self._saved
+        current = (self._acked, self._past, self.acked_sub) if self.is_valid else ((), (), 0)
+        if current == (saved.acked, saved.past, saved.acked_sub):
+            return None
+        self._saved = Token(*current)
+        return self._saved

@@ -1,0 +1,64 @@
+"""Duplicates: messages that entered the log twice, because their sender resent them after a failover.
+
+Stations may disagree on which entry is the first. The id of a duplicate is therefore an *alias* of the first entry: a
+vector that covers either covers the message.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from roamcast.middleware.model.backlog import Duplicate
+from roamcast.middleware.model.rows import STATION_KINDS, Kind, MessageId, Row, Vector, entry
+
+Key = tuple[int, int, int]
+"""(host number, incarnation, sequence number): the identity of a message, whichever station accepted it."""
+
+
+class Duplicates:
+    """The duplicates whose first entry may still be in this station's log or backlog."""
+
+    def __init__(self, stored: Iterable[Duplicate]) -> None:
+        self._by_id: dict[MessageId, Duplicate] = {}
+        self._aliases: dict[Key, list[MessageId]] = {}
+        for duplicate in sorted(stored, key=lambda duplicate: duplicate.position):
+            self.add(duplicate)
+
+    def __len__(self) -> int:
+        return len(self._by_id)
+
+    def __iter__(self) -> Iterator[Duplicate]:
+        return iter(self._by_id.values())
+
+    def __contains__(self, message: MessageId) -> bool:
+        return message in self._by_id
+
+    def add(self, duplicate: Duplicate) -> None:
+        """Remember a duplicate."""
+        message = (duplicate.slot, duplicate.n)
+        self._by_id[message] = duplicate
+        self._aliases.setdefault((duplicate.host, duplicate.incarnation, duplicate.number), []).append(message)
+
+    def remove(self, message: MessageId) -> None:
+        """Forget the duplicate with the id `message`."""
+        duplicate = self._by_id.pop(message)
+        key = (duplicate.host, duplicate.incarnation, duplicate.number)
+        self._aliases[key].remove(message)
+        if not self._aliases[key]:
+            del self._aliases[key]
+
+    def is_hidden(self, row: Row) -> bool:
+        """Return whether `row` is a duplicate without an audience. A refusal always reaches the sender."""
+        return row.id in self._by_id and row.kind is not Kind.REFUSED
+
+    def covers_alias(self, vector: Vector, key: Key) -> bool:
+        """Return whether `vector` covers a duplicate of the message `key`."""
+        return any(n <= entry(vector, slot) for slot, n in self._aliases.get(key, ()))
+
+    def covers(self, vector: Vector, row: Row) -> bool:
+        """Return whether `vector` covers the message `row`, under its own id or an alias."""
+        if row.n <= entry(vector, row.slot):
+            return True
+        if not self._aliases or row.kind is Kind.REFUSED or row.kind in STATION_KINDS:
+            return False
+        return self.covers_alias(vector, (row.host, row.incarnation, row.number))

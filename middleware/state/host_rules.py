@@ -1,0 +1,158 @@
+"""The rules by which delivered entries change a `HostState`, as pure functions.
+
+Stations deliver concurrent entries in different orders, so every rule merges: vectors and counters by maximum, and
+subscriptions by the host's own sequence numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Stage, Sub
+from roamcast.middleware.model.rows import Kind, Row, Vector, raised
+
+ENDED_MAX = 1_000
+"""The number of unconfirmed ends of subscriptions that are remembered per host. The oldest are forgotten first."""
+REFUSED_KEPT = 16
+"""The number of refused SUBs that are remembered per host, in case another station has accepted one of them."""
+
+Covers = Callable[[Vector, Change], bool]
+"""Returns whether a vector covers a change, under its own id or an alias."""
+
+
+def applied(subs: dict[int, Sub], changes: Iterable[Change]) -> dict[int, Sub]:
+    """Apply `changes` to `subs` in place, and return it."""
+    for change in changes:
+        subs.pop(change.topic, None)
+        if change.subscribes:
+            subs[change.topic] = Sub(change.slot, change.n, change.number)
+    return subs
+
+
+def after_change(state: HostState, row: Row) -> HostState:
+    """Return the state after the delivery of a SUB, UNSUB or NOSUB of the host's newest incarnation."""
+    change = Change(row.position or 0, row.slot, row.n, row.number, row.size, row.addressee, row.kind is Kind.SUB)
+    refused = (*state.refused, row.number)[-REFUSED_KEPT:] if row.kind is Kind.NOSUB else state.refused
+    return replace(state, changes=(*state.changes, change), refused=refused)
+
+
+def after_duplicate_change(state: HostState, row: Row, name: Callable[[int], str]) -> HostState:
+    """Return the state after a duplicate SUB or NOSUB. `name` returns the name of a topic.
+
+    If one station has accepted the SUB and another has refused it, the subscription ends everywhere.
+    """
+    if row.kind is Kind.NOSUB:
+        accepted = [(topic, sub) for topic, sub in subs_ever(state) if sub.number == row.number]
+        return _with_ends(state, [EndedSub(topic, row.number, sub.slot, sub.n, name(topic)) for topic, sub in accepted])
+    is_last = all(sub.number < row.number for topic, sub in subs_ever(state) if topic == row.addressee)
+    if row.kind is Kind.SUB and row.number in state.refused and is_last:
+        end = EndedSub(row.addressee, row.number, row.slot, row.n, name(row.addressee))
+        return _with_ends(state, [end], report_all=True)
+    return state
+
+
+def subs_ever(state: HostState) -> list[tuple[int, Sub]]:
+    """Return (topic, SUB) of every subscription that is in force at the floor or begins later, oldest first."""
+    later = ((change.topic, Sub(change.slot, change.n, change.number)) for change in state.changes if change.subscribes)
+    return [*state.subs.items(), *later]
+
+
+def after_new_incarnation(state: HostState, row: Row) -> HostState:
+    """Return the state after a BIND or JOIN entry has made its incarnation the newest. It inherits only the floor."""
+    epoch, cursor = row.sender_cursor
+    return replace(
+        without_subscriptions(state),
+        stage=Stage.COMPLETE if epoch else state.stage,
+        epoch=epoch,
+        cursor=cursor,
+        home=row.slot,
+        all_ended_in=0,
+    )
+
+
+def without_subscriptions(state: HostState) -> HostState:
+    """Return the state without subscriptions, changes and ends."""
+    return replace(state, subs={}, changes=(), ended={}, refused=())
+
+
+def after_progress(
+    state: HostState, update: HostProgress, row: Row, *, is_current: bool, covers: Covers, wall: int
+) -> HostState:
+    """Return the state after the host's part of the PROGRESS entry `row`, apart from its sequence numbers.
+
+    Args:
+        is_current: Whether the update is about the host's newest incarnation. Otherwise only its floor and its
+            expiry count.
+        wall: The UTC time.
+    """
+    if update.life and update.life <= state.life:
+        update = update._replace(life=0, floor=() if update.life % 2 else update.floor)  # a concurrent expiry or return
+    if update.life and (update.life % 2 or not state.gap_entry[1]):
+        state = replace(state, gap_entry=row.id)
+    if is_current:
+        state = _after_own_progress(state, update, row, covers)
+    state = replace(state, floor=raised(state.floor, update.floor), life=update.life or state.life, since=wall)
+    return _settled(state, covers)
+
+
+def _after_own_progress(state: HostState, update: HostProgress, row: Row, covers: Covers) -> HostState:
+    is_first = state.stage is Stage.PROVISIONAL and bool(update.migrated)
+    if is_first:
+        triples = zip(*(update.migrated[start::3] for start in (1, 2, 3)), strict=True)
+        later = tuple(change for change in state.changes if not covers(update.floor, change))
+        state = replace(state, subs={topic: Sub(slot, n, 0) for topic, slot, n in triples}, changes=later)
+    if update.stage > state.stage:
+        state = replace(state, stage=Stage(update.stage))
+    if update.epoch and (update.epoch, update.cursor) > (state.epoch, state.cursor):
+        state = replace(state, epoch=update.epoch, cursor=update.cursor, home=row.slot, ephemeral=update.ephemeral)
+    if update.ended:
+        state = _with_ends(state, update.ended, report_all=is_first)
+    if update.all_ended:
+        epoch, number = update.all_ended
+        state = replace(
+            state,
+            subs={topic: sub for topic, sub in state.subs.items() if sub.number > number},
+            changes=tuple(change for change in state.changes if not change.subscribes or change.number > number),
+            ended={topic: end for topic, end in state.ended.items() if end.number > number or number < 0},
+            all_ended_in=max(epoch, state.all_ended_in),
+        )
+    return state
+
+
+def _with_ends(state: HostState, ends: Iterable[EndedSub], *, report_all: bool = False) -> HostState:
+    """Remove the subscriptions that `ends` cover, and keep each end that removed one until the host confirms it."""
+    subs = dict(state.subs)
+    changes = state.changes
+    ended = dict(state.ended)
+    for end in ends:
+        count = len(subs) + len(changes)
+        if end.topic in subs and subs[end.topic].number <= end.number:
+            del subs[end.topic]
+        changes = tuple(
+            change
+            for change in changes
+            if change.topic != end.topic or not change.subscribes or change.number > end.number
+        )
+        known = ended.get(end.topic)
+        if known is not None and known.number > end.number:
+            continue
+        if end.reported:
+            ended.pop(end.topic, None)
+        elif report_all or len(subs) + len(changes) < count:
+            ended[end.topic] = end
+    return replace(state, subs=subs, changes=changes, ended=dict(list(ended.items())[-ENDED_MAX:]))
+
+
+def _settled(state: HostState, covers: Covers) -> HostState:
+    """Apply the changes that the floor covers. A later SUB makes the report of an earlier end unnecessary."""
+    if not state.changes or state.stage is Stage.PROVISIONAL:
+        return state
+    covered = [change for change in state.changes if covers(state.floor, change)]
+    if not covered:
+        return state
+    later = tuple(change for change in state.changes if not covers(state.floor, change))
+    subs = applied(dict(state.subs), covered)
+    renewed = {change.topic for change in covered if change.subscribes}
+    ended = {topic: end for topic, end in state.ended.items() if topic not in renewed}
+    return replace(state, subs=subs, changes=later, ended=ended)

@@ -1,0 +1,122 @@
+"""The queues of the backlog, one per audience: their ends in memory, and paged access to the entries on disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from roamcast.middleware.model.backlog import Backlog, BacklogEntry, PutBacklog, TrimBacklog
+from roamcast.middleware.model.rows import Row, Vector, entry
+from roamcast.middleware.model.writes import DropSnapshot, Write
+
+FIRST_PAGE = 4
+PAGE_MAX = 256
+"""A reader starts with small pages, because many readers need only the first entry."""
+
+
+@dataclass(slots=True)
+class Queue:
+    """The ends of one audience's entries."""
+
+    head: BacklogEntry
+    """The first entry, without its payload."""
+    last_position: int
+    end_rank: int
+    end_offset: int
+    """The `rank` and `offset` of the next entry."""
+
+
+def _header(backlog_entry: BacklogEntry) -> BacklogEntry:
+    row = backlog_entry.row
+    return backlog_entry._replace(row=replace(row, item=None)) if row.item else backlog_entry
+
+
+class Queues:
+    """The backlog of one station. Methods that change it return the write to persist.
+
+    A change reaches the readers in the next tick, after `committed`.
+    """
+
+    def __init__(self, backlog: Backlog) -> None:
+        self.backlog = backlog
+        self.queues = {
+            first.audience: Queue(_header(first), last.position, last.rank + 1, last.offset + last.row.size)
+            for first, last in backlog.ends()
+        }
+        """The queues that have entries, by audience."""
+        self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
+        self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
+        self._uncommitted: list[Write] = []
+
+    def committed(self) -> None:
+        """Tell the backlog that the previous tick's writes are committed."""
+        if self._uncommitted:
+            writes, self._uncommitted = self._uncommitted, []
+            self.backlog.committed(writes)
+
+    def noted(self, write: Write) -> Write:
+        """Return `write`, which changes the backlog, and remember it for `committed`."""
+        self._uncommitted.append(write)
+        return write
+
+    def append(self, rows: Iterable[tuple[int, int, Vector, Row]]) -> Write:
+        """Append entries, given as (position, audience, DELIV vector at that position, entry), in log order."""
+        entries = []
+        for position, audience, cut, row in rows:
+            queue = self.queues.get(audience)
+            rank, offset = (0, 0) if queue is None else (queue.end_rank, queue.end_offset)
+            added = BacklogEntry(position, replace(row, position=position), audience, cut, rank, offset)
+            if queue is None:
+                queue = self.queues[audience] = Queue(_header(added), position, 0, 0)
+            queue.last_position = position
+            queue.end_rank = rank + 1
+            queue.end_offset = offset + row.size
+            self.entries += 1
+            self.bytes += row.size
+            entries.append(added)
+        return self.noted(PutBacklog(tuple(entries)))
+
+    def trim(self, audience: int, head: BacklogEntry | None) -> Write:
+        """Delete the entries of `audience` before `head`, or all of them if it is None."""
+        queue = self.queues[audience]
+        rank, offset = (queue.end_rank, queue.end_offset) if head is None else (head.rank, head.offset)
+        self.entries -= rank - queue.head.rank
+        self.bytes -= offset - queue.head.offset
+        if head is None:
+            del self.queues[audience]
+            return self.noted(TrimBacklog(audience, queue.last_position))
+        queue.head = _header(head)
+        return self.noted(TrimBacklog(audience, head.position - 1))
+
+    def clear(self) -> Write:
+        """Delete the whole backlog, with the rest of an unfinished snapshot. Only a joining station does that."""
+        self.queues.clear()
+        self.entries = self.bytes = 0
+        self._uncommitted.clear()
+        return DropSnapshot()
+
+    def read(self, audience: int, after: int) -> Iterator[BacklogEntry]:
+        """Yield the committed entries of `audience` after position `after`, in log order."""
+        queue = self.queues.get(audience)
+        limit = FIRST_PAGE
+        while queue is not None and after < queue.last_position:
+            page = self.backlog.of_audience(audience, after, limit)
+            yield from page
+            if len(page) < limit:
+                return
+            after = page[-1].position
+            limit = min(4 * limit, PAGE_MAX)
+
+    def size_after(self, audience: int, after: int) -> tuple[int, int]:
+        """Return the number and the total size of the entries of `audience` after position `after`."""
+        queue = self.queues.get(audience)
+        if queue is None or after >= queue.last_position:
+            return 0, 0
+        firsts = [queue.head] if after < queue.head.position else self.backlog.of_audience(audience, after, 1)
+        return (queue.end_rank - firsts[0].rank, queue.end_offset - firsts[0].offset) if firsts else (0, 0)
+
+    def first_position_beyond(self, base: Vector, floors: Vector) -> int | None:
+        """Return the first position that `base` does not cover, or None. `floors` are the streams' floors."""
+        streams = (slot for slot, floor in enumerate(floors) if entry(base, slot) < floor)
+        firsts = (self.backlog.of_stream(slot, entry(base, slot) + 1, 1) for slot in streams)
+        return min((first[0].position for first in firsts if first), default=None)

@@ -1,0 +1,78 @@
+"""The replicated state of all hosts at one station, with its indexes. `state.host_rules` computes the changes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from roamcast.middleware.model.host_state import HostState
+from roamcast.middleware.model.message_table import MessageTable
+from roamcast.middleware.model.rows import STATION_KINDS, HostId
+from roamcast.middleware.model.writes import DurableState, PutHostState, Write
+
+NUMBERS_KEPT = 17
+"""The incarnations of a name whose highest sequence numbers are stored."""
+
+
+def _topics(state: HostState) -> set[int]:
+    """Return the topics on which the host may need messages beyond its floor."""
+    return {*state.subs, *(change.topic for change in state.changes if change.subscribes)}
+
+
+class Registry:
+    """The `HostState` and the sequence numbers of every host. Methods that change a state return its write."""
+
+    def __init__(self, own: int, image: DurableState, table: MessageTable) -> None:
+        self._table = table
+        self.states: dict[int, HostState] = {}
+        """The state of each host whose enrolment has been delivered, by host number."""
+        self.subscribers: dict[int, set[int]] = {}
+        """By topic, the hosts that are subscribed at their floor or have a SUB beyond it."""
+        self.changed_at: dict[int, int] = {}
+        """The log position of each host's last change, or the end of the log at the start. Snapshots follow it."""
+        self.delivered: dict[HostId, int] = {}
+        """The highest sequence number delivered, by incarnation. An entry at or below it is a duplicate."""
+        self.entered: dict[HostId, int] = {}
+        """The highest sequence number among this station's own entries that are not delivered yet."""
+        for _, state in sorted(image.host_states.items()):
+            self.put(state)
+        for origin in table.origins:
+            for row in origin.rows:
+                if row.kind not in STATION_KINDS and (row.position is not None or row.slot == own):
+                    numbers = self.entered if row.position is None else self.delivered
+                    numbers[row.host, row.incarnation] = max(row.number, numbers.get((row.host, row.incarnation), 0))
+
+    def state(self, host: int) -> HostState:
+        """Return the state of a host. Nothing has been kept for a host whose enrolment is unknown: it has expired."""
+        return self.states.get(host) or HostState(host, life=1, home=host >> 32)
+
+    def accepted(self, host_id: HostId) -> int:
+        """Return the host's highest sequence number that has been delivered or entered at this station."""
+        return max(self.delivered.get(host_id, 0), self.entered.get(host_id, 0))
+
+    def put(self, state: HostState) -> Write:
+        """Replace a host's state."""
+        host = state.number
+        old = self.states.get(host)
+        self.states[host] = state
+        self.changed_at[host] = self._table.last_position
+        if old is None or old.numbers is not state.numbers:
+            for incarnation, number in state.numbers:
+                self.delivered[host, incarnation] = max(number, self.delivered.get((host, incarnation), 0))
+        if old is None or old.subs is not state.subs or old.changes is not state.changes:
+            before = set() if old is None else _topics(old)
+            after = _topics(state)
+            for topic in after - before:
+                self.subscribers.setdefault(topic, set()).add(host)
+            for topic in before - after:
+                self.subscribers[topic].remove(host)
+                if not self.subscribers[topic]:
+                    del self.subscribers[topic]
+        return PutHostState(state)
+
+    def with_number(self, state: HostState, incarnation: int, number: int = 0) -> HostState:
+        """Return `state` with the incarnation's highest delivered sequence number, raised to at least `number`."""
+        number = max(number, self.delivered.get((state.number, incarnation), 0))
+        if not number or (incarnation, number) in state.numbers:
+            return state
+        others = [pair for pair in state.numbers if pair[0] != incarnation]
+        return replace(state, numbers=(*others, (incarnation, number))[-NUMBERS_KEPT:])

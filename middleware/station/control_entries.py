@@ -1,0 +1,136 @@
+"""The effects of delivered control entries on the hosts' membership, their replicated state and the local records."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+from roamcast.middleware.custody.expiry import Expiry
+from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.custody.watermark import Watermark
+from roamcast.middleware.model.host_frames import NoSession, Refused
+from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
+from roamcast.middleware.model.rows import Kind, Row
+from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
+from roamcast.middleware.state.host_rules import after_new_incarnation, after_progress, without_subscriptions
+from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.stream import covers_change
+
+
+class ControlEntries:
+    """The handler of ENROL, BIND, JOIN, LEAVE and PROGRESS entries. Each is applied atomically with its position."""
+
+    def __init__(self, station: StationState, sessions: Sessions, expiry: Expiry, watermark: Watermark) -> None:
+        self.station = station
+        self._sessions = sessions
+        self._expiry = expiry
+        self._watermark = watermark
+
+    def placed(self, row: Row, place: PlaceRow) -> None:
+        """Apply a control entry, which has just received its position."""
+        match row.kind:
+            case Kind.PROGRESS:
+                self._progress(row, place)
+            case Kind.ENROL:
+                self._enrol(row, place)
+            case Kind.BIND | Kind.JOIN:
+                self._bind(row, place)
+            case Kind.LEAVE:
+                self._leave(row, place)
+            case _:
+                self.station.persist(place)
+
+    def _updates(self, row: Row) -> list[HostProgress]:
+        try:
+            return unpack_progress(row.item) if row.item else []
+        except ValueError as error:
+            self.station.notice("alarm", "bad-progress", message=row.id, text=str(error))
+            return []
+
+    def _provisional(self, host: int) -> HostState:
+        """Return the state of a host that an entry from store format 4 introduces."""
+        return HostState(host, stage=Stage.PROVISIONAL, home=host >> 32, since=self.station.wall)
+
+    def _put_entry(self, entry: HostEntry) -> Write:
+        self.station.hosts[entry.number] = entry
+        return PutHost(entry)
+
+    def _enrol(self, row: Row, place: PlaceRow) -> None:
+        station = self.station
+        writes: list[Write] = [place]
+        if row.host not in station.hosts:
+            writes.append(self._put_entry(HostEntry(row.host, 0, (0, 0, 0), False)))
+        if row.host not in station.registry.states:
+            state = self._provisional(row.host)
+            for update in self._updates(row):
+                state = replace(state, floor=update.floor, stage=Stage.COMPLETE)
+            writes.append(station.registry.put(state))
+        station.persist(*writes)
+
+    def _bind(self, row: Row, place: PlaceRow) -> None:
+        station = self.station
+        host_id = (row.host, row.incarnation)
+        was_current = station.is_current(host_id)
+        entry, _ = station.bind_row(row)
+        state = station.registry.states.get(row.host) or self._provisional(row.host)
+        if entry.incarnation == row.incarnation and not was_current:
+            state = after_new_incarnation(state, row)
+        station.persist(place, self._put_entry(entry), station.registry.put(state))
+        station.raise_join_order(row.number)
+        self._expiry.end_replaced(row.host)
+        for record in station.records_of(row.host):
+            is_bound_elsewhere = record.host_id == host_id and record.session_epoch < row.sender_cursor[0]
+            is_overtaken = record.join and record.channel is None and record.join < row.number
+            if is_bound_elsewhere or is_overtaken:
+                self._sessions.discard(record)
+            elif record.channel is not None:
+                self._sessions.downlink.serve(record.channel)
+
+    def _leave(self, row: Row, place: PlaceRow) -> None:
+        station = self.station
+        entry = replace(station.hosts.get(row.host) or HostEntry(row.host, 0, (0, 0, 0), False), gone=True)
+        state = without_subscriptions(station.registry.state(row.host))
+        station.persist(place, self._put_entry(entry), station.registry.put(state))
+        self._expiry.end_membership(row.host, Refused("gone", "this host has left"))
+
+    def _progress(self, row: Row, place: PlaceRow) -> None:
+        station = self.station
+        writes: list[Write] = [place]
+        consequences: list[Callable[[], None]] = []
+        for update in self._updates(row):
+            host_id = (update.host, update.incarnation)
+            is_current = station.is_current(host_id)
+            if update.migrated and not is_current:
+                continue  # its floor covers a spool that the newer incarnation does not have
+            before = station.registry.state(update.host)
+            covers = partial(covers_change, station, self._current(update.host))
+            state = after_progress(before, update, row, is_current=is_current, covers=covers, wall=station.wall)
+            if update.migrated or update.lost:
+                number = update.lost[1] if update.lost else update.migrated[0]
+                state = station.registry.with_number(state, update.incarnation, number)
+            if update.lost:
+                state = replace(state, lost=(update.incarnation, update.lost[0], update.lost[1]))
+            writes.append(station.registry.put(state))
+            consequences.append(partial(self._apply_to_records, update, before, state))
+        station.persist(*writes)
+        for consequence in consequences:
+            consequence()
+        self._watermark.renew()
+
+    def _current(self, host: int) -> tuple[int, int]:
+        entry = self.station.hosts.get(host)
+        return host, 0 if entry is None else entry.incarnation
+
+    def _apply_to_records(self, update: HostProgress, before: HostState, state: HostState) -> None:
+        """End the local records that a host's progress makes obsolete, and pass on changes of its subscriptions."""
+        station = self.station
+        records = station.records_of(update.host)
+        for record in records:
+            if state.has_expired and state.life > before.life:
+                self._sessions.end(record, NoSession(), "the host's backlog was discarded")
+                station.drop(record)
+            elif station.is_current(record.host_id) and record.session_epoch < state.epoch:
+                self._sessions.discard(record)
+        if records and (update.ended or update.all_ended or update.migrated):
+            self._sessions.subscriptions.state_changed(self._current(update.host), before)
