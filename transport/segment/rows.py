@@ -89,6 +89,8 @@ CODES_OF_EVENTS: Final = (
     log.MISSED,
     log.UNTOLD,
     log.HEARD,
+    log.RESUMED,
+    log.DUPLICATE,
 )
 """An event's index here is its code in stored log tails: append only."""
 
