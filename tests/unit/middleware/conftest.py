@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
 
 from roamcast.middleware.model import effects as fx
+from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry
 from roamcast.middleware.model.host_frames import Msg, UpFrame
+from roamcast.middleware.model.rows import entry
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import PeerFrame
 from roamcast.middleware.model.writes import DurableState, RecordImage
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.simulator.engine.items import decode_item, encode_item
 from roamcast.middleware.simulator.engine.links import on_the_wire
+from roamcast.middleware.state.host_rules import subs_ever
 from roamcast.middleware.station.core import StationCore
 from tests.mutation.fixtures import restore_mutated_code  # noqa: F401 (an autouse fixture)
 from tests.mutation.harness import use_mutants
@@ -98,12 +102,19 @@ class Net:
         return sorted(records, key=lambda record: record.arrival_epoch)
 
     def spooled(self, slot: int, host: Host) -> list[bytes]:
-        """Return the bodies in the host's stored spools at a station."""
+        """Return the bodies that a station keeps on disk for the host: in its spools, then in the backlog."""
         disk = self.disks[slot]
-        keys = [record.key for record in self.records(slot, host)]
-        return [
-            decode_item(disk.items[k, n].item or b"").body for key in keys for _, k, n, *_ in disk.spools.get(key, [])
-        ]
+        ids = [(k, n) for record in self.records(slot, host) for _, k, n, *_ in disk.spools.get(record.key, [])]
+        state = disk.host_states.get(host.number)
+        if state is not None and not state.has_expired and not disk.hosts[host.number].gone:
+            audiences = {EVERYBODY, -host.number, *(topic for topic, _ in subs_ever(state))}
+            rows = [kept.row for kept in self.backlog(slot) if kept.audience in audiences and not kept.row.lean]
+            ids += [row.id for row in rows if row.n > entry(state.floor, row.slot) and row.id not in ids]
+        return [decode_item(self._load(slot, *message_id)).body for message_id in ids]
+
+    def backlog(self, slot: int) -> Sequence[BacklogEntry]:
+        """Return a station's stored backlog, in log order."""
+        return self.disks[slot].backlog.following(0, sys.maxsize)
 
     # ---- ticks ----
 
@@ -125,11 +136,19 @@ class Net:
             self._perform(slot, effect)
         return effects
 
+    def collect(self, slot: int) -> None:
+        """Run a whole collection at a station now, including the tick in which evicted entries leave the memory."""
+        self.tick(slot, lambda core: core.retention.collect())
+        while slot in self.cores and (
+            self.cores[slot].station.next_tick or self.cores[slot].retention.due() == self.now
+        ):
+            self.tick(slot)
+
     def _perform(self, slot: int, effect: fx.Effect) -> None:
         match effect:
             case fx.Persist(writes):
                 self.disks[slot].apply(writes)
-            case fx.Deliver(channels, prev, last, entries):
+            case fx.Deliver(channels, prev, last, entries, skipped, clock):
                 items = [
                     (position, decode_item(holder.item or self._load(slot, holder.slot, holder.n)))
                     for position, holder in entries
@@ -139,7 +158,7 @@ class Net:
                         if self.choked[channel] == -1 << 60:
                             self.choked[channel] = prev
                     elif channel in self.links:
-                        self.links[channel][1].receive(channel, Msg(prev, last, tuple(items)))
+                        self.links[channel][1].receive(channel, Msg(prev, last, tuple(items), skipped, clock))
             case fx.SendLive(channels, frame):
                 for channel in channels:
                     if channel in self.links and channel not in self.choked:
@@ -160,7 +179,8 @@ class Net:
 
     def _load(self, station: int, slot: int, n: int) -> bytes:
         disk = self.disks[station]
-        row = disk.rows.get((slot, n))
+        archived = disk.backlog.entries.get((slot, n))
+        row = disk.rows.get((slot, n)) if archived is None else archived.row
         return (row.item if row is not None and not row.lean else disk.items[slot, n].item) or b""
 
     def _post(self, source: int, target: int, frame: PeerFrame) -> None:
@@ -174,7 +194,7 @@ class Net:
 
     @property
     def rows(self) -> int:
-        """The total number of log entries on all disks."""
+        """The total number of log entries on all disks, without the backlogs."""
         return sum(len(disk.rows) for disk in self.disks.values())
 
     def rejected(self) -> list[str]:
