@@ -61,7 +61,7 @@ class Handoff:
         station = self.station
         host = request.host_id[0]
         if self._takeovers.suspended(host) or station.has_left(host):
-            return  # the request is repeated; if the host has left, the peer learns so from the log or the configuration
+            return  # the peer repeats its request, or learns from the log that the host has left
         answer = self.answer(peer, request)
         if answer is None:
             return

@@ -79,7 +79,7 @@ class HostState:
     cursor: int = 0
     """A position that the host has acknowledged in that session."""
     home: int = 0
-    """The slot of that session's station, or of the enrolling station."""
+    """The slot of that session's station, or of the one at which the host was enrolled or has returned since."""
     ephemeral: bool = False
     """True if the agent keeps no state."""
     since: int = 0

@@ -90,6 +90,8 @@ def after_progress(
         update = update._replace(life=0, floor=() if update.life % 2 else update.floor)  # a concurrent expiry or return
     if update.life and (update.life % 2 or not state.gap_entry[1]):
         state = replace(state, gap_entry=row.id)
+    if update.life and not update.life % 2:
+        state = replace(state, home=row.slot)
     if is_current:
         state = _after_own_progress(state, update, row, covers)
     state = replace(state, floor=raised(state.floor, update.floor), life=update.life or state.life, since=wall)

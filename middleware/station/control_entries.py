@@ -129,7 +129,8 @@ class ControlEntries:
         for record in records:
             if state.has_expired and state.life > before.life:
                 self._sessions.end(record, NoSession(), "the host's backlog was discarded")
-                station.drop(record)
+                if not record.join:  # only this record knows the incarnation
+                    station.drop(record)
             elif station.is_current(record.host_id) and record.session_epoch < state.epoch:
                 self._sessions.discard(record)
         if records and (update.ended or update.all_ended or update.migrated):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
 from roamcast.middleware.simulator.checkers.chains import chain
 from roamcast.middleware.simulator.checkers.losses import Losses
+from roamcast.middleware.simulator.checkers.resends import Resends
 from roamcast.middleware.simulator.checkers.topics import TopicChecker
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Event
@@ -40,6 +41,8 @@ class DeliveryChecker:
         """By host: the length of the prefix of `messages` that needs no further action there."""
         self._gaps_allowed = gaps_allowed
         self.losses = losses
+        self.resends: Resends | None = None
+        """The record of messages that entered the log twice, if hosts can fail over in this run."""
         self._rules: dict[str, Callable[..., None]] = {
             "member": self._member,
             "identity": self._new_identity,
@@ -171,7 +174,7 @@ class DeliveryChecker:
                 "wrong recipient",
                 [f"{label} is a direct message from {message.host} to {message.to}", f"{host} received it"],
             )
-        if message.known is False or message.refused:
+        if message.known is False or (message.refused and not self._is_disputed(message)):
             raise Violation("refused and delivered", [f"{label} to {message.to} was refused, yet {host} received it"])
         if label in identity.skipped:
             self._out_of_order(identity, message, self.by_label[identity.skipped[label]])
@@ -228,13 +231,18 @@ class DeliveryChecker:
         return message.to is None or (message.to == identity.host and message.known is True)
 
     def is_gone(self, message: Sent) -> bool:
-        """Return whether the message may have disappeared, with a lost station or with its sender's session."""
+        """Return whether the message may have disappeared, with a lost station, its sender's session or a refusal."""
         if message.lost or (message.unknown and not message.stored and not message.delivered_to_any):
+            return True
+        if self._is_disputed(message):
             return True
         if self.losses is None:
             return False
         unreported = message.forgotten and not message.delivered_to_any and self.losses.may_have_gap(message.host)
         return unreported or self.losses.gone(message.label)
+
+    def _is_disputed(self, message: Sent) -> bool:
+        return self.resends is not None and self.resends.is_disputed(message.label)
 
     def _refused(self, time: int, host: str, label: str, reference: object) -> None:
         """Check a refusal. Receipts are not acknowledged, so it may repeat, but only for the same entry `reference`."""
@@ -249,10 +257,10 @@ class DeliveryChecker:
         if mistaken or (message.to is None and message.topic is None):
             to = message.to or message.topic or "all"
             raise Violation("refused wrongly", [f"{label} of {host} to {to} was refused", "it could be delivered"])
-        if message.delivered_to_any:
+        if message.delivered_to_any and not self._is_disputed(message):
             reported = f"{host} was notified that it is refused"
             raise Violation("refused and delivered", [f"{label} was delivered to {message.to}", reported])
-        if message.refused_by not in (None, reference):
+        if message.refused_by not in (None, reference) and not (self.resends and self.resends.was_resent(label)):
             how = f"by {message.refused_by} and by {reference}"
             raise Violation("refused twice", [f"{label} of {host} was refused {how}"])
         message.refused = True

@@ -7,6 +7,7 @@ from typing import Any
 
 from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.writes import DurableState, PutRow
+from roamcast.middleware.simulator.checkers.resends import Resends
 from roamcast.middleware.simulator.engine.disk import apply_writes
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.station import StationNode
@@ -15,8 +16,9 @@ from roamcast.middleware.simulator.nodes.station import StationNode
 class ReplicaChecker:
     """Sees every write of every station as it becomes durable."""
 
-    def __init__(self, stations: Mapping[int, StationNode]) -> None:
+    def __init__(self, stations: Mapping[int, StationNode], resends: Resends | None = None) -> None:
         self._stations = stations
+        self._resends = resends
 
     def apply(self, state: DurableState, writes: tuple[Any, ...]) -> None:
         """Apply one station's writes. Raises Violation if a stored entry differs from the one at its origin."""
@@ -24,6 +26,8 @@ class ReplicaChecker:
         for write in writes:
             if type(write) is PutRow:
                 self._compare(write.row)
+                if self._resends is not None:
+                    self._resends.stored(write.row)
 
     def _compare(self, row: Row) -> None:
         origin = self._stations.get(row.slot)

@@ -22,7 +22,8 @@ def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
         group.stations[slot].disk.sync()
         for topic, value in group.stations[slot].disk.state.last.items():
             other, known = found.setdefault(topic, (slot, value))
-            if known.order != value.order:
+            is_resent = known.order[0] == value.order[0] and topic < PRESENCE and group.may_fail_over
+            if known.order != value.order and not is_resent:
                 left.append(f"topic {topic}: station {slot} has {value.order}, station {other} {known.order}")
     for topic, (other, _) in found.items():
         lacking = [slot for slot in serving if topic not in group.stations[slot].disk.state.last]
@@ -42,7 +43,7 @@ def values_differ(group: Group, checker: DeliveryChecker, names: Sequence[str], 
         if (value := values.get(number)) is not None
     }
     for name in names:
-        differing = checker.topics.differing(checker.current[name], reported)
+        differing = checker.topics.differing(checker.current[name], reported, by_slot=not group.may_fail_over)
         left += [differing] if differing else []
     return left
 

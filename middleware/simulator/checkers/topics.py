@@ -219,10 +219,10 @@ class TopicChecker:
 
     # ---- end of the run ----
 
-    def differing(self, identity: Identity, values: dict[str, tuple[Stamp, bool]]) -> str | None:
+    def differing(self, identity: Identity, values: dict[str, tuple[Stamp, bool]], by_slot: bool = True) -> str | None:
         """Describe a topic whose retained message the host lacks, or return None.
 
-        `values`: topic -> (stamp, cleared).
+        `values`: topic -> (stamp, cleared). Without `by_slot`, only the clock of a stamp is compared.
         """
         seen = self.of(identity)
         for topic, interval in seen.subs.items():
@@ -233,6 +233,7 @@ class TopicChecker:
             message = self._by_label.get(known[1])
             if message is not None and self._is_gone(message):
                 continue  # it disappeared with a lost station
-            if known[0] != stamp and not (cleared and known[0] < stamp):
+            is_same = known[0] == stamp if by_slot else known[0][0] == stamp[0]
+            if not is_same and not (cleared and known[0] < stamp):
                 return f"{identity.host} has {known[1]} {known[0]} as newest of {topic}; stations have {stamp}"
         return None

@@ -23,6 +23,9 @@ class Group:
     lost: list[int] = field(default_factory=list)
     """Slots of the stations that an operator has declared lost."""
 
+    may_fail_over: bool = False
+    """Whether a message can enter the log at two stations. Its timestamp is the same in both, but not its slot."""
+
     @property
     def slots(self) -> tuple[int, ...]:
         """Slots of the stations that have not ended."""

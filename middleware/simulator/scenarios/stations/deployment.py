@@ -11,6 +11,7 @@ from roamcast.middleware.model.settings import MS
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.simulator.checkers.replicas import ReplicaChecker
+from roamcast.middleware.simulator.checkers.resends import Resends
 from roamcast.middleware.simulator.checkers.topic_revocation import check_permissions
 from roamcast.middleware.simulator.engine.disk import Disk, copy_state, parse_disk_faults
 from roamcast.middleware.simulator.engine.links import RadioNet, WiredNet
@@ -55,7 +56,8 @@ class Deployment:
         self._is_failover_on = not options.failover_late
         self._seed = seed
         self._disk_faults = sorted(disk_faults)
-        self._replicas = ReplicaChecker(group.stations)
+        self.resends = Resends(group) if options.failover else None
+        self._replicas = ReplicaChecker(group.stations, self.resends)
         for slot in founders:
             self._make_station(slot, founders, DurableState())
         self.permissions.publish_immediately()

@@ -55,7 +55,7 @@ class Simulation(Run[Options]):
 
     def __init__(self, seed: int, options: Options, disk_faults: frozenset[str] = frozenset()) -> None:
         super().__init__(options)
-        self.group = Group()
+        self.group = Group(may_fail_over=options.failover)
         self.stations = self.group.stations
         self.hosts = self.group.hosts
         losses = Losses(self.group, options.copies) if options.lost_count else None
@@ -67,6 +67,7 @@ class Simulation(Run[Options]):
         self.wired = self.deployment.wired
         self.permissions = self.deployment.permissions
         self.checker.topics.permissions = self.permissions
+        self.checker.resends = self.deployment.resends
         self.operators = Operators(seed, self.deployment, losses)
         self._seed = seed
         self._outages = 0
