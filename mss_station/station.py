@@ -446,8 +446,8 @@ class Station:
             store=state.store,
             listeners=listeners,
             metrics=metrics,
+            group=membership.status,
             sections={
-                "group": membership.status,
                 "clusters": clusters.status,
                 "invitations": state.invitations.status,
                 "newcomers": sponsor.status,

@@ -89,7 +89,8 @@ class CommandHandlers:
         return self._engine.put_config(key, value)
 
     def _report_status(self, client: Client, request: Json) -> None:
-        client.answer({"ok": True, "status": self._status.collect()})
+        status = self._status.collect_group() if request.get("group_only") else self._status.collect()
+        client.answer({"ok": True, "status": status})
 
     def _report_topics(self, client: Client, request: Json) -> None:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})

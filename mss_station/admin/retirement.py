@@ -61,7 +61,8 @@ class Retirement:
     def declare_lost(self, id: str, release: bool, force: bool) -> Json:
         """Declare station `id` lost, and return the command's answer. Raises UsageError.
 
-        `release` ends the retention hold for its hosts. `force` skips the check that the station is unreachable.
+        `release` expires its hosts that have not attached elsewhere. `force` skips the check that the station is
+        unreachable.
         """
         record = self._record(id)
         if record.slot == self._slot:
@@ -69,9 +70,9 @@ class Retirement:
         if record.state == RETIRED or (record.state == LOST and (record.released or not release)):
             more = ""
             if record.released:
-                more = "; its retention hold is released"
+                more = "; its absent hosts have been released"
             elif record.state == LOST:
-                more = "; to end the retention hold for its hosts before settings/away-max, add --release"
+                more = "; to discard the backlog of its absent hosts before settings/away-max, add --release"
             raise UsageError(f"{id} is already {record.state}{more}")
         if record.state != LOST and self._is_reachable(record) and not force:
             raise UsageError(

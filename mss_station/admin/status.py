@@ -24,7 +24,8 @@ class StatusReport:
 
     Args:
         starts: The station's start count.
-        sections: Functions that return the services' sections, by status key.
+        group: Returns the section `group`.
+        sections: Functions that return the other services' sections, by status key.
     """
 
     def __init__(
@@ -36,6 +37,7 @@ class StatusReport:
         store: Store,
         listeners: Listeners,
         metrics: Metrics,
+        group: Callable[[], object],
         sections: Mapping[str, Callable[[], object]],
     ) -> None:
         self._own = own
@@ -44,12 +46,13 @@ class StatusReport:
         self._store = store
         self._listeners = listeners
         self._metrics = metrics
+        self._group = group
         self._sections = sections
 
-    def collect(self) -> Json:
-        """Return the current status."""
-        own, engine, handshakes = self._own, self._engine, self._listeners.handshakes
-        publish_port, published_to, published_from = engine.peers.pubsub.status()
+    def collect_group(self) -> Json:
+        """Return the sections about stations, whose size does not depend on the number of hosts."""
+        own = self._own
+        publish_port, published_to, published_from = self._engine.peers.pubsub.status()
         return {
             "station": {
                 "id": own.id,
@@ -61,9 +64,17 @@ class StatusReport:
                 "stations": own.stations,
                 "publishes_at": publish_port,
             },
+            "links": self._links(published_to, published_from),
+            "group": self._group(),
+        }
+
+    def collect(self) -> Json:
+        """Return the whole status."""
+        engine, handshakes = self._engine, self._listeners.handshakes
+        return {
+            **self.collect_group(),
             **engine.core.status(),
             "topics": engine.core.topic_totals(),
-            "links": self._links(published_to, published_from),
             "configuration": {**engine.replicator.status(), "found": _or_none(self._store.found_count)},
             "store": self._store_status(),
             "refused_keys": dict(self._listeners.zap.refused),

@@ -27,15 +27,17 @@ mss-station stations retire {dir} {id} --lost"""
 
 LOST: Final = """\
 {id} is declared lost. Slot {slot} is never reused.
-Its hosts resume at other stations and receive each remaining message once. Messages stored only on {id} are lost.
-Senders get a `lost` receipt; recipients get a `Discontinuity`."""
+Its hosts resume at other stations and receive each remaining message once. A host with a resume token
+(settings/failover on) keeps its backlog and its subscriptions; any other host must subscribe again.
+Messages stored only on {id} are lost: senders get a `lost` receipt, and recipients a `Discontinuity`."""
 
-HOLD_KEPT: Final = """\
-Messages that its hosts may need are kept for settings/away-max, even after those hosts have attached elsewhere.
-To release them sooner, once its hosts are back:
+BACKLOG_KEPT: Final = """\
+The backlog of a host that has not attached elsewhere is kept for settings/away-max. To discard it sooner:
 mss-station stations retire {dir} {id} --lost --release"""
 
-HOLD_RELEASED: Final = "Messages are not kept for its hosts. A host that returns later may get a `Discontinuity`."
+BACKLOG_RELEASED: Final = """\
+Its hosts that have not attached elsewhere expire. One that returns later gets a `Discontinuity`, and its subscriptions
+end."""
 
 LAST_GATEWAY: Final = """\
 {id} is the last gateway between two clusters. Once it has left, the group is one flat cluster until you set
@@ -76,7 +78,8 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument(
         "--release",
         action="store_true",
-        help="With --lost: stop keeping messages for the station's hosts. Can also be used later, in a second call.",
+        help="With --lost: discard the backlog of the station's hosts that have not attached elsewhere. Can also be "
+        "used later, in a second call.",
     )
     parser.add_argument(
         "--force", action="store_true", help="With --lost: proceed even if the station is still linked."
@@ -90,7 +93,7 @@ def list_stations(options: argparse.Namespace) -> str:
     """Return a list of all stations, with the state of links and removals if this station is running."""
     config, _, registry = read_configuration(options.dir)
     try:
-        status = ask(options.dir, {"command": "status"})["status"]
+        status = ask(options.dir, {"command": "status", "group_only": True})["status"]
     except NotRunning:
         status = None
     stations = [
@@ -142,7 +145,7 @@ def _removal(station: Json) -> str:
         return ""
     if station["end"] == "closed":
         return f"not final yet, waits for {', '.join(station['waits_for'])}"
-    return "final, retention hold for its hosts" if station["guarded"] else "final"
+    return "final, backlog kept for its absent hosts" if station["guarded"] else "final"
 
 
 def _link(station: Json) -> str:
@@ -175,7 +178,7 @@ def retire(options: argparse.Namespace) -> str:
     if options.json:
         return json.dumps(done)
     if options.lost:
-        templates = [LOST, HOLD_RELEASED if done["released"] else HOLD_KEPT]
+        templates = [LOST, BACKLOG_RELEASED if done["released"] else BACKLOG_KEPT]
     else:
         templates = [RETIRING] if done["linked"] else [RETIRING, NOT_LINKED]
     if done["parts"]:

@@ -9,6 +9,7 @@ from typing import Final
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
+from roamcast.mss_station.config.settings import failover_advice
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.transport.plain_text import printable
@@ -57,6 +58,7 @@ def format_status(status: Json) -> str:
     names = {station["slot"]: station["id"] for station in stations}
     summary = [
         *_station_lines(status),
+        *_failover_lines(status),
         *_message_log_lines(status, names),
         *_delivery_log_lines(status["log"]),
         *_configuration_lines(status["configuration"]),
@@ -97,12 +99,24 @@ def _station_lines(status: Json) -> Iterator[str]:
     )
 
 
+def _failover_lines(status: Json) -> Iterator[str]:
+    failover = status["failover"]
+    copies = counted(failover["copies"], "copy", "copies")
+    yield f"failover {'on' if failover['enabled'] else 'off'}, {copies} of a message before it is acknowledged"
+    if failover["isolated"]:
+        yield "isolated: no peer stores this station's messages, so hosts with a resume token are sent elsewhere"
+    if (advice := failover_advice(1 + len(status["links"]), failover["enabled"])) is not None:
+        yield advice
+
+
 def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
     entries = counted(status["rows"], "entry", "entries")
     line = f"message log: position {status['position']}, {entries} ({_bytes(status['row_bytes'])})"
-    if status["rows"] and status["collection_held_by"]:
+    if status["collection_held_by"]:
         line += f"; garbage collection waits for {_collection_holder(status, names)}"
     yield line
+    backlog = status["backlog"]
+    yield f"backlog on disk: {counted(backlog['entries'], 'entry', 'entries')} ({_bytes(backlog['bytes'])})"
     if status["lean_rows"]:
         yield f"header-only entries: {status['lean_rows']}, bodies requested from peers: {status['bodies_awaited']}"
     oldest = status["oldest_undelivered"]
@@ -117,14 +131,9 @@ def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
 
 
 def _collection_holder(status: Json, names: Names) -> str:
-    """Describe the party that keeps the most entries in the message log."""
+    """Name the station that holds back garbage collection most."""
     slot = status["collection_held_by"]
-    name = names.get(slot, str(slot))
-    if slot == status["station"]["slot"]:
-        return "this station's own hosts"
-    if any(ended["slot"] == slot and ended["guarded"] for ended in status["group"]["ended"]):
-        return f"the retention hold for the hosts of {name}"
-    return name
+    return "this station" if slot == status["station"]["slot"] else names.get(slot, str(slot))
 
 
 def _delivery_log_lines(log: Json) -> Iterator[str]:
@@ -219,7 +228,9 @@ def _former_member_line(ended: Json) -> str:
         return f"{line}, not final yet, waits for {', '.join(ended['waits_for'])}"
     line += f", final: its last message is number {ended['cut']}"
     if ended["guarded"]:
-        line += "; retention hold for its hosts" + (", being released" if ended["released"] else "")
+        line += "; backlog kept for its absent hosts"
+    elif ended["released"]:
+        line += "; its absent hosts have been released"
     return line
 
 
@@ -315,12 +326,12 @@ def _hosts_table(records: list[Json]) -> str:
         ]
         for record in records
     ]
-    headings = ["host", "custody", "attached", "acknowledged", "sent", "spooled", "away since (UTC)"]
+    headings = ["host", "custody", "attached", "acknowledged", "sent", "backlog", "away since (UTC)"]
     return format_table(headings, rows, ROWS_SHOWN)
 
 
 def _position(position: int, record: Json) -> int | str:
-    """Format a host's position. A negative one precedes the session's first log entry: spooled messages come first."""
+    """Format a host's position. A negative one precedes the session's first log entry: replayed messages come first."""
     if position >= 0:
         return position
     return "in spool" if record["spooled"] else "none"

@@ -64,7 +64,7 @@ class MembershipService:
         """Store, if possible, that this station's membership has ended. Return the error that stops the station."""
         engine = self._engine
         view = engine.core.view
-        ended = replace(view, closed={**view.closed, self._own.slot: (view.retiring, ())})
+        ended = replace(view, closed={**view.closed, self._own.slot: view.retiring})
         engine.committer.commit((PutView(ended),), engine.clock.now())
         record = self._registry.own_record()
         if record is not None and record.state == RETIRED:
@@ -211,7 +211,7 @@ class MembershipService:
         core = self._engine.core
         view, peer_views = core.view, core.peer_views
         final = view.final.get(slot)
-        successor = view.closed[slot][0] if final is None else final.successor
+        successor = view.closed[slot] if final is None else final.successor
         unaware = [
             self._name(peer)
             for peer in core.peer_slots
@@ -224,7 +224,7 @@ class MembershipService:
             "cut": None if final is None else final.cut,
             "waits_for": [] if final is not None else unaware or [f"messages of {self._name(slot)}"],
             "released": slot in view.released,
-            "guarded": slot not in view.dropped,
+            "guarded": not successor and slot not in view.released,
         }
 
 

@@ -15,7 +15,7 @@ import zmq
 
 from examples.support.founding import found_group
 from examples.support.relay import free_port
-from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, UpFrame, Welcome
+from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, ResumeToken, UpFrame, Welcome
 from roamcast.middleware.model.rows import Item
 from roamcast.middleware.model.settings import MS
 from roamcast.mss_station import Station
@@ -54,10 +54,17 @@ class RawHost:
         self._socket.send(data)
 
     def hello(
-        self, e: int = 1, name: str | None = None, last_epoch: int = 0, c: int = 0, last: int | None = None
+        self,
+        e: int = 1,
+        name: str | None = None,
+        last_epoch: int = 0,
+        c: int = 0,
+        last: int | None = None,
+        version: tuple[int, int] = (1, 0),
+        token: ResumeToken | None = None,
     ) -> None:
         last = self._enrolled_at if last is None else last
-        self.send(Hello((1, 0), name or self.name, 77, False, e, last, last_epoch, c, 1, 5))
+        self.send(Hello(version, name or self.name, 77, False, e, last, last_epoch, c, 1, 5, token))
 
     def receive(self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
         """Return the next frame of this kind, skipping others."""
@@ -110,6 +117,10 @@ class Group:
         credential = self._home / f"{name}.toml"
         assert main(["hosts", "enrol", str(self.path(at)), name, "--out", str(credential)]) == 0
         return credential
+
+    def configure(self, setting: str, value: str, at: str = "s1") -> None:
+        """Change a setting of the group."""
+        assert main(["config", "set", str(self.path(at)), f"settings/{setting}", value]) == 0
 
     def knows(self, name: str, host: str) -> bool:
         """Whether the station `name` knows a host."""

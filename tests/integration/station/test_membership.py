@@ -124,7 +124,7 @@ def test_the_last_station_is_not_retired(make_group: MakeGroup, until: Until, ca
     assert retire(group, "s1", "s1") == 2 and "s1 is the last station" in capsys.readouterr().err
     assert (
         retire(group, "s1", "s2", "--lost") == 2
-        and "s2 is already lost; to end the retention hold" in capsys.readouterr().err
+        and "s2 is already lost; to discard the backlog of its absent hosts" in capsys.readouterr().err
     )
     assert retire(group, "s1", "s2", "--lost", "--release") == 0
     assert "Messages are not kept for its hosts" in capsys.readouterr().out

@@ -25,9 +25,7 @@ def test_the_host_table_has_no_negative_position_and_no_empty_attached_cell(posi
     assert row.startswith(f"ann open no {shown} 40")
 
 
-@pytest.mark.parametrize(
-    ("slot", "text"), [(1, "this station's own hosts"), (2, "south"), (3, "the retention hold for the hosts of east")]
-)
+@pytest.mark.parametrize(("slot", "text"), [(1, "this station"), (2, "south"), (3, "east")])
 def test_the_party_that_garbage_collection_waits_for(slot: int, text: str) -> None:
     status = {"collection_held_by": slot, "station": {"slot": 1}, "group": {"ended": [{"slot": 3, "guarded": True}]}}
     assert _collection_holder(status, {1: "north", 2: "south", 3: "east"}) == text

@@ -1,0 +1,109 @@
+"""A station with a backlog: a disk that runs low, the limit per host, and a backlog that cannot be read."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from roamcast.middleware.model.host_frames import Ack, Data, NoSession, Uack, Wait
+from roamcast.middleware.model.settings import MIB, MS
+from roamcast.mss_station.cli import main
+from roamcast.mss_station.errors import StoreBusy
+from roamcast.mss_station.runtime.disk_guard import DISK_LOW
+from roamcast.mss_station.store.backlog import StoredBacklog
+
+Until = Callable[..., Any]
+BODY = b"x" * 2_000
+
+
+class Fleet:
+    """One station that collects often, its attached host ann, and a mail to the absent host bob in the backlog."""
+
+    def __init__(self, group: Any, until: Until) -> None:
+        self.group = group
+        credential = group.enrol("ann")
+        self.bob: Path = group.enrol("bob")
+        self.running = group.start("s1")
+        self.configure(collect_interval=50 * MS, spool_grace=MS)
+        self.ann = group.host(credential, 1)
+        self.ann.send(Ack(1, self.ann.attach().at))
+        self.mail(1)
+        assert self.ann.receive(Uack).last_number == 1
+        until(lambda: self.running.status()["backlog"]["bytes"] >= len(BODY))
+
+    def configure(self, **changes: int) -> None:
+        def apply(engine: Any) -> None:
+            engine.open_tick()
+            engine.configure(replace(engine.settings, **changes))
+
+        self.running.call(apply)
+
+    def mail(self, number: int) -> None:
+        self.ann.send(Data(1, number, 0, "bob", BODY))
+
+    def fetch(self, epoch: int = 1) -> Any:
+        """Attach bob, and return it once it has received and acknowledged the mail."""
+        bob = self.group.host(self.bob, 1)
+        bob.send(Ack(epoch, bob.attach(epoch).at))
+        ((position, item),) = bob.next_entries()
+        assert item.body == BODY
+        bob.send(Ack(epoch, position))
+        return bob
+
+
+@pytest.fixture
+def fleet(make_group: Callable[[int], Any], until: Until, short_timers: None) -> Fleet:
+    return Fleet(make_group(1), until)
+
+
+def test_on_a_low_disk_senders_wait_and_the_backlog_can_be_fetched(
+    fleet: Fleet, until: Until, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    usage = SimpleNamespace(total=1_000 * MIB, free=90 * MIB)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
+    until(lambda: fleet.running.status()["uplinks"] == DISK_LOW)
+    fleet.mail(2)
+    assert fleet.ann.receive(Wait).reason == DISK_LOW
+    assert main(["status", str(fleet.running.path)]) == 0
+    assert f"not accepted: {DISK_LOW}" in capsys.readouterr().out
+    bob = fleet.fetch()
+    until(lambda: fleet.running.status()["backlog"]["bytes"] == 0)
+    usage.free = 200 * MIB
+    until(lambda: fleet.running.status()["uplinks"] == "open")
+    fleet.mail(2)
+    assert [item.number for _, item in bob.next_entries()] == [2]
+
+
+def test_a_discarded_backlog_is_logged_with_its_host(
+    fleet: Fleet, until: Until, caplog: pytest.LogCaptureFixture
+) -> None:
+    bob = fleet.group.host(fleet.bob, 1)
+    bob.send(Ack(1, bob.attach().at))
+    bob.next_entries()
+    fleet.configure(spool_bytes_max=len(BODY) // 2)
+    until(lambda: fleet.running.status()["backlog"]["bytes"] == 0)
+    (warning,) = [record for record in caplog.records if record.getMessage().startswith("backlog-discarded")]
+    assert warning.levelname == "WARNING" and "host=bob" in warning.getMessage()
+
+
+def test_a_failed_read_of_the_backlog_discards_the_tick(
+    fleet: Fleet, until: Until, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*arguments: object) -> None:
+        raise StoreBusy("the store is locked")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(StoredBacklog, "of_audience", fail)
+        bob = fleet.group.host(fleet.bob, 1)
+        bob.hello()
+        bob.send(Ack(1, 0))
+        assert fleet.ann.receive(NoSession), "the core was rebuilt"
+    until(lambda: fleet.running.status()["store"]["state"] == "open")
+    assert fleet.running.status()["counters"]["commits_failed"] >= 1
+    fleet.fetch(epoch=2)

@@ -1,0 +1,128 @@
+"""The station's part in failover: the setting, a stop that sends hosts away, and peers that go and return."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from roamcast.middleware.model.host_frames import VERSION_1_3, Ack, Move, Uack, Welcome
+from roamcast.middleware.model.settings import DAY
+from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.cli import main
+from roamcast.mss_station.runtime import engine
+from tests.support.joining import invite
+
+MakeGroup = Callable[[int], Any]
+Until = Callable[..., Any]
+
+
+def failover_group(make_group: MakeGroup, until: Until, stations: int, **settings: str) -> tuple[Any, Path]:
+    """Return a running group with failover on, and the credential of the host ann, which is enrolled at s1."""
+    group = make_group(stations)
+    ann = group.enrol("ann")
+    for name, value in {"failover": "on", **settings}.items():
+        group.configure(name.replace("_", "-"), value)
+    running = [group.start(name) for name in group.names]
+    until(lambda: all(each.call(lambda driver: driver.is_linked and driver.settings.failover) for each in running))
+    until(lambda: all(group.knows(name, "ann") for name in group.names))
+    return group, ann
+
+
+def attach(group: Any, credential: Path) -> tuple[Any, Welcome]:
+    host = group.host(credential, 1)
+    welcome = host.attach(version=VERSION_1_3)
+    host.send(Ack(1, welcome.at))
+    return host, welcome
+
+
+def test_init_turns_failover_on_and_changes_the_defaults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = str(tmp_path / "s1")
+    assert (
+        main(["init", path, "--id", "s1", "--group", "g", "--hosts", "s1:1", "--stations", "s1:2", "--failover"]) == 0
+    )
+    capsys.readouterr()
+    for name in ("failover", "copies", "down-after"):
+        assert main(["config", "get", path, f"settings/{name}"]) == 0
+    assert capsys.readouterr().out.splitlines() == ["on", "auto (default)", "3s (default)"]
+    assert main(["config", "delete", path, "settings/failover"]) == 0
+    capsys.readouterr()
+    assert main(["config", "get", path, "settings/copies", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["value"] == 1
+
+
+@pytest.mark.parametrize("failover", ["off", "on"])
+def test_join_and_status_recommend_failover_to_a_third_station(
+    make_group: MakeGroup, until: Until, closed_endpoint: str, capsys: pytest.CaptureFixture[str], failover: str
+) -> None:
+    group = make_group(2)
+    group.configure("failover", failover)
+    first = group.start("s1")
+    group.start("s2")
+    until(lambda: first.status()["uplinks"] == "open")
+    assert main(["status", str(first.path)]) == 0
+    assert "settings/failover on" not in capsys.readouterr().out
+    addresses = ["--hosts", "127.0.0.1:1", "--stations", closed_endpoint]
+    assert main(["join", str(group.path("s3")), invite(group), "--id", "s3", *addresses]) == 0
+    assert ("settings/failover on" in capsys.readouterr().err) == (failover == "off")
+    assert main(["status", str(first.path)]) == 0
+    shown = capsys.readouterr().out
+    assert ("settings/failover on" in shown) == (failover == "off")
+    assert ("failover on, 2 copies" in shown) == (failover == "on")
+
+
+def test_a_stopping_station_sends_its_hosts_away_and_leaves_its_entries_with_a_peer(
+    make_group: MakeGroup, until: Until
+) -> None:
+    group, ann = failover_group(make_group, until, 2)
+    host, welcome = attach(group, ann)
+    assert welcome.grant is not None
+    host.broadcast(1, b"last words")
+    assert host.receive(Uack).last_number == 1
+    stored = group.running["s1"].status()["streams"][0]["stored"]
+    group.running["s1"].stop()
+    assert group.running["s1"].error is None
+    assert "s2" in [name for name, *_ in host.receive(Move).stations]
+    assert group.running["s2"].status()["streams"][0]["stored"] >= stored
+
+
+@pytest.mark.parametrize("ended_by", ["timeout", "second stop"])
+def test_a_flush_that_cannot_finish_is_ended(
+    make_group: MakeGroup, until: Until, monkeypatch: pytest.MonkeyPatch, ended_by: str
+) -> None:
+    monkeypatch.setattr(StationCore, "has_flushed", False)
+    monkeypatch.setattr(engine, "FLUSH_MAX", 100_000 if ended_by == "timeout" else DAY)
+    group, ann = failover_group(make_group, until, 2)
+    first = group.running["s1"]
+    try:
+        host, _ = attach(group, ann)
+        first.station.stop()
+        assert host.receive(Move)
+        if ended_by == "second stop":
+            assert first.status()["attached"] == [], "the station still runs"
+            first.station.stop(flush=False)
+        assert first.join() is None
+    finally:
+        for running in group.running.values():
+            running.station.stop(flush=False)
+
+
+def test_a_closed_connection_counts_at_once_and_a_returning_peer_is_redialled(
+    make_group: MakeGroup, until: Until, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The timeouts are longer than the test, so only the connection's events can have these effects."""
+    monkeypatch.setattr("roamcast.middleware.peer_link.core.SETTLE", DAY)
+    group, _ = failover_group(make_group, until, 3, down_after="1h")
+    first = group.running["s1"]
+    monkeypatch.setattr("roamcast.transport.sockets.station.RECONNECT_MS", 3_600_000)
+    monkeypatch.setattr("roamcast.transport.sockets.station.RECONNECT_MAX_MS", 0)
+    first.stop()
+    until(lambda: not group.running["s2"].status()["peers"][0]["live"])
+    group.running["s3"].stop()
+    first = group.start("s1")
+    until(lambda: first.status()["uplinks"] == "open")
+    group.start("s3")
+    until(lambda: first.link("s3")["linked"])
