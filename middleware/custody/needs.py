@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import islice, zip_longest
+from itertools import chain, islice, zip_longest
 
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
 from roamcast.middleware.model.host_state import HostState, Stage
@@ -27,6 +27,8 @@ class Needs:
         """The entries that no member of each audience needs."""
         self._any_topic = settled
         """The limit of all topics, which the hosts with unknown subscriptions lower."""
+        self._last_in_need: int | None = None
+        """The host that needed the last entry with an alias. It probably needs the next one too."""
 
     def compute(self) -> Iterator[int]:
         """Compute the limits of broadcasts and topics, yielding the number of hosts visited in each step."""
@@ -58,7 +60,12 @@ class Needs:
     def is_needed(self, row: Row, audience: int) -> bool:
         """Return whether the delivered entry `row`, which belongs to `audience`, must be kept."""
         if audience >= NOBODY:
-            return row.n > entry(self._limits.get(audience, self._any_topic), row.slot)
+            limit = self._limits.get(audience, self._any_topic)
+            if row.n <= entry(limit, row.slot):
+                return False
+            if row.n > entry(self._settled, row.slot) or not self._station.duplicates.has_alias(row):
+                return True
+            return not self._station.duplicates.covers(limit, row) and self._is_needed_under_any_id(row, audience)
         if row.n > entry(self._settled, row.slot):
             return True
         state = self._active_state(-audience)
@@ -66,7 +73,21 @@ class Needs:
             return False
         if row.kind in SUBSCRIPTION_KINDS:
             return any(change.position == row.position for change in state.changes)
-        return row.n > entry(state.floor, row.slot)
+        return not self._station.duplicates.covers(state.floor, row)
+
+    def _is_needed_under_any_id(self, row: Row, audience: int) -> bool:
+        """Check each host, because some floors may cover only the entry and the others only its alias."""
+        station = self._station
+        if audience != EVERYBODY and not station.duplicates.covers(self._any_topic, row):
+            return True
+        hosts = station.registry.states if audience == EVERYBODY else station.registry.subscribers.get(audience, ())
+        suspects = [self._last_in_need] if self._last_in_need is not None and self._last_in_need in hosts else []
+        for host in chain(suspects, hosts):
+            state = self._active_state(host)
+            if state is not None and not station.duplicates.covers(state.floor, row):
+                self._last_in_need = host
+                return True
+        return False
 
 
 def _lowest(limit: Vector, states: list[HostState]) -> Vector:

@@ -51,6 +51,10 @@ class Duplicates:
         """Return whether `row` is a duplicate without an audience. A refusal always reaches the sender."""
         return row.id in self._by_id and row.kind is not Kind.REFUSED
 
+    def has_alias(self, row: Row) -> bool:
+        """Return whether a duplicate of the message `row` has been delivered."""
+        return (row.host, row.incarnation, row.number) in self._aliases
+
     def covers_alias(self, vector: Vector, key: Key) -> bool:
         """Return whether `vector` covers a duplicate of the message `key`."""
         return any(n <= entry(vector, slot) for slot, n in self._aliases.get(key, ()))
