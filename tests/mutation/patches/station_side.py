@@ -73,7 +73,7 @@ MUTANTS = (
     ),
     Mutant(
         "save:confirm",
-        "The confirmation of a session is not written to disk before ACCEPT.",
+        "The confirmation of a session is not written to disk.",
         Edit("middleware/custody/sessions.py", "Sessions.confirm", "station.save(record)", "station.add(record)"),
     ),
     Mutant(
@@ -112,25 +112,14 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "sub_at_once",
-        "A session opens before the entries that its host has received elsewhere have arrived.",
-        Edit(
-            "middleware/custody/admission.py",
-            "Admission._proceed",
-            "self.station.has_delivered(self._past(attempt))",
-            "True",
-        ),
-    ),
-    Mutant(
         "ret_always",
         "A retained message is delivered with the subscription even if it still follows in the stream.",
         Edit(
-            "middleware/delivery/downlink.py",
-            "Downlink._retained_with",
-            "station.retained.for_subscription(holder.topic, None if spooled else position, has_passed)",
-            "station.retained.holder(holder.topic)",
+            "middleware/state/retained.py",
+            "RetainedMessages.for_subscription",
+            "before or has_passed(value.slot, value.n)",
+            "True",
         ),
-        Edit("middleware/delivery/downlink.py", "Downlink._retained_with", "not spooled", "True"),
     ),
     Mutant(
         "no_notice",
@@ -250,12 +239,12 @@ MUTANTS = (
     Mutant(
         "ret_pos_only",
         "A retained message that the host skipped at its former station is not delivered with the subscription.",
-        Edit("middleware/delivery/downlink.py", "Downlink._retained_with", "has_passed", "lambda slot, n: False"),
-    ),
-    Mutant(
-        "by_hearsay",
-        "An overtaken, unconfirmed record is mistaken for the record of the session that a HELLO names.",
-        Edit("middleware/state/station.py", "StationState.find", "record.confirmed", "True"),
+        Edit(
+            "middleware/state/retained.py",
+            "RetainedMessages.for_subscription",
+            "has_passed(value.slot, value.n)",
+            "False",
+        ),
     ),
     Mutant(
         "join_by_clock",
@@ -269,7 +258,7 @@ MUTANTS = (
     ),
     Mutant(
         "own_split",
-        "A log entry and its host's sequence number are written in two steps.",
+        "A log entry and the change of a record that belongs to it are written in two steps.",
         Edit(
             "middleware/state/station.py",
             "StationState.write_row",
@@ -279,13 +268,8 @@ MUTANTS = (
     ),
     Mutant(
         "no_subs",
-        "Subscription changes in the log are not applied to a record.",
-        Edit("middleware/state/stream.py", "subs_after", "", "return record.subs"),
-    ),
-    Mutant(
-        "subs_now",
-        "Subscription changes take effect before their position in the stream.",
-        Edit("middleware/state/stream.py", "subs_after", "change.position <= position", "True"),
+        "Subscription changes in the log are not applied to a host's subscriptions.",
+        Edit("middleware/state/host_rules.py", "applied", "", "return subs"),
     ),
     Mutant(
         "sub_local",
@@ -296,5 +280,72 @@ MUTANTS = (
         "ckpt_no_subs",
         "A subscription change that the host's floor has passed is not applied to its state.",
         Edit("middleware/state/host_rules.py", "_settled", "applied(dict(state.subs), covered)", "state.subs"),
+    ),
+    Mutant(
+        "no_keep",
+        "A draining station does not hand over the bodies that only it has.",
+        Edit("middleware/membership/kept_bodies.py", "KeptBodies.is_complete", "", "return True"),
+        Edit("middleware/membership/kept_bodies.py", "KeptBodies.offer", "", "return False"),
+    ),
+    Mutant(
+        "strip_subs_only",
+        "A revocation leaves spooled entries of the subscription in place.",
+        Edit("middleware/delivery/subscriptions.py", "Subscriptions.drop_revoked", "", "return []"),
+    ),
+    Mutant(
+        "no_dead",
+        "A subscription does not end when its permission is revoked.",
+        Edit("middleware/delivery/subscriptions.py", "Subscriptions.revoke_denied", "", "return"),
+    ),
+    Mutant(
+        "live_number",
+        "A live message is accepted before the durable messages that its host sent earlier.",
+        Edit(
+            "middleware/live/service.py",
+            "Live.accept",
+            "frame.number > station.registry.accepted(record.host_id)",
+            "False",
+        ),
+    ),
+    Mutant(
+        "no_guard",
+        "Nothing is kept for the hosts of a lost station.",
+        Edit(
+            "middleware/custody/needs.py",
+            "Needs._active_state",
+            "state.has_expired",
+            "state.has_expired or state.home in self._station.view.lost",
+        ),
+    ),
+    Mutant(
+        "past_not_awaited",
+        "A host is admitted before the entries that it may have received or sent are delivered.",
+        Edit(
+            "middleware/custody/admission.py",
+            "Admission._proceed",
+            "self.station.has_delivered(self._past(attempt))",
+            "True",
+        ),
+    ),
+    Mutant(
+        "evict_split",
+        "Entries leave the log before they are written to the backlog.",
+        Edit(
+            "middleware/custody/retention.py",
+            "Retention._evict",
+            "station.persist(*writes, *(DropRows(slot, n) for slot, n in floors))",
+            "station.persist(*(DropRows(slot, n) for slot, n in floors))\nstation.persist(*writes)",
+        ),
+    ),
+    Mutant(
+        "gap_unreported",
+        "A host that returns after an expiry is not notified of the gap.",
+        Edit("middleware/custody/arrival.py", "Arrival._has_expired", "", "return False"),
+    ),
+    Mutant(
+        "gap_forgotten",
+        "A gap is reported only in the first WELCOME after an expiry, which the host may miss.",
+        Edit("middleware/custody/arrival.py", "Arrival._has_expired", "", "return state.has_expired"),
+        Edit("middleware/custody/handoff.py", "Handoff._state", "record.gap", "False"),
     ),
 )
