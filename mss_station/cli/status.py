@@ -100,7 +100,8 @@ def _station_lines(status: Json) -> Iterator[str]:
 
 
 def _failover_lines(status: Json) -> Iterator[str]:
-    failover = status["failover"]
+    if (failover := status.get("failover")) is None:  # the running station has not been upgraded yet
+        return
     copies = counted(failover["copies"], "copy", "copies")
     yield f"failover {'on' if failover['enabled'] else 'off'}, {copies} of a message before it is acknowledged"
     if failover["isolated"]:
@@ -115,8 +116,8 @@ def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
     if status["collection_held_by"]:
         line += f"; garbage collection waits for {_collection_holder(status, names)}"
     yield line
-    backlog = status["backlog"]
-    yield f"backlog on disk: {counted(backlog['entries'], 'entry', 'entries')} ({_bytes(backlog['bytes'])})"
+    if (backlog := status.get("backlog")) is not None:
+        yield f"backlog on disk: {counted(backlog['entries'], 'entry', 'entries')} ({_bytes(backlog['bytes'])})"
     if status["lean_rows"]:
         yield f"header-only entries: {status['lean_rows']}, bodies requested from peers: {status['bodies_awaited']}"
     oldest = status["oldest_undelivered"]
