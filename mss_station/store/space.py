@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from roamcast.mss_station.errors import StoreFull
 from roamcast.mss_station.store.opening import BUSY_TIMEOUT_MS
 from roamcast.mss_station.store.reserve import RESERVE_BYTES, Reserve, free_bytes
 
@@ -65,16 +66,24 @@ class Space:
         return nearly_full
 
     def limit_growth(self, has_messages: bool) -> None:
-        """Make the next transaction fail with SQLITE_FULL if it adds more pages than the disk has room for."""
+        """Make the next transaction fail with SQLITE_FULL if it adds more pages than the disk has room for.
+
+        Raises:
+            StoreFull: The transaction has new messages, which would use free pages that other transactions need.
+        """
         pages = self._pragma("page_count")
-        with suppress(OSError):
+        try:
             if pages * self._page_bytes > self._path.stat().st_size:
                 with suppress(sqlite3.OperationalError):  # no space: the missing bytes are subtracted below
                     self._pragma("wal_checkpoint(PASSIVE)")
             free = free_bytes(self._directory) - max(0, pages * self._page_bytes - self._path.stat().st_size)
-            reserved = RESERVE_BYTES if self._reserve.is_held() else 0
-            room = min(free, free + reserved - (LEFT_BY_MESSAGES if has_messages else LEFT_BY_OTHERS))
-            self._pragma(f"max_page_count = {pages + max(0, room) // 2 // self._page_bytes}")
+            available = free + (RESERVE_BYTES if self._reserve.is_held() else 0)
+        except OSError:
+            return  # the transaction reports the fault, if it is affected
+        if has_messages and available + self.unused_bytes() < LEFT_BY_MESSAGES:
+            raise StoreFull(f"{self._path}: no space left for new messages; free space on its volume")
+        room = min(free, available - (LEFT_BY_MESSAGES if has_messages else LEFT_BY_OTHERS))
+        self._pragma(f"max_page_count = {pages + max(0, room) // 2 // self._page_bytes}")
 
     def truncate_wal(self) -> bool:
         """Checkpoint and truncate the write-ahead log without waiting. Return False if a reader prevented this."""
@@ -97,6 +106,8 @@ class Space:
         surplus = min(free, *self._free_pages) - KEPT_FREE_BYTES // self._page_bytes
         if surplus < STEP_PAGES:
             return False
+        if self.needs_limit():
+            self.truncate_wal()  # the step needs its space
         self.shrink(STEP_PAGES)
         self._free_pages = deque((count - STEP_PAGES for count in self._free_pages), SAMPLES)
         if surplus >= 2 * STEP_PAGES:

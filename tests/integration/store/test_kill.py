@@ -24,7 +24,7 @@ from tests.unit.mss_station.store.test_lan import in_use
 from tests.unit.mss_station.store.test_snapshot import JOINING, core_over
 
 LOG_NAME = STORE_NAME + "-wal"
-STATEMENTS = 55
+STATEMENTS = 56
 """Number of SQL statements in a tick, including BEGIN and COMMIT."""
 SNAPSHOT_STATEMENTS = 23
 """The same for the last part of a snapshot."""
