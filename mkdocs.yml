@@ -92,6 +92,7 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/station-runtime.md
+      - internals/store.md
       - Protocols:
           - internals/fifo-broadcast.md
           - internals/causal-broadcast.md
