@@ -24,14 +24,11 @@ MODULES = (
 
 RELEASED_NAMES = {
     "arrival_epoch": "arr",
-    "arrival_position": "t_position",
-    "arrival_vector": "t_vector",
     "base_cursor": "base_c",
     "collected": "taken",
     "count": "k",
     "cursor": "c",
     "epoch": "e",
-    "expiry_acked": "exp_acked",
     "extensions": "ext",
     "first_unacked": "una",
     "granted": "fine",
@@ -39,17 +36,14 @@ RELEASED_NAMES = {
     "highest_epoch": "ep",
     "highest_own": "given",
     "highest_sent": "tx",
-    "hold": "guard",
     "host_id": "mh",
     "index": "i",
     "last_epoch": "le",
     "last_number": "lastseq",
     "last_reading": "heard",
-    "send_floor": "sdep",
     "sender_cursor": "taken",
     "session_epoch": "sess",
     "successor": "heir",
-    "successor_spooled": "succ_ok",
 }
 """Current field name -> its name in release 0.1.0."""
 

@@ -250,10 +250,6 @@ class Links:
         """Return whether the linked connection to `slot` has stopped answering, so that the driver must reconnect."""
         return self._peers[slot].unresponsive
 
-    def takes_fragments(self, slot: int) -> bool:
-        """Return whether a linked peer understands `Fragment` and `Mark`."""
-        return self._peers[slot].version >= LINK_VERSION
-
     def first_round_trip(self, slot: int) -> int:
         """Return how long a linked peer took to answer the first Link on this connection."""
         return self._peers[slot].first_round_trip

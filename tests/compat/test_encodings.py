@@ -1,4 +1,7 @@
-"""Recorded bytes keep their meaning: every fact of the agent's state, and every frame of host link 1.1."""
+"""Recorded bytes keep their meaning: every fact of the agent's state, and every frame of host link 1.1.
+
+Stations of the release and current ones understand each other's handshake well enough to refuse it.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,12 @@ import pytest
 
 from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.mh_agent.state_log import StateLog
+from roamcast.middleware.peer_link.core import UPGRADE_REMEDY, Links
+from roamcast.middleware.peer_link.effects import Answer, Identity, Member
 from roamcast.transport import codec
 from tests.compat.archives import load
 from tests.compat.plain_values import plain, without_additions
+from tests.compat.test_released_fields import python
 
 RENAMED_FIELDS = {
     "e": "epoch",
@@ -57,3 +63,35 @@ def test_host_link_frame(name: str) -> None:
     assert type(frame).__name__ == vector["type"]
     assert without_additions(plain(frame), vector["fields"]) == vector["fields"]
     assert getattr(codec, f"encode_{vector['direction']}")(frame).hex() == vector["hex"]
+
+
+RELEASED_STATION = """
+import sys
+from roamcast.middleware.link_effects import Identity, Member
+from roamcast.middleware.links import Links
+from roamcast.transport.codec import decode_peer, encode_peer
+
+links = Links(Identity("g", "old", 2, 102, 7, 1), [Member(1, "new", 101)], {}, lambda slot: 0, False)
+frames = [decode_peer(bytes.fromhex(text)) for text in sys.argv[1:]]
+print(encode_peer(links.expire(0, 0)[0].frame).hex())
+print(encode_peer(links.introduced("x", 1, frames[0], 0, 0)[-1].frame).hex())
+for refusal in frames[1:]:
+    links.answered(1, refusal, 0, 0)
+    print(links.status(0)[0]["refusal"])
+"""
+
+
+def test_a_released_and_a_current_station_refuse_each_other_with_the_remedy(released_code: Path) -> None:
+    links = Links(Identity("g", "new", 1, 101, 7, 1), [Member(2, "old", 102)], {}, lambda slot: 0, False)
+    link = codec.encode_peer(links.run_timers(0, 0)[0].frame).hex()
+    answers = python(RELEASED_STATION, link, code=released_code).split()
+    old_link, old_refusal = (codec.decode_peer(bytes.fromhex(text)) for text in answers)
+    expected = f"version: 'old' uses station link 1.1 and 'new' uses 2.0; {UPGRADE_REMEDY}"
+
+    links.answered(2, old_refusal, 0, 0)
+    assert links.status(0)[0]["refusal"] == expected and not links.is_linked(2)
+
+    (refusal,) = [effect.frame for effect in links.introduced("x", 2, old_link, 0, 0) if isinstance(effect, Answer)]
+    assert links.slot_of("x") is None
+    shown = python(RELEASED_STATION, link, codec.encode_peer(refusal).hex(), code=released_code)
+    assert shown.splitlines()[-1] == expected

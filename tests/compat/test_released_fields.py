@@ -10,6 +10,29 @@ from roamcast.middleware.released_paths import MOVED
 
 CORE_INTERFACES = ("mobile_host.effects", "mobile_host.state", "causal_unicast.effects", "lan_update.effects")
 
+# The frames between stations changed once, with failover (station link 2.0), and stations of the release refuse to link
+# with newer ones. These frames, and the parts of the stored state that only they used, are the only exceptions.
+REMOVED_CLASSES = {
+    "station_frames": {
+        *("Accept", "Released", "Cancel", "Query", "Probe", "NoRec"),
+        *("Expire", "XAck", "Spooled", "Claimed", "Noted", "GroupQuery"),
+    },
+    "writes": {"PutLastSeq"},
+}
+REMOVED_FIELDS = {
+    "membership.view Closing": "guard",
+    "membership.view GroupView": "off",
+    "membership.view View": "dropped",
+    "station_frames HandoffReq": "una",
+    "station_frames State": "sent lastseq last_id",
+    "station_frames HandoffNack": "order",
+    "station_frames SnapshotReq": "topic",
+    "station_frames Snapshot": "after host topic streams",
+    "writes RecordImage": (
+        "state prev link t_vector t_position ready closed lastseq last_id sdep succ_ok exp_acked ext"
+    ),
+}
+
 LIST_FIELDS = """
 import dataclasses, importlib, sys
 for path in sys.argv[1:]:
@@ -24,10 +47,13 @@ import importlib, sys
 import roamcast.transport.codec
 for line in sys.stdin:
     path, name, *fields = line.split()
-    cls = getattr(importlib.import_module("roamcast.middleware." + path), name)
+    cls = getattr(importlib.import_module("roamcast.middleware." + path), name, None)
+    if cls is None:
+        print(path, name)
+        continue
     for field in fields:
         if not hasattr(cls, field) and field not in cls.__dataclass_fields__:
-            print("missing", path, name, field)
+            print(path, name, field)
 """
 
 PROGRAM = """
@@ -57,7 +83,9 @@ def python(program: str, *arguments: str, code=None, stdin: str = "") -> str:
 def test_every_released_field_exists(released_code):
     fields = python(LIST_FIELDS, *MOVED, *CORE_INTERFACES, code=released_code)
     assert "host_frames Ack e c" in fields
-    assert python(CHECK_FIELDS, stdin=fields) == ""
+    removed = {f"{path} {name}" for path, names in REMOVED_CLASSES.items() for name in names}
+    removed |= {f"{owner} {field}" for owner, names in REMOVED_FIELDS.items() for field in names.split()}
+    assert set(python(CHECK_FIELDS, stdin=fields).splitlines()) == removed
 
 
 def test_a_program_constructs_and_reads_frames_by_their_released_names(released_code):

@@ -15,6 +15,7 @@ import pytest
 
 from roamcast.middleware.released_paths import MOVED
 from tests.compat.deployment import CURRENT_CODE
+from tests.compat.test_released_fields import REMOVED_CLASSES
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
 
@@ -83,7 +84,8 @@ def test_a_moved_module_keeps_its_path_and_classes(path: str, released: Source) 
     name = f"roamcast.middleware.{path}"
     classes = {node.name for node in released[name][0].body if isinstance(node, ast.ClassDef)}
     module = importlib.import_module(name)
-    assert sorted(name for name in classes if not name.startswith("_") and not hasattr(module, name)) == []
+    missing = {name for name in classes if not name.startswith("_") and not hasattr(module, name)}
+    assert missing == REMOVED_CLASSES.get(path, set())
 
 
 def test_log_event_names(released: Source, current: Source) -> None:

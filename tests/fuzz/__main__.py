@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from cbor2 import dumps
+from cbor2 import dumps, loads
 
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, decode_up
 from roamcast.transport.errors import DecodeError
@@ -92,14 +92,16 @@ def mutated(rng: random.Random, data: bytes, other: bytes) -> bytes:
 
 
 def frame(seed: int, index: int, seeds: Sequence[bytes]) -> bytes:
-    """Return frame `index` of `seed`: noise, random CBOR, or a golden vector after some damage."""
+    """Return frame `index` of `seed`: noise, random CBOR, or a golden vector that is extended or damaged."""
     rng = random.Random((seed << 64) + index)
     kind = rng.randrange(20)
     if kind == 0:
         return rng.randbytes(rng.randrange(64))
     if kind < 4:
-        return dumps([rng.randrange(88), *(value(rng, 3) for _ in range(rng.randrange(12)))])
+        return dumps([rng.randrange(96), *(value(rng, 3) for _ in range(rng.randrange(12)))])
     data = rng.choice(seeds)
+    if kind == 4:  # these elements are read as optional fields, or as those of a newer version
+        return dumps([*loads(data), *(value(rng, 2) for _ in range(rng.randrange(1, 3)))])
     for _ in range(rng.randrange(1, 5)):
         data = mutated(rng, data, rng.choice(seeds))
     return data

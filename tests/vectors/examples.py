@@ -14,8 +14,10 @@ from typing import Any
 
 from roamcast.middleware.model import host_frames as hf
 from roamcast.middleware.model import station_frames as sf
+from roamcast.middleware.model.backlog import NOBODY, Duplicate
 from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, Version
 from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Sub, pack_progress
 from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
@@ -23,7 +25,7 @@ from roamcast.middleware.model.mail_records import Mail, MailAcks
 from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem, Steps
 from roamcast.middleware.model.station_frames import Beyond, Hearing, LiveCast, LiveClock, Publish
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
-from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, HostEntry, LastValue, Legacy, RecordImage
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, encode_item
 
 FOLDER = Path(__file__).parent
@@ -52,54 +54,55 @@ WALL = 1_795_000_000_000_000
 OLD, NEW = Version(WALL, 0, "hill", (1 << 64) - 1), Version(WALL, 1, "dale.2", 0)
 HOLDERS = Holders(("hill", "dale.2", "X"))
 LIVE = Entry("settings/colour", OLD, b"\xa0", None, bytes(range(64)), Holders())
-CLOSING = GroupView(
-    (1, 3, 4, 5, 8),
-    (1, 4, 5),
-    (1, 5),
-    (1, 4),
-    (1,),
-    True,
-    (Closing(4, 0, 70_000, 12, (0, 9, 0, 0, 69_998)), Closing(5, 3, 0, 12, ())),
-)
+CLOSING = GroupView((1, 3, 4, 5, 8), (1, 4, 5), (1, 5), (1, 4), True, (Closing(4, 0, 70_000, 12), Closing(5, 3, 0, 12)))
 VIEW = View(
     (1, 3, 4, 5, 8),
-    {1: (0, (0, 9)), 4: (0, (4, 0, 70_000)), 5: (3, ())},
+    {1: 0, 4: 0, 5: 3},
     {1: Ending(0, 9, (0, 9, 0, 12)), 5: Ending(3, 0, ())},
     Holders((1, 4)),
-    Holders((1, 5)),
     False,
     3,
     8,
     True,
 )
+ACKED, GIVEN, PAST = (0, 12, 0, 69_990), (0, 12, 0, 70_000), (0, 13, 0, 70_002, 0, 9)
 IMAGE = RecordImage(
     HOST_ID,
-    9,
-    "moved",
-    -1,
-    True,
-    (4, 0, 70_000),
-    70_001,
-    False,
-    8,
     7,
+    8,
     9,
-    (5, 1, 70_001),
+    10,
+    ACKED,
     -17,
-    True,
-    41,
-    (3, 70_000),
-    (),
+    70_001,
+    PAST,
     (5, 10),
-    True,
     0,
     False,
     True,
     False,
     WALL,
-    (("b", b""), ("aa", b"\1")),
     70_009,
+    Legacy(True, False, 41, (("b", b""), ("aa", b"\1"))),
 )
+ENDED = EndedSub(7, 39, 3, 69_000, "weather/\u96ea")
+HOST_STATE = HostState(
+    HOST_ID[0],
+    ACKED,
+    life=2,
+    gap_entry=(1, 9),
+    epoch=9,
+    cursor=-17,
+    home=3,
+    since=WALL,
+    subs={1 << 31: Sub(5, 9, 3)},
+    changes=(Change(70_004, 3, 70_003, 42, 60, 7, True),),
+    ended={7: ENDED},
+    refused=(40,),
+    numbers=((HOST_ID[1], 41),),
+)
+ENROLMENT = pack_progress([HostProgress(HOST_ID[0], 0, ACKED)])
+PROGRESS = pack_progress([HostProgress(*HOST_ID, GIVEN, 9, -17, ended=(ENDED,)), HostProgress(5 << 32 | 1, 7, life=1)])
 DELETED = Entry("topics/\u96ea", NEW, None, OLD, bytes(64), HOLDERS)
 
 
@@ -139,6 +142,12 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "live-data": hf.LiveData(9, 43, "weather/\u96ea", True, 200_000, b"21.5", 7),
     "up-fragment": Fragment(4_096, 4_100, b"tail"),
     "live-flow": hf.LiveFlow(paused=True),
+    "hello-token": hf.Hello(
+        (1, 3), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, hf.ResumeToken(ACKED, GIVEN, PAST)
+    ),
+    "ack-token": hf.Ack(9, 123_456, ACKED),
+    "ping-token": hf.Ping(9, 123_456, ACKED),
+    "topic-data-token": hf.TopicData(9, 43, 123_456, Kind.RETAINED, "weather/\u96ea", b"21.5", WALL),
 }
 DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "welcome": hf.Welcome((1, 0), 9, 40, False, -3, 262_144, 512),
@@ -172,6 +181,16 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "progress": hf.Progress(),
     "rejected": hf.Rejected(9, 44, 3, 70_003, "no member host 'nobody'"),
     "unsubscribed": hf.Unsubscribed(9, ((5, 9, "weather/\u96ea"),)),
+    "welcome-token": hf.Welcome((1, 3), 9, 40, False, 17, 262_144, 512, grant=hf.Grant(GIVEN, PAST, WALL)),
+    "msg-token": hf.Msg(
+        70_000, 70_009, ((70_004, BROADCAST),), ((70_004, 1, 13), (70_004, 5, 900), (70_009, 5, 905)), WALL
+    ),
+    "msg-skipped": hf.Msg(70_000, 70_003, (), ((70_003, 3, 70_002),)),
+    "msg-clock": hf.Msg(70_000, 70_001, ((70_001, BROADCAST),), (), WALL),
+    "pong-token": hf.Pong(123_456, 37, (), 86_400_000_000),
+    "wait-token": hf.Wait("the previous station has not answered yet", 4, WALL, 900_000),
+    "unsubscribed-token": hf.Unsubscribed(9, ((5, 9, "weather/\u96ea"),), PAST),
+    "live-msg-token": hf.LiveMsg(70_003, (WALL, 3), "anna", 7, Kind.MAIL, "", 180_000, WALL, b"now", PAST, WALL + 1),
 }
 PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "link": sf.Link((1, 0), "fleet", "hill", 3, BIG, (1 << 64) - 1, 12, 70_000, 5, 3, 1_795_000_000_000_000, 41, 9),
@@ -231,6 +250,16 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
             ),
         ),
     ),
+    "rows-timestamp": sf.DataBatch(
+        3,
+        (
+            _row(70_002, Kind.RETAINED, SPOOLED_VALUE, addressee=1 << 31, timestamp=WALL - 5),
+            _row(70_003, Kind.TOPIC, b"x", addressee=7, stamp=(), hlc=0, steps=Steps(1, ()), timestamp=WALL - 4),
+        ),
+    ),
+    "rows-progress": sf.DataBatch(
+        3, (_row(70_000, Kind.ENROL, b""), _row(70_001, Kind.ENROL, ENROLMENT), _row(70_002, Kind.PROGRESS, PROGRESS))
+    ),
     "claims": sf.Claims(
         False, ((0, 9), (3, 70_000)), ((3, 69_999),), (), 70_000, 1_795_000_000_000_000, (), GroupView((1, 3, 5))
     ),
@@ -255,33 +284,10 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "bodies": sf.Body(3, WALL, (SpoolItem(3, 70_005, SPOOLED, len(SPOOLED)),), (69_990,)),
     "keep": sf.Keep(3, (69_990, 70_005)),
     "kept": sf.Kept(3, (70_005,)),
-    "handoff-req": sf.HandoffReq(HOST_ID, 9, 8, -17, 42, (0, 2)),
-    "state": sf.State(
-        HOST_ID,
-        9,
-        (4, 0, 70_000),
-        (5, 1, 70_001),
-        41,
-        (3, 70_000),
-        False,
-        1_795_000_000_000_000,
-        2,
-        {"b": b"", "aa": b"\1"},
-    ),
+    "handoff-req": sf.HandoffReq(HOST_ID, 9, 8, -17, False, (0, 2)),
+    "state": sf.State(HOST_ID, 9, True, ACKED, PAST, False, 0, WALL, 2, {"b": b"", "aa": b"\1"}),
     "spool-part": sf.SpoolPart(HOST_ID, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
-    "handoff-nack": sf.HandoffNack(HOST_ID, 9, 1_700_000_000_000_000),
-    "accept": sf.Accept(HOST_ID, 9),
-    "released": sf.Released(HOST_ID, 9),
-    "cancel": sf.Cancel(HOST_ID, 9, 10),
-    "query": sf.Query(HOST_ID, 9),
-    "probe": sf.Probe(HOST_ID, 9),
-    "norec": sf.NoRec(HOST_ID, 9),
-    "expire": sf.Expire(HOST_ID, 9, (4, 0, 70_000)),
-    "xack": sf.XAck(HOST_ID, 9),
-    "spooled": sf.Spooled((5 << 32 | 1, 0), 9),
-    "claimed": sf.Claimed(HOST_ID, 9),
-    "noted": sf.Noted(HOST_ID, 9),
-    "group-query": sf.GroupQuery(HOST_ID, 9),
+    "handoff-nack": sf.HandoffNack(HOST_ID, 9, "stale", 10),
     "lan-packet": LanPacket(
         70_000,
         False,
@@ -306,6 +312,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "mail-query": MailQuery(),
     "mail-none": MailNone(),
     "adopt": sf.Adopt(IMAGE, 2, 70_001, 1_700_000_000_000_000),
+    "adopt-attached": sf.Adopt(RecordImage(HOST_ID, 7, 7, 7, 7, (), 0, UNKNOWN_POSITION), 0, 0, 0),
     "adopt-part": sf.AdoptPart(
         IMAGE.key,
         1,
@@ -315,27 +322,34 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "adopted": sf.Adopted(IMAGE.key),
     "reserve": sf.Reserve(6, (1 << 64) - 1),
     "reserved": sf.Reserved(6, (1 << 64) - 1, False, 9),
-    "snapshot-req": sf.SnapshotReq(70_000, HOST_ID[0], 1 << 31),
+    "snapshot-req": sf.SnapshotReq(70_000, (69_000, HOST_ID[0]), 68_000),
     "snapshot": sf.Snapshot(
-        70_000,
-        HOST_ID[0],
-        6,
-        ((70_001, _row(70_000, Kind.MAIL, encode_item(MAIL))), (70_007, _row(9, Kind.LEAVE, b"", slot=1, stamp=()))),
+        sf.SnapshotReq(70_000),
+        sf.SnapshotReq(70_008, (70_007, BIG), 70_007),
+        (
+            (70_001, -HOST_ID[0], GIVEN, _row(70_000, Kind.MAIL, encode_item(MAIL))),
+            (70_007, NOBODY, PAST, _row(9, Kind.LEAVE, b"", slot=1, stamp=())),
+        ),
+        (Duplicate(5, 9, 70_003, *HOST_ID, 41, -HOST_ID[0]),),
         (
             HostEntry(*HOST_ID, (WALL, 3, 69_990), False, (0, BIG), ((1, 40), (42, 99))),
             HostEntry(BIG, 0, (0, 0, 0), True),
         ),
+        (HOST_STATE,),
         (
             (LastValue(7, (WALL, 1, 0), 1, 9, 70_007, True), SpoolItem(1, 9, b"", 0)),
             (LastValue(1 << 31, (WALL, 3, 0), 3, 70_002, 70_000, False), replace(ON_TOPIC, topic=0, sub=(0, 0))),
         ),
         True,
-        ((1, 9, 8), (3, 70_000, 0)),
+        PAST,
+        ACKED,
         70_008,
         WALL,
         VIEW,
     ),
-    "snapshot-empty": sf.Snapshot(0, 0, 0, (), (), (), False, (), 0, 0, View((1,), serving=False)),
+    "snapshot-empty": sf.Snapshot(
+        sf.SnapshotReq(0), sf.SnapshotReq(0), (), (), (), (), (), False, (), (), 0, 0, View((1,), serving=False)
+    ),
 }
 JOIN_EXAMPLES: dict[str, Join] = {
     "join": Join(

@@ -23,8 +23,8 @@ To add a frame:
 7. Describe it in docs/reference/host-link.md or station-link.md.
 
 `tests/unit/transport/test_wire_contract.py` fails until steps 1 to 4 agree. To extend an existing frame, append a
-field: older decoders skip it, but the new decoder requires it, so a frame that older peers still send needs a new kind
-instead.
+field with a default value and list it under `added` in the layout, and with `?` in `wire.cddl`. It is omitted at its
+default, and older decoders skip it if all added fields together take at most 1 KiB.
 
 The effect of an unknown kind depends on the receiver:
 
@@ -36,12 +36,12 @@ The effect of an unknown kind depends on the receiver:
 The versions of the host link are constants in `middleware/model/host_frames.py`. Add a constant for a new version, and
 never raise an existing one: stations compare with `>=`, so they would silently treat 1.2 agents as 1.1 agents.
 
-- Offer: the agent's core writes 1.1 into HELLO, and the driver raises it to 1.2 (`mh_agent/link.py`; in the simulator,
-  `middleware/simulator/nodes/slow_link_host.py`).
+- Offer: the agent states its highest version in HELLO.
 - Negotiation: `middleware/custody/sessions.py` sets `Record.extended` and chooses the version in WELCOME, and
-  `mss_station/net/hosts.py` enables fragments for the connection.
+  `mss_station/net/hosts.py` enables fragments for the connection. A `Grant` in WELCOME accepts version 1.3.
 - Sending: for the frames of 1.2, a station checks `Record.extended`, and an agent checks that LINK_OPTIONS has arrived.
 
-Stations exchange `LINK_VERSION` (`middleware/model/station_frames.py`) in `Link`. See `Links.takes_fragments` for a
-check of the peer's version.
+Stations exchange `LINK_VERSION` (`middleware/model/station_frames.py`) in `Link`, and refuse another major version.
+A feature of a new minor version may be used only towards a peer whose `LinkPeer.version` has it, so that stations can
+be upgraded one at a time. The layouts of `Link` and `Refusal` never change.
 """

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
+from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.transport import limits
 from roamcast.transport.limits import ENDPOINT_BYTES_MAX, KEY_BYTES
 from roamcast.transport.wire.config import ENTRY
@@ -39,7 +40,9 @@ _CODE = sentence(limits.CODE_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
 
 JOIN: Final[Link[Join]] = Link(
-    JOIN_BYTES_MAX, Layout(80, Join, VERSION, NAME, UINT64, _ENDPOINT, _ENDPOINT, _CURVE_KEY, _CURVE_KEY, _SIGNING_KEY)
+    JOIN_BYTES_MAX,
+    Layout(80, Join, VERSION, NAME, UINT64, _ENDPOINT, _ENDPOINT, _CURVE_KEY, _CURVE_KEY, _SIGNING_KEY),
+    version=LINK_VERSION,
 )
 JOIN_ANSWER: Final[Link[Joined | JoinRefused]] = Link(
     limits.PEER_FRAME_BYTES_MAX,

@@ -16,7 +16,7 @@ import pytest
 from cbor2 import dumps, loads
 
 from tests.unit.transport.cddl import read_rules
-from tests.vectors.examples import FOLDER
+from tests.vectors.examples import FOLDER, LINKS
 
 
 def simplified_rules(text: str) -> dict[str, str]:
@@ -35,29 +35,35 @@ def simplified_rules(text: str) -> dict[str, str]:
         rule = re.sub(r"\{\*\d+ tstr .*?\}", "{* tstr => bstr}", rule)  # size limits in a map
         rule = re.sub(r"\[\*\d+ \(natural, item\)\]", "[* natural / item]", rule)  # MSG's repeated group
         rule = re.sub(r"\[\*\d+ \([^()]*\)\]", "[* uint]", rule)  # a repeated group of numbers
-        rule = re.sub(r"(?<=[,*] )([\w.-]+|\[[\w, ]+\])( / [\w.-]+)+(?= ?[,\]])", name_choice, rule)  # inline choice
+        rule = re.sub(r"(?<=[,*?] )([\w.-]+|\[[\w, ]+\])( / [\w.-]+)+(?= ?[,\]])", name_choice, rule)  # inline choice
         rules[name] = rule
     return rules
 
 
 RULES = simplified_rules((files("roamcast.transport") / "wire.cddl").read_text())
 FRAME_RULES = {int(kind[1]): name for name, rule in RULES.items() if (kind := re.match(r"\[(\d+)[,\]]", rule))}
+FIELD_COUNTS = {layout.kind: len(layout.parts) for link, _ in LINKS for layout in link.layouts}
 VECTORS = {path.stem: bytes.fromhex(path.read_text()) for path in sorted(FOLDER.glob("*.hex"))}
 
 
 @cache
-def schema_of(kind: int) -> pycddl.Schema:
-    """Return a schema with the rule of this frame kind as its root, and the rules that it refers to."""
+def schema_of(kind: int, omitted: int) -> pycddl.Schema:
+    """Return a schema with the rule of this frame kind as its root, and the rules that it refers to.
+
+    The rule's last `omitted` optional elements are removed, and the others become required.
+    """
     names = [FRAME_RULES[kind]]
+    required, *optional = RULES[names[0]].removesuffix("]").split(", ? ")
+    rules = RULES | {names[0]: ", ".join([required, *optional[: len(optional) - omitted]]) + "]"}
     for name in names:
-        names += [word for word in dict.fromkeys(re.findall(r"[\w-]+", RULES[name])) if word in RULES.keys() - names]
-    return pycddl.Schema("".join(f"{name} = {RULES[name]}\n" for name in names))
+        names += [word for word in dict.fromkeys(re.findall(r"[\w-]+", rules[name])) if word in RULES.keys() - names]
+    return pycddl.Schema("".join(f"{name} = {rules[name]}\n" for name in names))
 
 
 @pytest.mark.parametrize("data", VECTORS.values(), ids=VECTORS)
 def test_a_golden_vector_matches_its_rule_and_a_corrupted_one_does_not(data: bytes) -> None:
     frame = loads(data)
-    schema = schema_of(frame[0])
+    schema = schema_of(frame[0], 1 + FIELD_COUNTS[frame[0]] - len(frame))
     schema.validate_cbor(data)
     wrong_types = [[*frame[:index], 1.5, *frame[index + 1 :]] for index in range(len(frame))]
     for corrupted in (frame[:-1], [200, *frame[1:]], *wrong_types):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
 
 import pytest
@@ -33,6 +33,7 @@ from roamcast.transport.codec import (
 )
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.wire.cbor import Reader, read_whole
+from roamcast.transport.wire.schema import Layout
 from tests.unit.calls import counting_calls
 from tests.vectors import examples as golden
 
@@ -43,6 +44,11 @@ CASES = [
     for name, frame in examples.items()
 ]
 every_frame = pytest.mark.parametrize(("decode", "data", "frame"), CASES)
+
+
+def layout_of(data: bytes) -> Layout[Any]:
+    kind = loads(data)[0]
+    return next(layout for link, _ in golden.LINKS for layout in link.layouts if layout.kind == kind)
 
 
 @every_frame
@@ -67,6 +73,7 @@ def test_trailing_bytes_are_refused(decode: Any, data: bytes, frame: Any) -> Non
 @every_frame
 def test_elements_of_a_newer_minor_version_are_skipped(decode: Any, data: bytes, frame: Any) -> None:
     plain = loads(data)
+    plain += [field.default for field in fields(frame)[len(plain) - 1 :]]
     for extra in ([7], [None, "new", b"x" * 900, -1, True, [1, [2, [3, [4]]]], 0, 1 << 63]):
         assert decode(dumps(plain + extra)) == frame
     for extra in ([0] * 9, [b"x" * 1025], [[[[[[1]]]]]], [{}], [1.5], ["x" * 1000, "y" * 1000, 0]):
@@ -76,7 +83,7 @@ def test_elements_of_a_newer_minor_version_are_skipped(decode: Any, data: bytes,
 
 @every_frame
 def test_a_missing_field_is_refused(decode: Any, data: bytes, frame: Any) -> None:
-    plain = loads(data)
+    plain = loads(data)[: 1 + layout_of(data).required]
     if len(plain) > 1:
         with pytest.raises(DecodeError):
             decode(dumps(plain[:-1]))
@@ -133,19 +140,28 @@ def test_a_handshake_of_another_major_version_has_its_own_error() -> None:
         (dumps([1, [2, 3]]), decode_up),
         (dumps([1, [0, 9], 1, 2, 3, 4, 5, 6, 7, 8, 9]), decode_up),
         (dumps([8, [2, 0]]), decode_down),
-        (dumps([32, [2, 0], "group"]), decode_peer),
     ):
         with pytest.raises(OtherVersion, match=r"version \d\.\d; this side speaks 1\.1") as caught:
             decode(data)
         assert caught.value.code == "version"
+    for major in (1, 3):
+        with pytest.raises(OtherVersion, match=rf"version {major}\.0; this side speaks 2\.0"):
+            decode_peer(dumps([32, [major, 0], "group"]))
     for data in (dumps([1, 2, "anna"]), dumps([1, [1, 0], "anna"]), dumps([1])):  # no version; ours, but broken
         with pytest.raises(DecodeError) as broken:
             decode_up(data)
         assert type(broken.value) is DecodeError
 
 
+@pytest.mark.parametrize("kind", range(52, 64))
+def test_the_kinds_of_station_link_1_are_not_reused(kind: int) -> None:
+    for link, _ in golden.LINKS:
+        with pytest.raises(UnknownKind):
+            link.decode(dumps([kind, [1, 1], 9]))
+
+
 def test_a_frame_above_the_limit_of_its_link_is_refused_at_once() -> None:
-    for link, most in ((UP, 263_168), (DOWN, 264_192), (PEER, 4 << 20), (JOIN, 2_048), (JOIN_ANSWER, 4 << 20)):
+    for link, most in ((UP, 263_168), (DOWN, 436_240), (PEER, 4 << 20), (JOIN, 2_048), (JOIN_ANSWER, 4 << 20)):
         with pytest.raises(DecodeError, match="at most"):
             link.decode(bytes(most + 1))
 
@@ -265,7 +281,8 @@ ROW = [5, 0, 1, 1, 1, 1, 1, 0, 0, [0, 1, 2, 1], b""]
         [[*ROW[:9], [1024, 1], b""]],
         [[*ROW[:9], [0, 1 << 40], b""]],
         [[*ROW[:9], [0, -1], b""]],
-        [[*ROW[:7], 16, 0, [], b""]],  # kind
+        [[*ROW[:7], 17, 0, [], b""]],  # kind
+        *([[*ROW[:10], pair]] for pair in ([], [b""], [b"", 0], [b"", 1 << 63], [b"", 1, 1], [5, 1], [[b"", 1], 1])),
         [[0, *ROW[1:]]],
         [[1 << 40, *ROW[1:]]],
     ],
@@ -275,8 +292,38 @@ def test_a_bad_row_is_refused(rows: list[Any]) -> None:
         decode_peer(dumps([40, 3, rows, []]))
 
 
+@pytest.mark.parametrize("kind", [Kind.ENROL, Kind.PROGRESS])
+@pytest.mark.parametrize(
+    "payload",
+    [
+        b"x",
+        b"\xff",
+        b"7",
+        b"[[1]]",
+        b'[[1,"2"]]',
+        b"[[-1,2]]",
+        b"[[1,2,[-1]]]",
+        b"[[1,2,[1099511627776]]]",
+        b"[" * 9_999,
+        7,
+    ],
+    ids=range(10),
+)
+def test_a_malformed_progress_payload_is_refused(kind: Kind, payload: bytes | int) -> None:
+    header = [*ROW[:7], int(kind), 0, []]
+    decode_peer(dumps([40, 3, [[*header, b"[[1,2,[0,5]]]"]], []]))
+    with pytest.raises(DecodeError, match=r"malformed PROGRESS|out of range"):
+        decode_peer(dumps([40, 3, [[*header, payload]], []]))
+
+
+def test_only_an_enrolment_may_lack_its_progress() -> None:
+    assert decode_peer(dumps([40, 3, [[*ROW[:7], 3, 0, [], b""]], []])).rows[0].kind is Kind.ENROL
+    with pytest.raises(DecodeError, match="malformed PROGRESS"):
+        decode_peer(dumps([40, 3, [[*ROW[:7], 16, 0, [], b""]], []]))
+
+
 def test_ext_keys_are_sorted_and_unique() -> None:
-    state = sf.State((1, 1), 1, (), (), 0, (0, 0), False, 0, 0, {"b": b"1", "aa": b"2", "a": b"3"})
+    state = sf.State((1, 1), 1, True, (), (), False, 0, 0, 0, {"b": b"1", "aa": b"2", "a": b"3"})
     data = encode_peer(state)
     assert list(loads(data)[-1]) == ["a", "b", "aa"]
     assert decode_peer(data) == state
@@ -334,7 +381,7 @@ topic_items = st.builds(
     names,
     st.integers(0, limits.UINT32_MAX),
     naturals,
-    st.sampled_from(list(Kind)[Kind.TOPIC :]),
+    st.sampled_from(list(Kind)[Kind.TOPIC : Kind.PROGRESS]),
     st.binary(max_size=80),
     names,
     naturals,
@@ -367,10 +414,22 @@ def test_any_msg_round_trips(prev: int, steps: list[tuple[int, Item]]) -> None:
 
 
 @given(
-    slots, st.lists(counters, unique=True, max_size=5), stamps, st.sampled_from(Kind), st.binary(max_size=50), positions
+    slots,
+    st.lists(counters, unique=True, max_size=5),
+    stamps,
+    st.sampled_from(Kind),
+    st.binary(max_size=50),
+    positions,
+    naturals,
 )
-def test_any_batch_round_trips(origin: int, numbers: list[int], stamp: Any, kind: Kind, item: bytes, c: int) -> None:
-    rows = tuple(Row(origin, n, stamp, 5, kind, 7, 1 << 63, 9, (3, c), 1, item, len(item)) for n in sorted(numbers))
+def test_any_batch_round_trips(
+    origin: int, numbers: list[int], stamp: Any, kind: Kind, item: bytes, c: int, timestamp: int
+) -> None:
+    item = golden.PROGRESS if kind in (Kind.ENROL, Kind.PROGRESS) else item
+    rows = tuple(
+        Row(origin, n, stamp, 5, kind, 7, 1 << 63, 9, (3, c), 1, item, len(item), timestamp=timestamp)
+        for n in sorted(numbers)
+    )
     assert decode_peer(encode_peer(sf.DataBatch(origin, rows))) == sf.DataBatch(origin, rows)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -11,11 +12,11 @@ from hypothesis import strategies as st
 
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.rows import CLOCK_MAX, Kind, Row, Steps
-from roamcast.middleware.model.view import View
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.wire.deltas import STEPS_BYTES_MAX
+from tests.vectors import examples as golden
 
 COUNTERS = st.integers(1, limits.COUNTER_MAX)
 
@@ -120,8 +121,8 @@ def test_invalid_deltas_are_refused(steps: Any) -> None:
 
 def test_a_snapshot_has_no_delta_entries() -> None:
     """They could not be resolved, because a snapshot lacks the preceding entries."""
-    plain = loads(encode_peer(sf.Snapshot(0, 0, 0, ((5, row(8, None)),), (), (), False, (), 0, 0, View((1,)))))
-    placed = plain[4][0]
-    placed[2] = [*placed[2][:1], *placed[2][2:9], b"\x01", b"x"]
+    plain = loads(encode_peer(replace(golden.PEER_EXAMPLES["snapshot-empty"], rows=((5, 0, (), row(8, None)),))))
+    placed = plain[3][0]
+    placed[4] = [*placed[4][:1], *placed[4][2:9], b"\x01", b"x"]
     with pytest.raises(DecodeError, match="row of 11"):
         decode_peer(dumps(plain))

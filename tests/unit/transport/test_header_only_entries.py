@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,10 +11,10 @@ from cbor2 import dumps, loads
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
-from roamcast.middleware.model.view import View
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
+from tests.vectors import examples as golden
 
 
 def row(n: int, item: bytes | None, size: int = 0) -> Row:
@@ -33,7 +34,7 @@ FRAMES = [
     sf.Body(3, 0, (), (1,)),
     sf.Keep(3, (1, 2, 70_000)),
     sf.Kept(3, (70_000,)),
-    sf.Snapshot(0, 0, 0, ((5, row(8, None, 300)),), (), (), False, (), 0, 0, View((1,), serving=False)),
+    replace(golden.PEER_EXAMPLES["snapshot-empty"], rows=((5, -4, (0, 0, 0, 8), row(8, None, 300)),)),
 ]
 
 

@@ -15,12 +15,10 @@ from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.rows import SpoolItem
 from roamcast.middleware.model.station_frames import Beyond
 from roamcast.middleware.model.view import Closing, GroupView
-from roamcast.middleware.model.writes import RecordImage
-from roamcast.middleware.state.record import EVERYWHERE
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, Legacy, RecordImage
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.wire.membership import RECORD_STATES
 from tests.vectors import examples as golden
 
 CLAIMS: sf.Claims = golden.PEER_EXAMPLES["claims"]
@@ -58,30 +56,21 @@ images = st.builds(
     RecordImage,
     mhs,
     naturals,
-    st.sampled_from(RECORD_STATES),
-    st.none() | st.integers(EVERYWHERE, limits.SLOT_MAX),
-    flags,
-    vectors,
-    places,
-    flags,
     naturals,
     naturals,
     naturals,
     vectors,
     places,
-    flags,
-    naturals,
-    st.tuples(slots, counters),
+    places | st.just(UNKNOWN_POSITION),
     vectors,
     st.none() | st.tuples(slots, naturals),
-    flags,
     shifts,
     flags,
     flags,
     flags,
     naturals,
-    exts,
     shifts,
+    st.none() | st.builds(Legacy, flags, flags, naturals, exts),
 )
 
 
@@ -93,8 +82,8 @@ def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
 def test_any_view_round_trips(data: st.DataObject, group: tuple[int, ...], serving: bool, number: int) -> None:
     closed = part_of(data, group)
     released = part_of(data, closed)
-    closings = tuple(Closing(s, data.draw(slots), number, 3, data.draw(vectors)) for s in part_of(data, closed))
-    view = GroupView(group, closed, part_of(data, closed), released, part_of(data, released), serving, closings)
+    closings = tuple(Closing(s, data.draw(slots), number, 3) for s in part_of(data, closed))
+    view = GroupView(group, closed, part_of(data, closed), released, serving, closings)
     frame = replace(CLAIMS, view=view)
     assert decode_peer(encode_peer(frame)) == frame
     assert encode_peer(replace(CLAIMS, view=replace(view, closings=closings[::-1]))) == encode_peer(frame)
@@ -124,10 +113,9 @@ def test_any_short_frame_round_trips(slot: int, generation: int, fine: bool, hig
         sf.Adopted((number, generation, number)),
         sf.Reserve(slot, generation),
         sf.Reserved(slot, generation, fine, highest),
-        sf.SnapshotReq(number, number, number),
-        sf.Claimed((number, generation), number),
-        sf.Noted((number, generation), number),
-        sf.GroupQuery((number, generation), number),
+        sf.SnapshotReq(number, (number, number), number),
+        sf.HandoffReq((number, generation), number, number, -number, fine),
+        sf.HandoffNack((number, generation), number, "stale", number),
     ):
         assert decode_peer(encode_peer(frame)) == frame
 
@@ -191,7 +179,7 @@ def test_claims_are_never_sent_without_a_view() -> None:
         decode_peer(claims_with(None))
 
 
-VIEW = [b"\x0e", b"\x0c", b"\x04", b"\x08", b"\x08", True, [[2, 0, 5, 6, [0, 7]], [3, 0, 5, 6, []]]]
+VIEW = [b"\x0e", b"\x0c", b"\x04", b"\x08", True, [[2, 0, 5, 6], [3, 0, 5, 6]]]
 BAD_SLOTS = [b"\x0e\x00", b"\x00", b"\x01", b"\x0f", b"\x02" * 129, "x", 14, None]
 BAD_VECTORS = [[-1], [1 << 40], [None], ["x"], [0] * 1025, b"", None, 0]
 
@@ -199,21 +187,21 @@ BAD_VECTORS = [[-1], [1 << 40], [None], ["x"], [0] * 1025, b"", None, 0]
 def test_the_base_view_of_the_following_tests_is_valid() -> None:
     frame = decode_peer(claims_with(VIEW))
     assert isinstance(frame, sf.Claims)
-    closings = (Closing(2, 0, 5, 6, (0, 7)), Closing(3, 0, 5, 6, ()))
-    assert frame.view == GroupView((1, 2, 3), (2, 3), (2,), (3,), (3,), True, closings)
+    closings = (Closing(2, 0, 5, 6), Closing(3, 0, 5, 6))
+    assert frame.view == GroupView((1, 2, 3), (2, 3), (2,), (3,), True, closings)
 
 
 @pytest.mark.parametrize(
     "view",
     [
         *BAD_SLOTS,
-        *([*VIEW[:at], wrong, *VIEW[at + 1 :]] for at in range(5) for wrong in [*BAD_SLOTS, [1, 2, 3]]),
-        *([*VIEW[:5], wrong, []] for wrong in (0, 1, None, b"")),
+        *([*VIEW[:at], wrong, *VIEW[at + 1 :]] for at in range(4) for wrong in [*BAD_SLOTS, [1, 2, 3]]),
+        *([*VIEW[:4], wrong, []] for wrong in (0, 1, None, b"")),
         VIEW[:-1],
         [*VIEW, 1],
         [],
         {},
-        [b"\x0e", b"", b"", b"", b"", True, []],  # the short form is required here
+        [b"\x0e", b"", b"", b"", True, []],  # the short form is required here
     ],
 )
 def test_a_view_in_another_form_is_refused(view: Any) -> None:
@@ -224,11 +212,10 @@ def test_a_view_in_another_form_is_refused(view: Any) -> None:
 @pytest.mark.parametrize(
     "view",
     [
-        pytest.param([b"\x0e", b"\x10", b"", b"", b"", True, []], id="closed without being a member"),
-        pytest.param([b"\x0e", b"\x04", b"\x08", b"", b"", True, []], id="final without being closed"),
-        pytest.param([b"\x0e", b"\x04", b"", b"\x08", b"", True, []], id="released without being closed"),
-        pytest.param([b"\x0e", b"\x04", b"", b"", b"", True, [[3, 0, 5, 6, []]]], id="closing without being closed"),
-        pytest.param([b"\x0e", b"\x04", b"", b"", b"\x04", True, []], id="off without being released"),
+        pytest.param([b"\x0e", b"\x10", b"", b"", True, []], id="closed without being a member"),
+        pytest.param([b"\x0e", b"\x04", b"\x08", b"", True, []], id="final without being closed"),
+        pytest.param([b"\x0e", b"\x04", b"", b"\x08", True, []], id="released without being closed"),
+        pytest.param([b"\x0e", b"\x04", b"", b"", True, [[3, 0, 5, 6]]], id="closing without being closed"),
     ],
 )
 def test_a_view_that_contradicts_itself_is_refused(view: Any) -> None:
@@ -236,7 +223,7 @@ def test_a_view_that_contradicts_itself_is_refused(view: Any) -> None:
         decode_peer(claims_with(view))
 
 
-CLOSING = [2, 0, 5, 6, []]
+CLOSING = [2, 0, 5, 6]
 
 
 @pytest.mark.parametrize(
@@ -250,11 +237,10 @@ CLOSING = [2, 0, 5, 6, []]
         [2],
         None,
         0,
-        *([[slot, 0, 5, 6, []]] for slot in (0, 1024, -1, b"\x04", None)),
-        *([[2, successor, 5, 6, []]] for successor in (1024, -1, None)),
-        *([[2, 0, stored, 6, []]] for stored in (-1, 1 << 40)),
-        *([[2, 0, 5, given, []]] for given in (-1, 1 << 40)),
-        *([[2, 0, 5, 6, guard]] for guard in BAD_VECTORS),
+        *([[slot, 0, 5, 6]] for slot in (0, 1024, -1, b"\x04", None)),
+        *([[2, successor, 5, 6]] for successor in (1024, -1, None)),
+        *([[2, 0, stored, 6]] for stored in (-1, 1 << 40)),
+        *([[2, 0, 5, given]] for given in (-1, 1 << 40)),
     ],
 )
 def test_a_bad_closing_is_refused(closings: Any) -> None:
@@ -273,19 +259,19 @@ ENTRY = [-1, [3, 5, b"item"]]
     ("name", "wrong"),
     [
         *(("host_id", wrong) for wrong in ([1], [1, -1], [1, 1 << 64], [-1, 1], None)),
-        *(("state", wrong) for wrong in (4, -1, "open", None)),
-        *(("prev", wrong) for wrong in (-2, 1024, "x", [])),
-        *((name, wrong) for name in ("arrival_vector", "base", "send_floor") for wrong in BAD_VECTORS),
-        *((name, wrong) for name in ("arrival_position", "base_cursor") for wrong in (1 << 62, -(1 << 62) - 1, None)),
+        *((name, wrong) for name in ("base", "past") for wrong in BAD_VECTORS),
+        *(("base_cursor", wrong) for wrong in (1 << 62, -(1 << 62) - 1, None)),
+        *(("sent", wrong) for wrong in (UNKNOWN_POSITION + 1, -(1 << 62) - 1, None)),
         *((name, wrong) for name in ("shift", "join") for wrong in (-1, 1 << 62, None)),
         *(
             (name, wrong)
-            for name in ("arrival_epoch", "last_epoch", "session_epoch", "highest_epoch", "last_number", "away_since")
+            for name in ("arrival_epoch", "last_epoch", "session_epoch", "highest_epoch", "away_since")
             for wrong in (-1, 1 << 63)
         ),
-        *((name, wrong) for name in ("last_id", "moved_to") for wrong in ([1024, 1], [-1, 1], [1, -1], [1], 1)),
-        *((name, 0) for name in ("link", "ready", "closed", "successor_spooled", "gap", "expiry_acked", "ephemeral")),
-        *(("extensions", wrong) for wrong in ([], {"": b""}, {"x" * 33: b""}, {"x": 1}, {1: b""}, None)),
+        *(("moved_to", wrong) for wrong in ([1024, 1], [-1, 1], [1, -1], [1], 1)),
+        *((name, 0) for name in ("gap", "tokens", "ephemeral", "legacy")),
+        *(("legacy", wrong) for wrong in ([], [1, True, 0, {}], [True, 1, 0, {}], [True, True, -1, {}])),
+        *(("legacy", [True, True, 0, wrong]) for wrong in ([], {"": b""}, {"x" * 33: b""}, {"x": 1}, {1: b""}, None)),
     ],
 )
 def test_a_bad_field_of_a_record_is_refused(name: str, wrong: Any) -> None:

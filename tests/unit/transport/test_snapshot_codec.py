@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tracemalloc
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
 
 import pytest
@@ -11,10 +11,11 @@ from cbor2 import dumps
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from roamcast.middleware.custody.retention import RANGES_MAX, with_numbers
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.membership.snapshot import PART_BYTES, PART_HOSTS, PART_ROWS
 from roamcast.middleware.model import station_frames as sf
+from roamcast.middleware.model.backlog import Duplicate
+from roamcast.middleware.model.host_state import HostState, pack_state
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import HostEntry, LastValue
@@ -42,11 +43,20 @@ rows = st.builds(
     slots,
     st.integers(1, limits.COUNTER_MAX),
     st.dictionaries(slots, counters, max_size=4),
-    st.sampled_from(Kind),
+    st.sampled_from(sorted(set(Kind) - {Kind.ENROL, Kind.PROGRESS})),
     st.binary(max_size=40),
 )
-logs = st.dictionaries(naturals, rows, max_size=4).map(lambda log: tuple(sorted(log.items())))
-ranges = st.lists(st.integers(1, 1 << 40), max_size=3 * RANGES_MAX).map(lambda numbers: with_numbers((), numbers))
+audiences = st.integers(limits.INT64_MIN, limits.INT64_MAX)
+logs = st.dictionaries(naturals, st.tuples(audiences, vectors, rows), max_size=4).map(
+    lambda log: tuple((position, *log[position]) for position in sorted(log))
+)
+ranges = st.lists(st.integers(1, 1 << 40), max_size=limits.TAKEN_MAX, unique=True).map(
+    lambda starts: tuple((4 * start, 4 * start + start % 3) for start in sorted(starts))
+)
+duplicates = st.lists(
+    st.builds(Duplicate, slots, counters, naturals, naturals, uint64s, naturals, audiences), max_size=3
+)
+requests = st.builds(sf.SnapshotReq, naturals, st.tuples(naturals, naturals), naturals)
 entries = st.builds(
     HostEntry,
     naturals,
@@ -57,7 +67,7 @@ entries = st.builds(
     ranges,
 )
 hosts = st.dictionaries(naturals, entries, max_size=4).map(
-    lambda known: tuple(replace(known[number], number=number) for number in sorted(known))
+    lambda known: tuple(replace(known[number], number=number) for number in known)
 )
 values = st.dictionaries(
     st.integers(0, limits.INT64_MAX),
@@ -66,11 +76,8 @@ values = st.dictionaries(
 ).map(
     lambda found: tuple(
         (LastValue(topic, order, slot, n, position, cleared), SpoolItem(slot, n, item, len(item)))
-        for topic, (order, slot, n, position, cleared, item) in sorted(found.items())
+        for topic, (order, slot, n, position, cleared, item) in found.items()
     )
-)
-streams = st.dictionaries(slots, st.tuples(counters, counters), max_size=4).map(
-    lambda counts: tuple((slot, *counts[slot]) for slot in sorted(counts))
 )
 
 
@@ -79,13 +86,12 @@ def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
 
 
 @settings(max_examples=40)
-@given(st.data(), logs, hosts, values, streams, slot_sets, naturals)
+@given(st.data(), logs, hosts, values, slot_sets, naturals)
 def test_any_part_round_trips(
     data: st.DataObject,
-    log: tuple[tuple[int, Row], ...],
+    log: tuple[tuple[int, int, tuple[int, ...], Row], ...],
     known: tuple[HostEntry, ...],
     last: tuple[tuple[LastValue, SpoolItem], ...],
-    counts: tuple[tuple[int, int, int], ...],
     group: tuple[int, ...],
     number: int,
 ) -> None:
@@ -93,37 +99,45 @@ def test_any_part_round_trips(
     final = part_of(data, closed)
     view = View(
         group,
-        {slot: (data.draw(slots), data.draw(vectors)) for slot in closed},
+        {slot: data.draw(slots) for slot in closed},
         {slot: Ending(data.draw(slots), data.draw(counters), data.draw(vectors)) for slot in final},
         frozenset(part_of(data, closed)),
-        frozenset(part_of(data, final)),
         data.draw(flags),
         data.draw(slots),
         data.draw(slots),
         data.draw(flags),
     )
-    frame = sf.Snapshot(number, number, number, log, known, last, data.draw(flags), counts, number, number, view)
+    states = tuple(replace(golden.HOST_STATE, number=host.number, floor=data.draw(vectors)) for host in known)
+    content = (log, tuple(data.draw(duplicates)), known, states, last)
+    rest = (data.draw(flags), data.draw(vectors), data.draw(vectors), number, number, view)
+    frame = sf.Snapshot(data.draw(requests), data.draw(requests), *content, *rest)
     assert decode_peer(encode_peer(frame)) == frame
 
 
 # ---- what is refused ----
 
-PLACED = [7, 3, [5, 0, 1, 1, 1, 1, 1, 0, 0, [0, 1, 2, 1], b""]]
+BAD_VECTORS = [[-1], [1 << 40], [None], [0] * 1025, b"", None, 0]
+REQUEST = [0, [0, 0], 0]
+ROW = [5, 0, 1, 1, 1, 1, 1, 0, 0, [0, 1, 2, 1], b""]
+PLACED = [7, 0, [0, 5], 3, ROW]
+DUPLICATE = [3, 6, 8, 1, 2, 41, -1]
+STATE = pack_state(HostState(1, (0, 5)))
 HOST = [1, 2, [3, 4, 5], False, [6], [[7, 8], [10, 10]]]
 VALUE = [[7, [9, 3, 0], 3, 5, 7, False], [3, 5, b"item"]]
-VIEW = [b"\x0e", [[2, [0, [1]]], [3, [1, []]]], [[2, [0, 5, [1]]]], b"\x04", b"", True, 0, 0, False]
+VIEW = [b"\x0e", [[2, 0], [3, 1]], [[2, [0, 5, [1]]]], b"\x04", True, 0, 0, False]
 
 
-def snapshot_with(at: int, content: Any) -> bytes:
-    plain: list[Any] = [78, 0, 0, 0, [PLACED], [HOST], [VALUE], True, [[1, 5, 3]], 9, 9, VIEW]
-    plain[at] = content
-    return dumps(plain)
+def snapshot_with(**changed: Any) -> bytes:
+    plain = [REQUEST, REQUEST, [PLACED], [DUPLICATE], [HOST], [STATE], [VALUE], True, [0, 5], [0, 3], 9, 9, VIEW]
+    named = dict(zip([field.name for field in fields(sf.Snapshot)], plain, strict=True))
+    assert changed.keys() <= named.keys()
+    return dumps([78, *(named | changed).values()])
 
 
 def test_the_base_part_of_the_following_tests_is_valid() -> None:
-    frame = decode_peer(snapshot_with(0, 78))
+    frame = decode_peer(snapshot_with())
     assert isinstance(frame, sf.Snapshot)
-    assert frame.view.closed == {2: (0, (1,)), 3: (1, ())} and frame.view.final == {2: Ending(0, 5, (1,))}
+    assert frame.view.closed == {2: 0, 3: 1} and frame.view.final == {2: Ending(0, 5, (1,))}
 
 
 @pytest.mark.parametrize(
@@ -131,25 +145,27 @@ def test_the_base_part_of_the_following_tests_is_valid() -> None:
     [
         [PLACED, PLACED],
         [[8, *PLACED[1:]], PLACED],
-        [PLACED[:2]],
+        [PLACED[:-1]],
         [[*PLACED, 1]],
         [[]],
         None,
         *([[position, *PLACED[1:]]] for position in (-1, 1 << 63, None)),
-        *([[7, slot, PLACED[2]]] for slot in (-1, 1024, None)),
-        *([[7, 3, row]] for row in (PLACED[2][:-1], [*PLACED[2], 1], [0, *PLACED[2][1:]], [], b"", None)),
+        *([[7, audience, *PLACED[2:]]] for audience in (1 << 63, -(1 << 63) - 1, None)),
+        *([[7, 0, vector, 3, ROW]] for vector in BAD_VECTORS),
+        *([[*PLACED[:3], slot, ROW]] for slot in (-1, 1024, None)),
+        *([[*PLACED[:4], row]] for row in (ROW[:-1], [*ROW, 1], [0, *ROW[1:]], [], b"", None)),
     ],
 )
 def test_a_bad_row_is_refused(log: Any) -> None:
     with pytest.raises(DecodeError):
-        decode_peer(snapshot_with(4, log))
+        decode_peer(snapshot_with(rows=log))
 
 
 @pytest.mark.parametrize(
     "known",
     [
         [HOST, HOST],
-        [[2, *HOST[1:]], HOST],
+        [HOST, [2, *HOST[1:]], HOST],
         [HOST[:-1]],
         [[*HOST, 1]],
         [[]],
@@ -166,14 +182,14 @@ def test_a_bad_row_is_refused(log: Any) -> None:
 )
 def test_a_bad_host_is_refused(known: Any) -> None:
     with pytest.raises(DecodeError):
-        decode_peer(snapshot_with(5, known))
+        decode_peer(snapshot_with(hosts=known))
 
 
 @pytest.mark.parametrize(
     "last",
     [
         [VALUE, VALUE],
-        [[[8, *VALUE[0][1:]], VALUE[1]], VALUE],
+        [VALUE, [[8, *VALUE[0][1:]], VALUE[1]], VALUE],
         [VALUE[:1]],
         [[*VALUE, 1]],
         [[]],
@@ -188,60 +204,57 @@ def test_a_bad_host_is_refused(known: Any) -> None:
 )
 def test_a_bad_retained_message_is_refused(last: Any) -> None:
     with pytest.raises(DecodeError):
-        decode_peer(snapshot_with(6, last))
+        decode_peer(snapshot_with(values=last))
 
 
 @pytest.mark.parametrize(
-    "counts",
+    ("name", "wrong"),
     [
-        [[1, 5]],
-        [[1, 5, 3, 3]],
-        [[1, 5, 3], [1, 5, 3]],
-        [[2, 5, 3], [1, 5, 3]],
-        [[1024, 5, 3]],
-        [[1, -1, 0]],
-        [[1, 5, 1 << 40]],
-        [1],
-        None,
+        *((name, vector) for name in ("delivered", "settled") for vector in BAD_VECTORS),
+        *((name, wrong) for name in ("request", "following") for wrong in ([0, 0, 0], [-1, [0, 0], 0], [0, [0], 0])),
+        *(("duplicates", [wrong]) for wrong in (DUPLICATE[:-1], [*DUPLICATE, 1], None)),
+        *(("duplicates", [[*DUPLICATE[:at], -1, *DUPLICATE[at + 1 :]]]) for at in range(6)),
+        ("duplicates", [[*DUPLICATE[:-1], 1 << 63]]),
+        ("host_states", [STATE, STATE]),
+        *(("host_states", [wrong]) for wrong in (b"", b"[]", b"\xff", STATE[:-1], STATE.decode(), None)),
+        *(("host_states", [pack_state(wrong)]) for wrong in (HostState(-1), HostState(1, (1 << 40,)))),
     ],
 )
-def test_bad_counters_are_refused(counts: Any) -> None:
+def test_another_bad_field_is_refused(name: str, wrong: Any) -> None:
     with pytest.raises(DecodeError):
-        decode_peer(snapshot_with(8, counts))
+        decode_peer(snapshot_with(**{name: wrong}))
 
 
 BAD_SLOTS = [b"\x0e\x00", b"\x00", b"\x01", b"\x0f", b"\x02" * 129, "x", 14, None, [1, 2, 3]]
-BAD_VECTORS = [[-1], [1 << 40], [None], [0] * 1025, b"", None, 0]
 
 
 @pytest.mark.parametrize(
     ("at", "wrong"),
     [
-        *((at, wrong) for at in (0, 3, 4) for wrong in BAD_SLOTS),
-        *((1, [[2, [0, vector]]]) for vector in BAD_VECTORS),
+        *((at, wrong) for at in (0, 3) for wrong in BAD_SLOTS),
         *((2, [[2, [0, 5, vector]]]) for vector in BAD_VECTORS),
         (1, [VIEW[1][1], VIEW[1][0]]),
         (1, [VIEW[1][0], VIEW[1][0]]),
-        (1, [[0, [0, [1]]]]),
+        (1, [[0, 0]]),
         (1, [[2, [0]]]),
         (1, [[2, 0, [1]]]),
-        (1, [[2, [1024, [1]]]]),
+        (1, [[2, 1024]]),
         (1, None),
         (1, {}),
         (2, [VIEW[2][0], VIEW[2][0]]),
         (2, [[2, [0, 5]]]),
         (2, [[2, [0, 1 << 40, [1]]]]),
         (2, [[2, [-1, 5, [1]]]]),
-        (5, 0),
+        (4, 0),
+        (5, 1024),
+        (5, -1),
         (6, 1024),
-        (6, -1),
-        (7, 1024),
-        (8, 1),
+        (7, 1),
     ],
 )
 def test_a_bad_view_is_refused(at: int, wrong: Any) -> None:
     with pytest.raises(DecodeError):
-        decode_peer(snapshot_with(11, [*VIEW[:at], wrong, *VIEW[at + 1 :]]))
+        decode_peer(snapshot_with(view=[*VIEW[:at], wrong, *VIEW[at + 1 :]]))
 
 
 @pytest.mark.parametrize(
@@ -250,18 +263,17 @@ def test_a_bad_view_is_refused(at: int, wrong: Any) -> None:
         pytest.param(0, b"\x06", id="closed without being a member"),
         pytest.param(2, [[1, [0, 5, [1]]]], id="final without being closed"),
         pytest.param(3, b"\x02", id="released without being closed"),
-        pytest.param(4, b"\x08", id="retention hold dropped without being final"),
     ],
 )
 def test_a_view_that_contradicts_itself_is_refused(at: int, wrong: Any) -> None:
     with pytest.raises(DecodeError, match="contradicts itself"):
-        decode_peer(snapshot_with(11, [*VIEW[:at], wrong, *VIEW[at + 1 :]]))
+        decode_peer(snapshot_with(view=[*VIEW[:at], wrong, *VIEW[at + 1 :]]))
 
 
 def test_a_row_without_its_bytes_is_never_sent() -> None:
-    row = replace(SNAPSHOT.rows[0][1], item=None)
+    row = replace(SNAPSHOT.rows[0][-1], item=None)
     with pytest.raises(InvariantError, match="without its item"):
-        encode_peer(replace(SNAPSHOT, rows=((1, row),)))
+        encode_peer(replace(SNAPSHOT, rows=((1, 0, (), row),)))
     value, kept = SNAPSHOT.values[0]
     with pytest.raises(InvariantError, match="without its item"):
         encode_peer(replace(SNAPSHOT, values=((value, replace(kept, item=None)),)))
@@ -276,23 +288,23 @@ def largest_parts(stations: int) -> tuple[sf.Snapshot, ...]:
     stamp = tuple((limits.SLOT_MAX - stations + k, n) for k in range(1, stations))
     row = Row(1, n, stamp, top, Kind.MAIL, top, top, top, (top, top), top, item, len(item))
     last = replace(row, item=bytes(limits.ITEM_BYTES_MAX), size=limits.ITEM_BYTES_MAX)
-    log = [(top - PART_ROWS + i, row) for i in range(PART_ROWS - 1)]
-    taken = tuple((top - 3 * i, top - 3 * i) for i in reversed(range(RANGES_MAX)))
+    slots, vector = range(1, 2 * stations + 1), (n,) * (2 * stations)
+    log = [(top - PART_ROWS + i, top, vector[:stations], row) for i in range(PART_ROWS - 1)]
+    taken = tuple((top - 3 * i, top - 3 * i) for i in reversed(range(limits.TAKEN_MAX)))
     host = HostEntry(top, limits.UINT64_MAX, (top, limits.SLOT_MAX, n), True, (top,) * REPLACED_KEPT, taken)
     known = tuple(replace(host, number=top - PART_HOSTS + i) for i in range(PART_HOSTS))
-    slots, vector = range(1, 2 * stations + 1), (n,) * (2 * stations)
-    closed = {slot: (slot, vector) for slot in slots if slot > stations}
+    closed = {slot: slot for slot in slots if slot > stations}
     view = View(tuple(slots), closed, {slot: Ending(slot, n, vector) for slot in closed})
-    counts = tuple((slot, n, n) for slot in slots)
-    rest = (True, counts, top, top, view)
+    request = sf.SnapshotReq(top, (top, top), top)
+    rest = (True, vector, vector, top, top, view)
     kept = SpoolItem(1023, n, item, len(item))
     value = LastValue(top, (top, top, top), 1023, n, top, True)
     values = [(replace(value, topic=top - PART_HOSTS + i), kept) for i in range(PART_HOSTS - 1)]
     values.append((value, SpoolItem(1023, n, bytes(limits.ITEM_BYTES_MAX), limits.ITEM_BYTES_MAX)))
     return (
-        sf.Snapshot(top, top, top, (*log, (top, last)), (), (), *rest),
-        sf.Snapshot(top, top, top, (), known, (), *rest),
-        sf.Snapshot(top, top, top, (), (), tuple(values), *rest),
+        sf.Snapshot(request, request, (*log, (top, top, vector, last)), (), (), (), (), *rest),
+        sf.Snapshot(request, request, (), (), known, (), (), *rest),
+        sf.Snapshot(request, request, (), (), (), (), tuple(values), *rest),
     )
 
 
@@ -301,15 +313,15 @@ def test_the_largest_part_fits_a_frame() -> None:
         assert decode_peer(encode_peer(frame)) == frame
     assert limits.ROWS_MAX >= PART_ROWS and limits.SNAPSHOT_HOSTS_MAX >= PART_HOSTS
     assert limits.VALUES_MAX >= PART_HOSTS
-    assert limits.REPLACED_MAX == REPLACED_KEPT and limits.TAKEN_MAX == RANGES_MAX
+    assert limits.REPLACED_MAX == REPLACED_KEPT
 
 
 def heavy_rows(size: int) -> bytes:
-    return snapshot_with(4, [[i, *PLACED[1:]] for i in range(1 << 16, (1 << 16) + size // 25)])
+    return snapshot_with(rows=[[i, *PLACED[1:]] for i in range(1 << 16, (1 << 16) + size // 25)])
 
 
 def heavy_hosts(size: int) -> bytes:
-    return snapshot_with(5, [[i, *HOST[1:]] for i in range(1 << 16, (1 << 16) + size // 22)])
+    return snapshot_with(hosts=[[i, *HOST[1:]] for i in range(1 << 16, (1 << 16) + size // 22)])
 
 
 def heavy_spool(size: int) -> bytes:
@@ -317,7 +329,7 @@ def heavy_spool(size: int) -> bytes:
 
 
 def heavy_values(size: int) -> bytes:
-    return snapshot_with(6, [[[i, *VALUE[0][1:]], VALUE[1]] for i in range(1 << 16, (1 << 16) + size // 25)])
+    return snapshot_with(values=[[[i, *VALUE[0][1:]], VALUE[1]] for i in range(1 << 16, (1 << 16) + size // 25)])
 
 
 def heavy_spool_on_topics(size: int) -> bytes:

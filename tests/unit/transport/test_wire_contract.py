@@ -19,7 +19,7 @@ from roamcast.middleware.model.config_records import BUCKETS
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.view import Closing, GroupView, View
-from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
+from roamcast.middleware.model.writes import HostEntry, LastValue, Legacy, RecordImage
 from roamcast.transport import limits
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, decode_item, encode_item
 from roamcast.transport.errors import DecodeError
@@ -28,7 +28,6 @@ from roamcast.transport.wire.config import DOMAIN
 from roamcast.transport.wire.deltas import STEPS_BYTES_MAX
 from roamcast.transport.wire.fields import ROW_KINDS, SLOTS_BYTES_MAX
 from roamcast.transport.wire.join import JOIN_BYTES_MAX
-from roamcast.transport.wire.membership import RECORD_STATES
 from tests.unit.transport.cddl import read_rules
 from tests.vectors import examples as golden
 
@@ -60,7 +59,7 @@ def elements(rule: str) -> list[str]:
 
 def resolve(element: str) -> str:
     """Return the type of an element, without its label and with rule names resolved."""
-    kind = re.sub(r"^[a-z0-9-]+: ", "", element)
+    kind = re.sub(r"^(\? )?[a-z0-9-]+: ", "", element)
     while kind in RULES:
         kind = RULES[kind]
     return kind
@@ -85,6 +84,13 @@ def boundary_values(kind: str) -> tuple[list[Any], list[Any]]:
     return [], [1.5, {1: 2}] if kind.startswith("{") else [1.5]
 
 
+def complete_vector(rule: str) -> list[Any]:
+    """Return the plain form of a rule's golden vector, with all optional elements."""
+    name = f"{rule}-token" if "?" in RULES[rule] else rule
+    plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
+    return plain
+
+
 def frame_rules() -> list[tuple[str, str]]:
     return [(union, name) for union in LINKS for name in RULES[union].split(" / ")]
 
@@ -94,7 +100,7 @@ def test_every_bound_of_the_contract_is_the_bound_of_the_decoder(union: str, rul
     link = LINKS[union]
     kind, *parts, growth = elements(RULES[rule])
     assert growth == "growth"
-    plain = loads(bytes.fromhex((golden.FOLDER / f"{rule}.hex").read_text()))
+    plain = complete_vector(rule)
     assert plain[0] == int(kind)
     assert len(plain) == 1 + len(parts)
     for at, part in enumerate(parts, start=1):
@@ -110,10 +116,10 @@ def test_every_bound_of_the_contract_is_the_bound_of_the_decoder(union: str, rul
 @pytest.mark.parametrize(("union", "rule"), frame_rules())
 def test_every_array_is_as_long_as_the_contract_allows_and_no_longer(union: str, rule: str) -> None:
     _, *parts, _ = elements(RULES[rule])
-    plain = loads(bytes.fromhex((golden.FOLDER / f"{rule}.hex").read_text()))
+    plain = complete_vector(rule)
     for at, part in enumerate(parts, start=1):
-        if match := re.match(r"[\[{]\*(\d+) (\()?", resolve(part)):
-            most = int(match[1]) * (2 if match[2] else 1)
+        if match := re.match(r"[\[{]\*(\d+) (\(.*\))?", resolve(part)):
+            most = int(match[1]) * (len(elements(match[2])) if match[2] else 1)
             before = b"".join(dumps(value) for value in plain[:at])
             head = bytes([0x80 | len(plain)]) + before
             start = 0xBA if resolve(part).startswith("{") else 0x9A
@@ -137,6 +143,7 @@ def test_a_frame_a_kind_number_a_rule_and_a_vector_go_together() -> None:
         assert [layout.kind for layout in link.layouts] == [int(elements(RULES[rule])[0]) for rule in rules]
         for layout, rule in zip(link.layouts, rules, strict=True):
             assert len(elements(RULES[rule])) == 2 + len(fields(layout.frame)), rule
+            assert RULES[rule].count("?") == len(layout.parts) - layout.required, rule
             assert type(link.decode(bytes.fromhex((golden.FOLDER / f"{rule}.hex").read_text()))) is layout.frame
         kinds += [layout.kind for layout in link.layouts]
     assert len(set(kinds)) == len(kinds), "kind numbers are unique across links"
@@ -147,7 +154,7 @@ def test_labels_of_the_contract_are_the_fields_of_the_frames() -> None:
     for union, link in LINKS.items():
         for layout, rule in zip(link.layouts, RULES[union].split(" / "), strict=True):
             for part, field in zip(elements(RULES[rule])[1:-1], fields(layout.frame), strict=True):
-                label = part.split(":")[0] if ":" in part else None
+                label = part.removeprefix("? ").split(":")[0] if ":" in part else None
                 if label:
                     assert other_words.get(label, label.replace("-", "_")) == field.name, rule
 
@@ -156,6 +163,10 @@ NESTED = {
     "group-view": GroupView,
     "closing": Closing,
     "record-image": RecordImage,
+    "legacy-record": Legacy,
+    "resume-token": hf.ResumeToken,
+    "token-grant": hf.Grant,
+    "snapshot-cursor": sf.SnapshotReq,
     "host-entry": HostEntry,
     "durable-view": View,
     "last-value": LastValue,
@@ -193,7 +204,8 @@ def test_sizes_of_limits_py_are_those_of_the_contract() -> None:
     assert RULES["shift"] == f"0..{limits.PLACE_MAX}"
     assert f"replaced: [*{limits.REPLACED_MAX} uint64]" in RULES["host-entry"]
     assert f"collected: [*{limits.TAKEN_MAX} [" in RULES["host-entry"]
-    assert f"state: 0..{len(RECORD_STATES) - 1}" in RULES["record-image"]
+    assert RULES["host-state"] == f"bstr .size (1..{limits.HOST_STATE_BYTES_MAX})"
+    assert f"a frame to an agent has at most {limits.MSG_BYTES_MAX} bytes" in TEXT
     assert RULES["holders"] == f"[*{limits.STATIONS_MAX} node]"
     assert RULES["node"] == f'tstr .regexp "{NAME.pattern}"'
     assert RULES["bucket"] == f"0..{BUCKETS - 1}"

@@ -221,7 +221,7 @@ def test_a_link_whose_slot_does_not_match_the_key_is_refused(user: int | None) -
 @pytest.mark.parametrize(
     ("change", "code"),
     [
-        ({"version": (2, 0)}, "version"),
+        ({"version": (1, 2)}, "version"),
         ({"group": "other"}, "group"),
         ({"id": "s9"}, "slot"),
         ({"generation": 5}, "generation"),
@@ -246,14 +246,51 @@ def test_a_mismatched_link_is_refused_on_both_sides_with_the_reason(change: dict
 
 def test_another_minor_version_links() -> None:
     a, b = Station(1), Station(2)
-    b.links.introduced("x", 1, replace(next_link(a), version=(1, 9)), 0, WALL)
+    b.links.introduced("x", 1, replace(next_link(a), version=(2, 9)), 0, WALL)
     assert b.links.slot_of("x") == 1
 
 
 def test_the_version_refusal_names_both_versions() -> None:
     b = Station(2)
     refusal = answer(b.links.introduced("x", 1, replace(next_link(Station(1)), version=(3, 1)), 0, WALL))
-    assert isinstance(refusal, Refusal) and "3.1" in refusal.text and "1.2" in refusal.text
+    assert isinstance(refusal, Refusal) and "3.1" in refusal.text and "2.0" in refusal.text
+
+
+OLD_REFUSAL = Refusal("version", "yours 2.0, mine 1.1")
+
+
+@pytest.mark.parametrize("old_connects", [False, True])
+def test_a_version_refusal_gives_cause_and_remedy_whichever_side_connects(old_connects: bool) -> None:
+    new = Station(1)
+    if old_connects:
+        effects = new.links.introduced("x", 2, replace(next_link(Station(2)), version=(1, 1)), 0, WALL)
+    else:
+        effects = new.links.answered(2, OLD_REFUSAL, 0, WALL)
+    (text,) = [effect.fields["text"] for effect in effects if isinstance(effect, Notice)]
+    assert text.startswith("'s2' uses station link 1.1 and 's1' uses 2.0;")
+    assert "Upgrade all stations" in text and "no message is lost" in text
+    assert new.links.status(0)[0]["refusal"] == f"version: {text}"
+
+
+@pytest.mark.parametrize("steps", list(itertools.permutations(["connected", "refusal", "link"])), ids="-".join)
+def test_an_upgraded_peer_is_linked_promptly(steps: tuple[str, ...]) -> None:
+    """The old process's last refusal may be read after the new process has connected."""
+    a, b = Station(1), Station(2)
+    next_link(a)
+    a.links.answered(2, OLD_REFUSAL, 0, WALL)
+    upgraded, now = next_link(b), SECOND
+    for step in steps:
+        if step == "connected":
+            a.links.connected(2, now)
+        elif step == "refusal":
+            a.links.answered(2, OLD_REFUSAL, now, WALL)
+        else:
+            a.links.introduced("ba", 2, upgraded, now, WALL)
+    if steps[-1] == "refusal":
+        now += PROBE
+        a.links.introduced("ba", 2, upgraded, now, WALL)
+    assert Linked(2) in link_pair(a, b, now + NOLINK_INTERVAL)
+    assert a.links.status(now)[0]["refusal"] == ""
 
 
 def report_rollback(a: Station, b: Station) -> list[LinkEffect]:

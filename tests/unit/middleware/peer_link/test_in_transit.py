@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from roamcast.middleware.model import station_frames as sf
@@ -10,6 +12,7 @@ from roamcast.middleware.model.mail_records import Mail
 from roamcast.middleware.model.rows import SpoolItem
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.peer_link.in_transit import InTransit, payload_keys
+from tests.vectors.examples import PEER_EXAMPLES
 
 
 def send(transit: InTransit, frame: sf.StationFrame) -> sf.StationFrame | None:
@@ -31,8 +34,12 @@ def bodies(*numbers: int) -> sf.Body:
     return sf.Body(1, 0, tuple(SpoolItem(1, number, b"x", 1) for number in numbers), ())
 
 
+def snapshot(position: int) -> sf.Snapshot:
+    return replace(PEER_EXAMPLES["snapshot"], request=sf.SnapshotReq(9, (position, 7)))
+
+
 @pytest.mark.parametrize(
-    "make", [mails, bodies, lambda i: sf.SpoolPart((1, 1), 1, i, 3, ()), lambda n: sf.Keep(1, (n,))]
+    "make", [mails, bodies, snapshot, lambda i: sf.SpoolPart((1, 1), 1, i, 3, ()), lambda n: sf.Keep(1, (n,))]
 )
 def test_an_echo_releases_only_what_was_sent_before_its_mark(make) -> None:
     transit = InTransit(0)
