@@ -86,11 +86,11 @@ class Deployment:
     def query(self, arguments: str) -> Any:
         return json.loads(self.admin(f"{arguments} --json"))
 
-    def start(self, *stations: str) -> None:
-        """Start stations and wait until they serve hosts."""
+    def start(self, *stations: str, serving: bool = True) -> None:
+        """Start stations and wait until they serve hosts or, without `serving`, until they answer commands."""
         for station in stations:
             self._stations[station] = self._spawn("station", station)
-        wait(lambda: all(map(self._serves, stations)), f"{stations} serve hosts")
+        wait(lambda: all(self._is_ready(station, serving) for station in stations), f"{stations} are ready")
         for station in stations:
             report = self.home / f"{station}.imports"
             self._check_imports(json.loads(report.read_text()))
@@ -112,6 +112,11 @@ class Deployment:
             self.admin(f"hosts enrol north {host} --out {host}.toml")
         wait(lambda: all(host in self.admin("hosts list south") for host in hosts), "south knows the hosts")
 
+    def enable_failover(self, *stations: str) -> None:
+        """Turn failover on at the first of `stations`, and wait until all of them have the setting."""
+        self.admin(f"config set {stations[0]} settings/failover on")
+        wait(lambda: all(self.query(f"status {name}")["failover"]["enabled"] for name in stations), "failover is on")
+
     def attach(self, host: str, station: str, **options: Any) -> None:
         self.call("open", host, **options)
         self.move(host, station)
@@ -132,10 +137,10 @@ class Deployment:
             events.append(event)
         return events
 
-    def _serves(self, station: str) -> bool:
+    def _is_ready(self, station: str, serving: bool) -> bool:
         assert self._stations[station].poll() is None, f"{station} has exited; its log is on stderr"
         code, output, _ = self.run(f"mss-station status {station} --json")
-        return code == 0 and json.loads(output)["group"]["serving"]
+        return code == 0 and (not serving or json.loads(output)["group"]["serving"])
 
     def _spawn(self, *arguments: str, **pipes: int) -> subprocess.Popen[bytes]:
         path = os.pathsep.join(str(folder) for folder in (self._code, DRIVER.parents[2]) if folder)

@@ -104,8 +104,14 @@ def _begin_handoff(group: Deployment, host: str) -> None:
     group.call("invoke", host, "close")
 
 
-def resume(group: Deployment) -> dict[str, Any]:
-    """Start the recorded group and return what each host and station receives, in the form of `EXPECTED`."""
+def resume(group: Deployment, agents: Deployment | None = None, failover: str = "off") -> dict[str, Any]:
+    """Start the recorded group and return what each host and station receives, in the form of `EXPECTED`.
+
+    Args:
+        agents: runs the agents, if their version differs from that of the stations.
+        failover: "on" turns failover on before the hosts attach.
+    """
+    agents = agents or group
     relocate(group.home)
     group.start("north", "south")
     addresses = endpoints(group.home, "hosts")
@@ -115,18 +121,20 @@ def resume(group: Deployment) -> dict[str, Any]:
         return all(address in listing for address in addresses.values())
 
     wait(lambda: all(map(knows_new_addresses, addresses)), "the stations know each other's new address")
+    if failover == "on":
+        group.enable_failover(*addresses)
     for host, options in OPTIONS.items():
-        group.attach(host, "south" if host in ("cyd", "dee") else "north", **options)
-    group.call("submit", "ada", "broadcast", b"end")
-    received: dict[str, Any] = {host: group.receive_until(host, b"end") for host in OPTIONS}
+        agents.attach(host, "south" if host in ("cyd", "dee") else "north", **options)
+    agents.call("submit", "ada", "broadcast", b"end")
+    received: dict[str, Any] = {host: agents.receive_until(host, b"end") for host in OPTIONS}
 
-    group.attach("eve", "north")
-    received["eve"] = group.receive_until("eve", b"end")
-    group.call("submit", "eve", "subscribe", "weather")
-    group.call("submit", "ada", "send", "eve", b"end")
-    received["new subscriber"] = group.receive_until("eve", b"end")
+    agents.attach("eve", "north")
+    received["eve"] = agents.receive_until("eve", b"end")
+    agents.call("submit", "eve", "subscribe", "weather")
+    agents.call("submit", "ada", "send", "eve", b"end")
+    received["new subscriber"] = agents.receive_until("eve", b"end")
     for host in (*OPTIONS, "eve"):
-        group.call("invoke", host, "close")
+        agents.call("invoke", host, "close")
 
     wait(lambda: group.query("status north")["mail"]["inbox"]["mails"], "north has the station mail")
     return received | {station: group.admin(f"messages {station}") for station in addresses}

@@ -1,28 +1,34 @@
-"""Released agents work with current stations, and current agents with released stations."""
+"""Released agents work with current stations, and current agents with released stations. Groups can be upgraded."""
 
 from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
-from tests.compat.deployment import Deployment
+from tests.compat.archives import RECORDED_AT, unpack
+from tests.compat.deployment import Deployment, wait
+from tests.compat.interrupted_group import EXPECTED, resume
 
 Versions = dict[str, Deployment]
 DIRECTIONS = (("ada", "bob"), ("bob", "ada"))
+NEXT_DAY = RECORDED_AT + timedelta(days=1)
 
 
-@pytest.fixture(scope="module", params=["released agent", "released stations"])
+@pytest.fixture(scope="module", params=["released agent", "released agent with failover", "released stations"])
 def versions(
     request: pytest.FixtureRequest, released_code: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Versions]:
     """The deployment of each host. Ada runs the same version as the stations, and bob runs the other one."""
     home = tmp_path_factory.mktemp("mixed")
     with Deployment(home) as current, Deployment(home, released_code) as released:
-        same, other = (current, released) if request.param == "released agent" else (released, current)
+        same, other = (released, current) if request.param == "released stations" else (current, released)
         same.create_group("ada", "bob")
+        if request.param.endswith("with failover"):
+            same.enable_failover("north", "south")
         same.attach("ada", "north")
         other.attach("bob", "north")
         yield {"ada": same, "bob": other}
@@ -76,21 +82,49 @@ def test_commands_of_the_other_version_use_the_control_socket(versions: Versions
     assert "station north" in versions["bob"].admin("status north")
 
 
-def test_stations_can_be_upgraded_one_at_a_time(released_code: Path, tmp_path: Path) -> None:
-    large = random.Random(0).randbytes(200_000)
+@pytest.mark.parametrize(("first", "second"), [("north", "south"), ("south", "north")])
+def test_stations_are_upgraded_in_either_order(released_code: Path, tmp_path: Path, first: str, second: str) -> None:
+    """The two versions refuse to link. What is stored or queued meanwhile arrives once both stations are upgraded."""
+    bodies = [b"before", random.Random(0).randbytes(200_000), b"while stopped"]
     with Deployment(tmp_path) as current, Deployment(tmp_path, released_code) as released:
+        agents = {"ada": current, "bob": released}
+
+        def send(method: str, body: bytes) -> None:
+            for sender, receiver in DIRECTIONS:
+                agents[sender].call(method, sender, "send", receiver, body)
+
         released.create_group("ada", "bob")
-        released.stop("south")
-        current.start("south")
         current.attach("ada", "north")
-        current.attach("bob", "south")
-        for sender, receiver in DIRECTIONS:
-            for body in (large, b"end"):
-                current.call("submit", sender, "send", receiver, body)
+        released.attach("bob", "south")
+        send("submit", bodies[0])
+        released.stop(first)
+        current.start(first, serving=False)
+        wait(lambda: "Upgrade all stations" in current.query(f"status {first}")["links"][0]["refusal"], "the refusal")
+        assert not released.query(f"status {second}")["links"][0]["linked"]
+        send("invoke", bodies[1])
+        released.stop(second)
+        send("invoke", bodies[2])
+        current.start(second)
         current.move("ada", "south")
-        current.move("bob", "north")
+        released.move("bob", "north")
+        send("submit", b"end")
         for sender, receiver in DIRECTIONS:
-            assert current.receive_until(receiver, b"end") == [("mail", sender, large)]
+            assert agents[receiver].receive_until(receiver, b"end") == [("mail", sender, body) for body in bodies]
+
+
+@pytest.mark.parametrize("failover", ["off", "on"])
+def test_released_agents_receive_what_an_interrupted_group_holds(
+    released_code: Path, tmp_path: Path, failover: str
+) -> None:
+    """The stations are upgraded with spools and unfinished handoffs. test_stored_files.py also upgrades the agents."""
+    home = unpack("group", tmp_path)
+    with Deployment(home, clock=NEXT_DAY) as current, Deployment(home, released_code, NEXT_DAY) as released:
+        assert resume(current, released, failover=failover) == EXPECTED
+
+
+def test_current_agents_receive_what_an_interrupted_group_holds_with_failover_on(tmp_path: Path) -> None:
+    with Deployment(unpack("group", tmp_path), clock=NEXT_DAY) as group:
+        assert resume(group, failover="on") == EXPECTED
 
 
 def test_a_process_with_the_wrong_code_is_detected(tmp_path: Path) -> None:
