@@ -244,6 +244,7 @@ class Agent(Driver):
                 number = self._tick(lambda core: core.submit(data, to, kind), submits=True)
                 self._submitted += 1
                 receipt = Receipt(self._wait_for_station, number)
+                receipt.key = self._key_of(number)
             else:
                 room = sum(isinstance(effect, do.SendLive) for effect in self._todo) < LIVE_TODO_MAX
                 live = self._tick(lambda core: core.send_live(data, deadline_of(deadline_s), to, kind, room))

@@ -1,7 +1,8 @@
 """`Driver`, the base class of `Agent`: it runs the protocol core against the clock, the durable state and the network.
 
 One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
-returns. Messages are synced at once; acknowledgements are synced before a frame reports them. One background thread
+returns. Messages are synced at once; acknowledgements are synced before a frame reports them. A resume token that
+covers new messages is synced in the tick that receives them, before the application can take one. One background thread
 owns the sockets.
 
 No frame may report a fact that is not durable. After a failed write the driver therefore drops the connection and
@@ -28,7 +29,7 @@ from roamcast.mh_agent import clock
 from roamcast.mh_agent.errors import AgentClosed, StateWriteError
 from roamcast.mh_agent.linger import Linger
 from roamcast.mh_agent.link import Link
-from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.receipt import MessageKey, Receipt
 from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status_callback import StatusCallback
@@ -191,8 +192,14 @@ class Driver:
                 receipt.id = effect.id or receipt.id
                 receipt.reason = effect.reason
                 receipt.state = effect.state
-            receipt.number = effect.became or receipt.number
+            else:
+                receipt.number = effect.became
+                receipt.key = self._key_of(effect.became)
             self._receipts[receipt.number] = receipt
+
+    def _key_of(self, number: int) -> MessageKey:
+        """Return the key of this incarnation's message `number`, as its receivers see it."""
+        return self.name, self._core.session.incarnation & 0xFFFFFFFF, number
 
     def _report(self, report: do.Report) -> None:
         level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
@@ -208,14 +215,15 @@ class Driver:
     # ---- the state ----
 
     def _save(self, effects: list[do.AgentEffect], sync: bool) -> Exception | None:
-        """Write a tick's facts, and sync if its frames need that. Return the error of a write that can be repaired."""
+        """Write a tick's facts, and sync if frames or deliveries need that. Return the error of a repairable write."""
+        past = self._state.past
         try:
             for effect in effects:
                 if isinstance(effect, do.Save):
                     self._state.save(effect.facts)
                 elif not isinstance(effect, (do.Receipt, do.Report, do.SendLive)):
                     sync = True
-            if sync:
+            if sync or self._state.past != past:
                 self._state.sync()
         except Exception as error:  # an application's store may raise anything
             if self._state.repairable:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from roamcast.mh_agent.errors import AgentClosed as AgentClosed  # import path of release 0.1.0
+from roamcast.mh_agent.receipt import MessageKey
 from roamcast.mh_agent.receipt import Receipt as Receipt  # import path of release 0.1.0
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
@@ -42,13 +43,15 @@ class Message(_Acknowledgeable):
         body: The payload. On a topic, an empty body may mean that the retained message was cleared.
         own: Whether this host sent the message. A sender receives its own broadcasts, in their place in the order.
         mail: Whether it is a direct message to this host.
-        id: The message's identity, the same at every host: the slot of the station that accepted it, and its sequence
-            number there.
+        id: The slot of the station that accepted the message, and its sequence number there. It is the same at every
+            host, unless the message was resent in a failover; see `key`.
         topic: The topic, or None for a broadcast or a direct message.
         retained: Whether it is the topic's retained message, delivered because this host subscribed. It may be older
             than messages that were already received.
         stamp: On a topic, a hybrid timestamp (microseconds) and a station slot. The message with the largest stamp is
             the topic's newest, and every host agrees on that.
+        key: The message's identity, always the same at every host and in the sender's `Receipt.key`: the sender's name,
+            its incarnation (`status["incarnation"]` as a number), and its sequence number for the message.
     """
 
     sender: str
@@ -59,6 +62,7 @@ class Message(_Acknowledgeable):
     topic: str | None = None
     retained: bool = False
     stamp: tuple[int, int] = (0, 0)
+    key: MessageKey = ("", 0, 0)
 
 
 @dataclass(slots=True)
@@ -171,4 +175,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
     stamp = (delivery.hlc, delivery.id[0])
     if kind in PRESENCE_KINDS:
         return Presence(acknowledge, token, sender, kind is Kind.ONLINE, delivery.number, delivery.retained, stamp)
-    return Message(acknowledge, token, sender, body, delivery.own, mail, delivery.id, topic, delivery.retained, stamp)
+    key = (sender, delivery.incarnation32, delivery.number)
+    return Message(
+        acknowledge, token, sender, body, delivery.own, mail, delivery.id, topic, delivery.retained, stamp, key
+    )

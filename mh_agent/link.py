@@ -15,7 +15,7 @@ from roamcast.mh_agent.connection import Connection, Monitored
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.model.host_frames import (
-    VERSION_1_2,
+    VERSION_1_3,
     Data,
     DownFrame,
     Hello,
@@ -134,8 +134,8 @@ class Link:
         if isinstance(frame, LiveData):
             return self._send_live(frame)
         if isinstance(frame, Hello):
-            # The core offers 1.1. Version 1.2 needs fragments, which the driver implements, so the driver offers it.
-            frame = replace(frame, version=VERSION_1_2)
+            # The core offers 1.1. Later versions need fragments, which the driver implements.
+            frame = replace(frame, version=VERSION_1_3)
         data = encode_up(frame)
         if len(data) > FRAGMENT_BYTES and self._station_accepts_fragments and isinstance(frame, Data | TopicData):
             self._out.extend(map(encode_up, split(data)))

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from roamcast.middleware.model.rows import MessageId
 
 WaitFunction = Callable[[Callable[[], bool], float | None], object]
+MessageKey = tuple[str, int, int]
+"""The sender's name, the low 32 bits of its incarnation, and its sequence number for the message."""
 
 
 class Receipt:
@@ -28,6 +30,7 @@ class Receipt:
         number: The host's sequence number for the message; negative for a live message. It changes if the host
             continues as a new incarnation.
         id: The message's `Message.id`, or None while the agent does not know it.
+        key: The message's `Message.key`, which is known at once; None for a live message. It changes with `number`.
     """
 
     def __init__(self, wait: WaitFunction, number: int, state: str = "pending", reason: str = "") -> None:
@@ -35,6 +38,7 @@ class Receipt:
         self.state = state
         self.reason = reason
         self.id: MessageId | None = None
+        self.key: MessageKey | None = None
         self._wait = wait
 
     def __repr__(self) -> str:

@@ -20,6 +20,7 @@ from typing import Any, Final, Protocol
 
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, Unparked, from_plain, to_plain
+from roamcast.middleware.model.rows import Vector
 
 COMPACT_BYTES: Final = 1 << 20
 _HEAD: Final = struct.Struct(">II")
@@ -113,6 +114,11 @@ class StateLog:
         """Whether `repair` can recover from a failed write."""
         return self._replace is not None
 
+    @property
+    def past(self) -> Vector:
+        """The saved vector `past` of the resume token; () without a token or a store."""
+        return self._current.token.past
+
     def save(self, facts: tuple[Fact, ...]) -> None:
         """Append one record; `sync` makes it durable. While `error` is set the facts are kept in memory only."""
         if self._store is None:
@@ -146,6 +152,7 @@ class StateLog:
     def withdraw(self, number: int) -> None:
         """Forget the newest queued message, whose write failed, so that `repair` does not save it."""
         self._current.outbox.pop(number, None)
+        self._current.timestamps.pop(number, None)
         self._current.highest = number - 1
         self._current.highest_sent = min(self._current.highest_sent, number - 1)
 
