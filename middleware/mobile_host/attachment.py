@@ -10,6 +10,9 @@
 
 Each HELLO has a new epoch. An attempt that fails or times out moves on to the next station of the round (`roaming`),
 while its handshake may continue (`handshakes`).
+
+A silent station looks like a gap in radio coverage or a connection that a NAT has dropped. A host with a resume token
+therefore redials the same station first, but gives it only a short head start over the next one.
 """
 
 from __future__ import annotations
@@ -27,10 +30,12 @@ from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station, Stations
 from roamcast.middleware.model.host_frames import VERSION_1_1, Hello
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import MS, SECOND
 
 EPOCH_LEAP_MAX = 1 << 32
 """A STALE answer that exceeds the host's epoch by more than this is invalid."""
+HEAD_START = 250 * MS
+"""With twice the duration of the last handshake, the time for a redial before the next station is dialled too."""
 
 
 class Phase(Enum):
@@ -143,6 +148,7 @@ class Attachment:
         assert self._current is not None
         self.phase = Phase.OPEN
         self.last = self.station
+        self.roaming.attached(self.station)
         self.problem = None
         self._late_failures.clear()
         self._close_unused()
@@ -156,13 +162,13 @@ class Attachment:
         self._late_failures.clear()
         self.preferred = None
 
-    def start_round(self, *first: int) -> None:
-        """Start a round of attempts with the slots in `first`. Pause instead while backing off after REPLACED."""
+    def start_round(self, *first: int, avoid: int | None = None) -> None:
+        """Start a round of attempts; see `Roaming.begin_round`. Pause instead while backing off after REPLACED."""
         if self.now < self._back_off_until:
             self.problem = "another process has attached with this host's identity"
             self._pause_for(self._back_off_until - self.now, self.problem)
             return
-        self.roaming.begin_round(*first)
+        self.roaming.begin_round(*first, avoid=avoid)
         self._next_attempt()
 
     def pause(self, reason: str) -> None:
@@ -176,6 +182,25 @@ class Attachment:
             self._pause_for(pause, "the last session was short")
         else:
             self.start_round(self.last)
+
+    def fail_over(self, age: int, is_stuck: bool) -> None:
+        """Attach again with a resume token after a session of this age has timed out or lost its connection.
+
+        Args:
+            age: in microseconds.
+            is_stuck: the station answers pings but accepts no messages, so a new connection to it would not help.
+        """
+        handshake_duration = (self._current.duration if self._current is not None else None) or 0
+        if pause := self.roaming.pause_after_failure(self.station, age):
+            self._pause_for(pause, "the last session was short")
+        elif is_stuck:
+            self.start_round(avoid=self.last)
+        else:
+            self.start_round(self.last)
+            redial = self._current
+            is_redial = redial is not None and redial.slot == self.last and not redial.established
+            if is_redial and len(self.roaming.stations) > 1:
+                self._attempt_by = min(self._attempt_by, self.now + HEAD_START + 2 * handshake_duration)
 
     def back_off_after_replacement(self) -> None:
         """Pause, because another process has attached with this identity. The two would otherwise alternate rapidly."""
@@ -212,7 +237,7 @@ class Attachment:
     def redirected(self, was_open: bool, age: int) -> None:
         """Handle MOVE. `age` is that of the session in microseconds, or 0 for an attempt."""
         self.problem = "the station redirects its hosts to other stations"
-        if self.roaming.redirected(self.station, age):
+        if self.roaming.redirected(self.station, age, self._session.inbox.resume.is_valid):
             self.start_round(self.last)
         elif was_open:
             self.after_session(age)

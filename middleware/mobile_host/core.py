@@ -49,6 +49,7 @@ from roamcast.middleware.model.host_frames import (
     DownFrame,
     Left,
     LinkOptions,
+    LiveMsg,
     Move,
     Msg,
     NoSession,
@@ -147,6 +148,7 @@ class AgentCore:
     def flush(self) -> list[AgentEffect]:
         """Close the tick and return its effects in order. At most one is a Save, and it comes first."""
         self._session.flush()
+        self._session.liveness.set_token(self._session.inbox.resume.is_valid, self._now)
         self._attachment.input_is_outdated = False
         return self._effects.flush(self._attachment.epoch)
 
@@ -258,6 +260,8 @@ class AgentCore:
 
     def take(self) -> Delivery | None:
         """Deliver the next event, or return None if there is none. After the end, every call returns Ended."""
+        if self.unsaved and self._session.inbox.resume.is_valid:
+            return self._end  # the saved token may not cover a notice that outlived the session
         return self._session.inbox.take(self._now) or self._end
 
     def ack(self, token: int) -> None:
@@ -370,6 +374,8 @@ class AgentCore:
                     self._session_over(reason)
                 elif isinstance(frame, (Msg, Pong)):  # the stream has advanced past any invalid frame
                     self._at_bad_frame = False
+                elif isinstance(frame, LiveMsg) and self._session.liveness.has_token:
+                    self._session.liveness.record_traffic(self._now)
 
     def _welcomed(self, frame: Welcome) -> None:
         attachment = self._attachment
@@ -417,7 +423,11 @@ class AgentCore:
     def _connection_over(self, reason: str) -> None:
         liveness = self._session.liveness
         liveness.idle_ping.connection_lost(self._attachment.station, self._now, liveness.idle_time(self._now))
-        self._session_over(reason)
+        if self._session.inbox.resume.is_valid and not reason.startswith("bad frame"):
+            self._close(reason)
+            self._attachment.fail_over(self._now - self._session.opened_at, is_stuck=reason == "no progress")
+        else:
+            self._session_over(reason)
 
     def _session_over(self, reason: str) -> None:
         self._close(reason)

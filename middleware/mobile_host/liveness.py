@@ -7,17 +7,26 @@ plus the measured delay of the link.
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
 at the slowest rate: an occasional message must not hide a dead uplink. No timeout runs for `wait_grace` after a WAIT.
+
+A host with a resume token can continue at another station, so it gives up on a silent one sooner, unless the
+application has set the timers. It keeps pinging for `active_period` after traffic, and pings early when DATA is
+unanswered. A station that answers that PING has the whole `answer_timeout` for the DATA, because it may be waiting for
+a second copy.
 """
 
 from __future__ import annotations
 
 from roamcast.middleware.mobile_host.idle_ping import IdlePing
 from roamcast.middleware.mobile_host.link_delay import LinkDelay
-from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND
 
 NEVER = 1 << 62
+FAILOVER_PING = 3 * SECOND
+FAILOVER_TIMEOUT = 3 * SECOND
+FAILOVER_ROUND_TRIPS = 16
+"""Round trips that are added to FAILOVER_TIMEOUT. A narrow link needs about as long for one fragment."""
 
 
 class Liveness:
@@ -34,11 +43,19 @@ class Liveness:
         self.ping_at = NEVER
         self.received_at = 0
         """The arrival time of the last frame."""
+        self.has_token = False
         self._active = False
-        self._ping_timeout = settings.answer_timeout
+        self._traffic_at = 0
+        self._ping_timeout: int | None = None
+        """The timeout of the outstanding PING; None for the usual one."""
         self._ping_sent = 0
         self._transferring = False
-        """A fragment has passed, or the session has begun, since the last PONG."""
+        """A fragment has passed since the last PONG."""
+        self._is_new = False
+        """The session has had no PONG yet."""
+        self._new_session_failed = False
+        """A session has timed out before its first PONG, and there has been no PONG since."""
+        self._ponged_since_progress = False
         self._backoff = 0
         """Added to the timeouts after one has interrupted a transfer, which would otherwise restart for ever."""
         self._uplink_since = NEVER
@@ -58,9 +75,17 @@ class Liveness:
         self.stop_waiting()
         self.ack_at = self._ping_since = self._data_since = self._leave_since = self._uplink_since = NEVER
         self._active = False
-        self._transferring = True
+        self._transferring = False
+        self._is_new = True
         self.received_at = now
         self.ping_at = now + self.idle_ping.interval
+
+    def set_token(self, is_valid: bool, now: int) -> None:
+        """Select the timers of a host with or without a resume token."""
+        if is_valid != self.has_token:
+            self.has_token = is_valid
+            if self._active:
+                self.ping_at = min(self.ping_at, now + self._ping_active)
 
     def wait(self, frame: Wait, now: int) -> None:
         """Suspend the timeouts: the station sent WAIT."""
@@ -75,13 +100,15 @@ class Liveness:
 
     def record_traffic(self, now: int) -> None:
         """Record traffic, which a PING follows soon."""
+        self._traffic_at = now
         if not self._active:
             self._active = True
-            self.ping_at = min(self.ping_at, now + self._settings.ping_active)
+            self.ping_at = min(self.ping_at, now + self._ping_active)
 
     def progress(self, now: int, outstanding: bool) -> None:
         """Restart the DATA timeout, or stop it if nothing is `outstanding`."""
         self._data_since = self._uplink_since = now if outstanding else NEVER
+        self._ponged_since_progress = False
 
     def fragment_passed(self, now: int, uplink: bool) -> None:
         """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station."""
@@ -109,27 +136,32 @@ class Liveness:
     def pinged(self, now: int, active: bool, timeout: int | None = None) -> None:
         """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
         self._ping_since = self._ping_sent = now
-        self._ping_timeout = self._settings.answer_timeout if timeout is None else timeout
-        self._active = active
+        self._ping_timeout = timeout
+        self._active = active or (self.has_token and now < self._traffic_at + self._settings.active_period)
         self.schedule_ping(now)
 
     def schedule_ping(self, now: int) -> None:
         """Set the next PING one interval from now."""
         idle = self.idle_ping.interval
-        self.ping_at = now + (min(self._settings.ping_active, idle) if self._active else idle)
+        self.ping_at = now + (min(self._ping_active, idle) if self._active else idle)
 
     def ponged(self, now: int) -> None:
         """Stop the PING timeout. The round trip is measured unless the PING or its answer was queued behind data."""
         if self._ping_since == self._ping_sent:
             self.delay.add_round_trip(now - self._ping_sent)
             self._backoff = 0
-        self._transferring = False
+        elif self.has_token and not self._transferring and now - self._ping_sent < self._silence_timeout // 3:
+            self._backoff = 0  # under steady traffic every PONG follows some data
+        self._transferring = self._is_new = self._new_session_failed = False
+        self._ponged_since_progress = True
         self._ping_since = NEVER
         self.idle_ping.answered(now)
 
     def timed_out(self) -> None:
-        """Record that a timeout has ended the session."""
-        if self._transferring:
+        """Record that a timeout has ended the session. With a token, one new session that fails blames the station."""
+        blames_link = self._is_new and (self._new_session_failed or not self.has_token)
+        self._new_session_failed |= self._is_new
+        if self._transferring or blames_link:
             longer = max(2 * self._backoff, 3 * self._settings.answer_timeout)
             self._backoff = min(longer, self._settings.timeout_backoff_max)
 
@@ -138,7 +170,7 @@ class Liveness:
         self.progress(now, self._data_since != NEVER)
         self._extend(now, NEVER)
         self.received_at = now
-        self._transferring = False
+        self._transferring = self._is_new = self._new_session_failed = False
         self._backoff = 0
 
     @property
@@ -148,7 +180,7 @@ class Liveness:
 
     def ping_due(self, now: int) -> bool:
         """Return whether to send a PING."""
-        return now >= self.ping_at and not self.awaits_pong
+        return now >= self._next_ping
 
     def idle_time(self, now: int) -> int:
         """Return how long the connection had been idle before the first unanswered frame, or before now."""
@@ -162,17 +194,48 @@ class Liveness:
         """Return why the session is over, or None."""
         if now < self._over_at:
             return None
-        ping_by = self._ping_since + self._ping_timeout + self.delay.allowance + self._backoff
+        ping_by = self._ping_by + self.delay.allowance + self._backoff
+        if self._is_probing and self.awaits_pong:
+            return "no answer"
         return "no progress" if now < ping_by and self._data_since <= self._leave_since else "no answer"
 
     def next_deadline(self) -> int:
         """Return when the next timer is due."""
-        return min(self._over_at, NEVER if self.awaits_pong else self.ping_at, self.ack_at)
+        return min(self._over_at, self._next_ping, self.ack_at)
 
     def next_status_change(self, now: int) -> int:
         """Return when the connection will count as stalled; NEVER if it does already."""
         at = self._stalled_at
         return at if at > now else NEVER
+
+    @property
+    def _ping_active(self) -> int:
+        interval = self._settings.ping_active
+        return FAILOVER_PING if self.has_token and isinstance(interval, Default) else interval
+
+    @property
+    def _silence_timeout(self) -> int:
+        """The time for which a station may answer nothing at all."""
+        timeout = self._settings.answer_timeout
+        if self.has_token and isinstance(timeout, Default):
+            return min(timeout, FAILOVER_TIMEOUT + FAILOVER_ROUND_TRIPS * self.delay.shortest_round_trip)
+        return timeout
+
+    @property
+    def _is_probing(self) -> bool:
+        """Whether outstanding DATA has the shorter timeout, because no PONG has shown that the station is alive."""
+        is_unanswered = self._data_since != NEVER and not self._ponged_since_progress
+        return is_unanswered and self._silence_timeout < self._settings.answer_timeout
+
+    @property
+    def _next_ping(self) -> int:
+        if self.awaits_pong:
+            return NEVER
+        return min(self.ping_at, self._data_since + self._silence_timeout // 3) if self._is_probing else self.ping_at
+
+    @property
+    def _ping_by(self) -> int:
+        return self._ping_since + (self._silence_timeout if self._ping_timeout is None else self._ping_timeout)
 
     @property
     def _silent_since(self) -> int:
@@ -187,7 +250,11 @@ class Liveness:
     @property
     def _over_at(self) -> int:
         answer_by = min(self._data_since, self._leave_since) + self._settings.answer_timeout
-        answer_by = min(answer_by, self._ping_since + self._ping_timeout)
+        answer_by = min(answer_by, self._ping_by)
+        if self._is_probing and self.awaits_pong:
+            # A PING that left late, because the process was not running, still gets time for its answer.
+            timeout = self._silence_timeout
+            answer_by = min(answer_by, max(self._data_since + timeout, self._ping_since + timeout // 2))
         return max(answer_by + self.delay.allowance + self._backoff, self.wait_until)
 
     def _extend(self, now: int, by: int) -> None:

@@ -7,6 +7,9 @@ come last, until a session has lasted for `settled`.
 
 After a round without a WELCOME the agent pauses for up to 0.5 s, doubling to 8 s. The pause is fully random, so that
 agents that lost the same station spread out. A short session counts as a failed round, the first without a pause.
+
+A host with a resume token does not pause when stations fail or restart one after another. It still backs off when one
+station keeps ending its sessions, or when the stations redirect it in a loop.
 """
 
 from __future__ import annotations
@@ -18,6 +21,10 @@ from collections.abc import Sequence
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Station
+from roamcast.middleware.model.settings import MS
+
+SERVED = 250 * MS
+"""With a resume token, a MOVE that ends a session of this age is not part of a redirect loop."""
 
 
 class Roaming:
@@ -38,15 +45,18 @@ class Roaming:
         self._round: deque[Station] = deque()
         self._failures = 0
         self._redirected_by: set[int] = set()
+        self._lost_at: int | None = None
+        """The slot at which a short session was lost, until the host has a stable one or attaches elsewhere."""
 
-    def begin_round(self, *first: int) -> None:
-        """Start a round with the slots in `first`, as far as they are known, followed by the others in random order."""
+    def begin_round(self, *first: int, avoid: int | None = None) -> None:
+        """Start a round: the known slots in `first`, the others in random order, and the slot `avoid` last."""
         head = [station for slot in dict.fromkeys(first) for station in self.stations if station[1] == slot]
         rest = [station for station in self.stations if station not in head]
         self._rng.shuffle(rest)
         if self._failures:
             rest += [station for station in self._enrolled if station not in self.stations]
-        self._round = deque(sorted(head + rest, key=lambda station: station[1] in self._redirected_by))
+        last = self._redirected_by | {avoid}
+        self._round = deque(sorted(head + rest, key=lambda station: station[1] in last))
 
     def next_station(self) -> Station | None:
         """Return the round's next station, or None when the round is over."""
@@ -69,13 +79,13 @@ class Roaming:
         known = ", ".join(name for name, *_ in self.stations)
         raise LocalProtocolError(f"unknown station {station!r}; the known stations are {known}")
 
-    def redirected(self, slot: int, age: int) -> bool:
+    def redirected(self, slot: int, age: int, has_token: bool = False) -> bool:
         """Record a MOVE that ended a session of this age (microseconds; 0 for an attempt).
 
         Returns:
             Whether to try another station at once. Each station allows that once, so a redirect loop ends.
         """
-        self._settle(age)
+        self._settle(self._settings.settled if has_token and age >= SERVED else age)
         is_first = slot not in self._redirected_by
         self._redirected_by.add(slot)
         return is_first and any(other not in self._redirected_by for _, other, _, _ in self.stations)
@@ -93,6 +103,18 @@ class Roaming:
         self._failures += 1
         return pause
 
+    def pause_after_failure(self, slot: int, age: int) -> int:
+        """Return `pause_after_session` for a host with a token whose station has failed. The first failure is free."""
+        if self._lost_at is None:
+            self._failures = 0
+        self._lost_at = slot
+        return self.pause_after_session(age)
+
+    def attached(self, slot: int) -> None:
+        """Record the start of a session."""
+        if slot != self._lost_at:
+            self._lost_at = None
+
     def forget_failures(self) -> None:
         """Reset the back-off, because the host is on another network."""
         self._failures = 0
@@ -106,6 +128,7 @@ class Roaming:
         if age < self._settings.settled:
             return False
         self._failures = 0
+        self._lost_at = None
         self._redirected_by.clear()
         return True
 

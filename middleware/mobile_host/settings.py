@@ -9,6 +9,12 @@ from roamcast.middleware.model.settings import MIB, MS, SECOND
 DEADLINE_S_MAX = 86_400
 
 
+class Default(int):
+    """The default of a timer that is shorter with failover. The type tells it from an equal value that was passed."""
+
+    __slots__ = ()
+
+
 def deadline_of(seconds: float) -> float:
     """Convert a live message's deadline from seconds to microseconds.
 
@@ -51,12 +57,16 @@ class AgentSettings:
     """An ACK is sent after this many acknowledged bytes, or after a quarter of the window's bytes if that is less."""
     ack_delay: int = SECOND
     """Microseconds for which an acknowledgement may wait before an ACK is sent."""
-    ping_active: int = 5 * SECOND
-    """Microseconds between pings after traffic, and while anything is unacknowledged."""
+    ping_active: int = Default(5 * SECOND)
+    """Microseconds between pings after traffic, and while anything is unacknowledged. With failover, the default is
+    3 s."""
+    active_period: int = 30 * SECOND
+    """With failover: microseconds after the last traffic for which pings continue at the interval `ping_active`."""
     ping_idle: int = 240 * SECOND
     """Microseconds between pings on an idle connection. The agent shortens the interval behind a NAT."""
-    answer_timeout: int = 10 * SECOND
-    """Microseconds after which an unanswered ping, message or request to leave ends the session."""
+    answer_timeout: int = Default(10 * SECOND)
+    """Microseconds after which an unanswered ping, message or request to leave ends the session. With failover, the
+    default for a station that is entirely silent is 3 s plus 16 round trips, up to 10 s."""
     allowance_max: int = 20 * SECOND
     """The link's measured delay is added to every timeout, up to this many microseconds."""
     timeout_backoff_max: int = 120 * SECOND
