@@ -158,7 +158,7 @@ class Sessions:
             tuple(range(first_lost, last_lost + 1)[-ABSENT_MAX:]) if reports_loss else (),
             ended,
             self.live.core.read(station.wall),
-            Grant(base, station.vector(), station.hlc) if record.tokens else None,
+            Grant(base or (0,), station.vector(), station.hlc) if record.tokens else None,
         )
 
     def confirm(self, record: Record) -> None:

@@ -239,6 +239,8 @@ class DeliveryChecker:
         if self.losses is None:
             return False
         unreported = message.forgotten and not message.delivered_to_any and self.losses.may_have_gap(message.host)
+        if self.resends is not None and self.resends.survives(message.label):
+            return message.label in self.losses.bodies
         return unreported or self.losses.gone(message.label)
 
     def _is_disputed(self, message: Sent) -> bool:

@@ -28,13 +28,8 @@ class Resends:
         """Return whether one station has accepted the message and another has refused it. Any host may then lack it."""
         return len({kind in (Kind.REFUSED, Kind.NOSUB) for kind in self._entries.get(label, {}).values()}) > 1
 
-    def lost_an_entry(self, label: str) -> bool:
-        """Return whether the message was resent and one of its entries disappeared with a lost station.
-
-        A host that had received that entry cannot be recognized as having the message.
-        """
-        views = [self._group.stations[slot].disk.state.view for slot in self._group.slots]
-        entries = self._entries.get(label, {})
-        return len(entries) > 1 and any(
-            view and view.cut_of(*message) < message[1] for view in views for message in entries
-        )
+    def survives(self, label: str) -> bool:
+        """Return whether the message was resent and one of its entries is not beyond the cut of a lost station."""
+        views = [view for slot in self._group.slots if (view := self._group.stations[slot].disk.state.view)]
+        kept = (all(view.cut_of(slot, n) == n for view in views) for slot, n in self._entries.get(label, ()))
+        return self.was_resent(label) and any(kept)
