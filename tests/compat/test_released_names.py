@@ -91,6 +91,8 @@ def test_a_moved_module_keeps_its_path_and_classes(path: str, released: Source) 
 def test_log_event_names(released: Source, current: Source) -> None:
     events = literal_arguments(released, 1, "Notice", "notice", "_notice", "line")
     events |= event_prefixes(literal_arguments(released, 0, "info", "warning", "error", "critical"))
+    events.remove("handoff-")  # the constant start of these two names
+    events |= {"handoff-done", "handoff-overtaken"}
     assert {"gateway_changed", "host-replaced", "name_refused", "keys_rotated"} <= events
     assert sorted(events - literals(current) - event_prefixes(literals(current))) == []
 
