@@ -71,8 +71,8 @@ MUTANTS = (
         Edit(
             "middleware/mobile_host/inbox.py",
             "Inbox.drop_buffer",
-            "self._dequeued += len(self._buffer)\nself._buffer.clear()",
-            "pass",
+            "self._dequeued += len(self._buffer)\nself._buffer = deque(kept)",
+            "self._buffer.extendleft(kept)",
         ),
     ),
     Mutant(

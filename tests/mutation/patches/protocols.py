@@ -254,8 +254,8 @@ MUTANTS = (
         Edit(
             "middleware/fifo_broadcast/forwarding.py",
             "Forwarding._pump_own",
-            "[i for i in near if state.is_live(i, now)]",
-            "near",
+            "[i for i in state.place.near if state.is_live(i, now)]",
+            "state.place.near",
         ),
     ),
     Mutant(
@@ -263,9 +263,9 @@ MUTANTS = (
         "The send window waits for the stations of other clusters.",
         Edit(
             "middleware/fifo_broadcast/forwarding.py",
-            "Forwarding._lowest",
-            "",
-            "return min((minima[origin] for minima in self._state.accepted.beyond.values()), default=default)",
+            "Forwarding._window",
+            "(state.accepted.claims[i][origin] + window for i in live)",
+            "(minima[origin] + window for minima in state.accepted.beyond.values())",
         ),
     ),
     Mutant(
@@ -286,7 +286,7 @@ MUTANTS = (
     Mutant(
         "no_copies",
         "With two copies configured, an entry is acknowledged and delivered before a second station has it.",
-        Edit("middleware/fifo_broadcast/peer_state.py", "PeerState.copied", "self.settings.copies < 2", "True"),
+        Edit("middleware/fifo_broadcast/peer_state.py", "PeerState.copied", "self.copies < 2", "True"),
     ),
     Mutant(
         "no_third_party",

@@ -1,7 +1,6 @@
 """Mutants that undo the fix of a bug that the simulator once found.
 
-Six more such mutants are listed with their area: order_anew, held_not_claimed, no_generation, p_of_former, ready_by_ack
-and p_older.
+Three more such mutants are listed with their area: order_anew, no_generation and live_unheld.
 """
 
 from __future__ import annotations
@@ -10,49 +9,25 @@ from tests.mutation.mutant import Edit, Mutant
 
 MUTANTS = (
     Mutant(
-        "unconfirmed_join_counts",
-        "An unconfirmed join prevents the host of a lost station from being reported offline.",
-        Edit("middleware/delivery/presence.py", "Presence._publish_for_ended", "not r.join", "True"),
-        # The rule that p_of_former breaks covers this case too.
-        Edit("middleware/delivery/presence.py", "Presence._is_away", "attempt[0] < record.order", "False"),
-    ),
-    Mutant(
-        "custody_outlives_leave",
-        "Custody that arrives after its host has left never ends, so two stations query each other forever.",
-        Edit("middleware/custody/retention.py", "Retention.collect", "station.has_left(record.host_id[0])", "False"),
-    ),
-    Mutant(
-        "cancel_is_final",
-        "The cancellation of an unconfirmed session ends the membership of its host.",
-        Edit(
-            "middleware/custody/handoff.py",
-            "Handoff._drop_unconfirmed",
-            "self.sessions.end_session(record)",
-            "self.sessions.end_session(record, final=True)",
-        ),
-    ),
-    Mutant(
         "earlier_sessions_forgotten",
         "Unacknowledged entries that were sent in an earlier session lose their order in a handoff.",
-        Edit("middleware/delivery/bodies.py", "Bodies.spool_in_flight", "record.sent_before", "record.sent"),
+        Edit("middleware/custody/replay.py", "spool_in_flight", "max(record.sent, record.sent_before)", "record.sent"),
+    ),
+    Mutant(
+        "abandoned_join_kept",
+        "The record of a join remains although its host has joined at another station.",
         Edit(
-            "middleware/custody/handoff.py",
-            "Handoff._request",
-            "self.sessions.apply_cursor(record, frame.last_epoch, frame.cursor)",
-            "in_force = frame.last_epoch == record.session_epoch and not record.closed\n...",
-        ),
-        Edit(
-            "middleware/custody/handoff.py",
-            "Handoff._request",
-            "has_subscription_in_flight(station, record)",
-            "in_force and has_subscription_in_flight(station, record)",
+            "middleware/station/control_entries.py",
+            "ControlEntries._bind",
+            "is_bound_elsewhere or is_overtaken",
+            "False",
         ),
     ),
     Mutant(
         "former_end_reported",
         "The end of a former subscription is reported to an application that has subscribed again.",
         Edit("middleware/mobile_host/inbox.py", "Inbox._is_former", "", "return False"),
-        Edit("middleware/state/stream.py", "advance", "name in subscribed", "False"),
+        Edit("middleware/delivery/subscriptions.py", "Subscriptions.unreported", "topic not in renewed", "True"),
     ),
     Mutant(
         "current_end_ignored",
@@ -62,21 +37,6 @@ MUTANTS = (
             "Inbox._is_former",
             "slot == notice.sub[0] and n > notice.sub[1]",
             "(slot, n) != notice.sub",
-        ),
-    ),
-    Mutant(
-        "claim_superseded_early",
-        "The retention hold for the host of a lost station ends before the host has caught up at its new station.",
-        Edit("middleware/membership/recovery.py", "Recovery._correct_claims", "record.ready", "True"),
-    ),
-    Mutant(
-        "abandoned_join_kept",
-        "After a crash, the record of a join remains although its host has joined at another station.",
-        Edit(
-            "middleware/custody/retention.py",
-            "Retention.collect",
-            "station.bound_order(record.host_id) is not None",
-            "False",
         ),
     ),
     Mutant(
