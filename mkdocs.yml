@@ -72,6 +72,7 @@ nav:
       - operations/addresses.md
       - operations/configuration.md
       - operations/stations.md
+      - operations/failover.md
       - operations/keys.md
       - operations/topics.md
       - operations/clusters.md
@@ -97,6 +98,7 @@ nav:
           - internals/fifo-broadcast.md
           - internals/causal-broadcast.md
           - internals/custody.md
+          - internals/failover.md
           - internals/subscriptions.md
           - internals/membership.md
           - internals/clusters.md
