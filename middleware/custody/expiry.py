@@ -35,6 +35,8 @@ class Expiry:
         self.takeovers = Takeovers(station)
         self._known: Vector | None = None
         """The entries that existed at the last sweep, if all peers were live then."""
+        self._view = station.view
+        """The view at that sweep."""
         self._orphaned_at: dict[int, int] = {}
         """The monotonic time since which this station has been in charge of each host for which it has no record."""
 
@@ -45,7 +47,9 @@ class Expiry:
         station = self.station
         fifo = station.fifo
         all_live = all(fifo.is_live(peer, station.now) for peer in fifo.peers)
-        is_informed = not fifo.peers or (all_live and self._known is not None and station.has_delivered(self._known))
+        known = self._known if station.view is self._view else tuple(fifo.known)  # a removal moves many hosts at once
+        is_informed = not fifo.peers or (all_live and known is not None and station.has_delivered(known))
+        self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
         for host in list(station.registry.states):
             state = station.registry.states[host]
