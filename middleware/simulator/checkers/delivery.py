@@ -378,7 +378,7 @@ class DeliveryChecker:
         for message in self.messages:
             ours = self.identities[message.sender] is self.current[message.host] and message.host in hosts
             bodies = set() if self.losses is None else self.losses.bodies
-            reported = message.forgotten or message.lost or message.label in bodies
+            reported = message.forgotten or message.lost or message.label in bodies or self._is_disputed(message)
             if message.stored and ours and not reported and self.is_gone(message):
                 return f"{message.host} was notified that {message.label} is stored, and not that it is lost"
         return None
