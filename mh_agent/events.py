@@ -62,7 +62,7 @@ class Message(_Acknowledgeable):
     topic: str | None = None
     retained: bool = False
     stamp: tuple[int, int] = (0, 0)
-    key: MessageKey = ("", 0, 0)
+    key: MessageKey = field(default=("", 0, 0), compare=False)
 
 
 @dataclass(slots=True)
