@@ -1,0 +1,184 @@
+"""The resume token in the agent's store, and the key of a message."""
+
+from __future__ import annotations
+
+import zlib
+from concurrent.futures import ThreadPoolExecutor
+
+import cbor2
+import pytest
+
+from roamcast.mh_agent import AgentClosed, StateWriteError
+from roamcast.mh_agent.state_file import encode
+from roamcast.mh_agent.state_log import StateLog
+from roamcast.middleware.mobile_host.state import Acked, NewIncarnation, Queued, Token, Welcomed
+from roamcast.middleware.model.host_frames import VERSION_1_3, Ack, Data, Grant, Hello, Msg, Reset, TopicData
+from roamcast.middleware.model.rows import Item, Kind
+
+START = (0, 4, 0)
+GRANT = Grant(START, START, 0)
+NOON = 1_800_000_000_000_000
+
+
+class Store:
+    """A store that cannot be repaired. `durable` is what survives a power loss."""
+
+    def __init__(self) -> None:
+        self.written = self.durable = b""
+        self.fails = False
+
+    def load(self) -> bytes:
+        return self.durable
+
+    def append(self, data: bytes) -> None:
+        self.written += data
+
+    def sync(self) -> None:
+        if self.fails:
+            raise OSError("no space")
+        self.durable = self.written
+
+    def image(self):
+        copy = Store()
+        copy.durable = self.durable
+        return StateLog(copy, encode, cbor2.loads, zlib.crc32).initial_image
+
+
+class RepairableStore(Store):
+    def replace(self, data: bytes) -> None:
+        if self.fails:
+            raise OSError("no space")
+        self.written = self.durable = data
+
+
+@pytest.fixture(autouse=True)
+def quick_repair(monkeypatch):
+    monkeypatch.setattr("roamcast.mh_agent.driver.REPAIR_INTERVAL", 20_000)
+
+
+def grant(station, **more):
+    hello = station.welcome(at=-1, grant=GRANT, reading=NOON, **more)
+    station.expect(Ack)
+    return hello
+
+
+def deliver(station, *bodies):
+    """Send bob's messages (2, 1), (2, 2) and so on."""
+    items = [Item(2, n, "bob", 7, n, Kind.BROADCAST, body) for n, body in enumerate(bodies, 1)]
+    station.send(Msg(-1, len(items) - 1, tuple(enumerate(items))))
+
+
+def test_the_agent_offers_the_token_and_returns_it_after_a_restart(make_agent, station):
+    agent = make_agent()
+    hello = grant(station)
+    assert (hello.version, hello.token) == (VERSION_1_3, None)
+    deliver(station, b"read", b"unread")
+    agent.receive(10).ack()
+    agent.close()
+    make_agent()
+    token = station.expect(Hello).token
+    assert (token.acked, token.given, token.past) == ((0, 4, 1), (0, 4, 1), (0, 4, 2))
+
+
+@pytest.mark.parametrize("make_store", [Store, RepairableStore])
+def test_the_token_is_synced_before_a_message_is_delivered(make_agent, station, make_store):
+    store = make_store()
+    agent = make_agent(state=store, acknowledge="manual")
+    grant(station)
+    deliver(station, b"x")
+    assert agent.receive(10).body == b"x"
+    assert store.image().token == Token(START, (0, 4, 1))
+
+
+def test_a_message_is_withheld_until_its_token_can_be_saved(make_agent, station):
+    store = RepairableStore()
+    agent = make_agent(state=store)
+    grant(station)
+    store.fails = True
+    deliver(station, b"first", b"second")
+    assert agent.wait_for(lambda: "cannot be written" in (agent.status["problem"] or ""), 10)
+    assert agent.receive(0) is None
+    store.fails = False
+    token = station.expect(Hello).token
+    assert token.given == START and store.image().token.past == token.past == (0, 4, 2)
+
+
+def test_a_store_that_cannot_be_repaired_stops_the_agent_before_a_delivery(make_agent, station):
+    store = Store()
+    agent = make_agent(state=store)
+    grant(station)
+    store.fails = True
+    deliver(station, b"first", b"second")
+    with pytest.raises(AgentClosed):
+        agent.receive(10)
+    store.fails = False
+
+
+def test_a_withdrawn_message_leaves_no_timestamp_for_the_next(make_agent, station):
+    store = RepairableStore()
+    agent = make_agent(state=store)
+    grant(station)
+    store.fails = True
+    with pytest.raises(StateWriteError):
+        agent.broadcast(b"withdrawn", "t")
+    store.fails = False
+    assert agent.broadcast(b"kept", "t").number == 1
+    assert not store.image().timestamps
+    grant(station)
+    frame = station.expect(TopicData)
+    assert frame.body == b"kept" and store.image().timestamps == {1: frame.timestamp}
+
+
+def test_a_state_without_a_token_gets_one_and_keeps_its_outbox(make_agent, station):
+    store = RepairableStore()
+    log = StateLog(store, encode, cbor2.loads, zlib.crc32)
+    log.save((NewIncarnation(9, 1, False), Welcomed(1, 3, 0, False, 0), Queued(1, "t", b"old", True, int(Kind.TOPIC))))
+    log.save((Acked(3, 7),))
+    log.close()
+    make_agent(state=store)
+    hello = grant(station)
+    assert (hello.last_epoch, hello.cursor, hello.token) == (3, 7, None)
+    frame = station.expect(TopicData)
+    assert frame.body == b"old" and frame.timestamp >= NOON
+    assert store.image().token == Token(START, START)
+
+
+# ---- keys ----
+
+
+def test_a_message_has_the_key_of_its_receipt_under_any_id(make_agent, station):
+    agent = make_agent()
+    hello = grant(station)
+    receipt = agent.broadcast(b"x")
+    assert receipt.key == ("ada", int(agent.status["incarnation"], 16), 1)
+    station.expect(Data)
+    station.send(Msg(-1, 0, ((0, Item(2, 9, "ada", hello.incarnation & 0xFFFFFFFF, 1, Kind.BROADCAST, b"x")),)))
+    assert agent.receive(10).key == receipt.key
+    assert agent.broadcast(b"live", deadline=1).key is None
+
+
+def test_the_key_of_an_unsent_message_changes_with_the_incarnation(make_agent, station):
+    agent = make_agent()
+    station.welcome()
+    sent = agent.broadcast(b"sent")
+    station.expect(Data)
+    agent.network_changed()
+    old = station.expect(Hello)
+    unsent = agent.broadcast(b"unsent")
+    station.send(Reset(old.epoch))
+    new = station.expect(Hello)
+    assert sent.key == ("ada", old.incarnation & 0xFFFFFFFF, 1)
+    assert unsent.key == ("ada", new.incarnation & 0xFFFFFFFF, 1) != sent.key
+
+
+def test_a_parked_message_keeps_its_key_and_is_covered_by_the_token(make_agent, station, saved_state):
+    agent = make_agent(acknowledge="manual")
+    grant(station)
+    deliver(station, b"parked", b"finished")
+    with ThreadPoolExecutor(1) as other_reader:
+        key = other_reader.submit(agent.receive, 10).result().key
+        agent.receive(10).ack()
+    agent.close()
+    assert saved_state().token.acked == (0, 4, 2)
+    message = make_agent().receive(10)
+    assert (message.body, message.key) == (b"parked", key) and key == ("bob", 7, 1)

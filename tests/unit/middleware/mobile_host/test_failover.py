@@ -1,0 +1,251 @@
+"""How soon a host with a resume token leaves a failed station, and where it goes."""
+
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import Grant, LiveMsg, Move, Msg, Ping, Pong, Uack, Wait
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import MS, SECOND
+
+GRANT = Grant((0, 4), (0, 4), 0)
+
+
+def attach(rig, token=True, handshake=0):
+    """Complete the last Connect, or the first of a new core, and open a session."""
+    if state(rig) == "off":
+        rig.tick(AgentCore.start)
+    event = ConnectionEvent(rig.of(Connect)[-1].connection, "established")
+    rig.tick(lambda core: core.connection_changed(event), after=handshake)
+    rig.receive(rig.welcome(at=-1, grant=GRANT if token else None))
+
+
+def state(rig):
+    return rig.core.status()["state"]
+
+
+def station(rig):
+    return rig.core.status()["station"]
+
+
+def next_timer(rig):
+    """Run the next timer, and return the time until then."""
+    delay = max(0, rig.core.next_deadline() - rig.now)
+    rig.tick(after=delay)
+    return delay
+
+
+def silence(rig):
+    """Answer nothing, and return the time until the session ends."""
+    start = rig.now
+    while state(rig) == "open":
+        next_timer(rig)
+    return rig.now - start
+
+
+def answer_ping(rig):
+    """Answer the next PING, and return the time until it was sent."""
+    delay = next_timer(rig)
+    assert rig.sent(Ping)
+    rig.receive(Pong(-1))
+    return delay
+
+
+def lose(rig, after=0):
+    rig.tick(lambda core: core.link_lost("closed"), after=after)
+
+
+def refuse(rig):
+    event = ConnectionEvent(rig.of(Connect)[-1].connection, "failed", "refused")
+    rig.tick(lambda core: core.connection_changed(event))
+
+
+# ---- timeouts ----
+
+
+@pytest.mark.parametrize(("token", "listener_s", "sender_s"), [(True, 6, 3), (False, 15, 10)])
+def test_a_silent_station_is_left_sooner_with_a_token(make_rig, token, listener_s, sender_s):
+    listener, sender = make_rig(), make_rig()
+    attach(listener, token)
+    attach(sender, token)
+    sender.submit()
+    assert (silence(listener), silence(sender)) == (listener_s * SECOND, sender_s * SECOND)
+
+
+@pytest.mark.parametrize(
+    ("timers", "seconds"),
+    [({"answer_timeout": 10 * SECOND}, 13), ({"ping_active": 5 * SECOND}, 8), ({"answer_timeout": SECOND}, 4)],
+)
+def test_timers_that_the_application_has_set_apply_with_a_token(make_rig, timers, seconds):
+    rig = make_rig(**timers)
+    attach(rig)
+    assert silence(rig) == seconds * SECOND
+
+
+def test_a_copy_of_the_settings_keeps_the_defaults_for_failover(rig):
+    rig.settings = replace(rig.settings, ping_idle=60 * SECOND)
+    rig.crash()
+    attach(rig)
+    assert silence(rig) == 6 * SECOND
+
+
+def test_the_timers_shorten_when_the_token_becomes_valid(rig, make_item):
+    rig.attach(at=-2, grant=GRANT)
+    rig.msg(-2, -1, (-1, make_item(1, 4)))
+    assert rig.core.next_deadline() == rig.now + 5 * SECOND
+    rig.ack(rig.take())
+    assert silence(rig) == 6 * SECOND
+
+
+@pytest.mark.parametrize(("round_trip", "timeout"), [(50 * MS, 3_800 * MS), (SECOND, 10 * SECOND)])
+def test_the_timeout_grows_with_the_round_trip_up_to_that_without_a_token(rig, round_trip, timeout):
+    attach(rig, handshake=0)
+    rig.core.session.liveness.new_connection()
+    next_timer(rig)
+    rig.receive(Pong(-1), after=round_trip)
+    rig.submit()
+    assert silence(rig) == timeout + 3 * round_trip
+
+
+def test_a_transfer_that_advances_is_not_interrupted(rig):
+    attach(rig)
+    for _ in range(20):
+        rig.receive(Fragment(0, 9_000, b"x"), after=2 * SECOND)
+    assert state(rig) == "open" and rig.epoch == 1
+
+
+def test_a_wait_suspends_the_shorter_timeout(rig):
+    attach(rig)
+    rig.submit()
+    rig.receive(Wait("disk full", 1, 0))
+    assert silence(rig) == rig.settings.wait_grace
+
+
+def test_a_station_that_answers_pings_has_the_full_time_for_a_message_and_is_then_avoided(rig):
+    attach(rig)
+    rig.submit()
+    start = rig.now
+    assert [answer_ping(rig) for _ in range(3)] == [SECOND, 3 * SECOND, 3 * SECOND]
+    silence(rig)
+    assert rig.now - start == 10 * SECOND and station(rig) in ("s2", "s3")
+
+
+def test_a_late_tick_still_gives_the_station_time_to_answer(rig):
+    attach(rig)
+    rig.submit()
+    rig.tick(after=4 * SECOND)
+    assert rig.sent(Ping) and silence(rig) == 1_500 * MS
+
+
+# ---- pings ----
+
+
+@pytest.mark.parametrize(
+    "traffic", [Msg(-1, -1, ()), LiveMsg(-1, (5, 2), "bob", 7, Kind.BROADCAST, "", SECOND, 1, b"")], ids=["msg", "live"]
+)
+def test_pings_continue_for_the_active_period_after_traffic(rig, traffic):
+    attach(rig)
+    for _ in range(2):
+        assert [answer_ping(rig) // SECOND for _ in range(11)] == [3] * 10 + [240]
+        rig.receive(traffic)
+
+
+def test_a_host_without_a_token_pings_once_after_traffic(rig):
+    attach(rig, token=False)
+    assert [answer_ping(rig) // SECOND for _ in range(2)] == [5, 240]
+
+
+# ---- the back-off of timeouts ----
+
+
+def test_timeouts_lengthen_only_after_two_new_sessions_have_failed(rig):
+    lengths = []
+    for _ in range(3):
+        attach(rig)
+        lengths.append(silence(rig) // SECOND)
+    assert lengths == [6, 6, 36]
+
+
+def test_a_prompt_answer_under_traffic_ends_the_back_off_of_an_interrupted_transfer(rig):
+    attach(rig)
+    rig.receive(Fragment(0, 9_000, b"x"))
+    silence(rig)
+    attach(rig)
+    number = rig.submit()
+    next_timer(rig)
+    assert rig.core.next_deadline() > rig.now + 30 * SECOND
+    rig.receive(Uack(rig.epoch, number, 1, 5), Pong(-1), after=10 * MS)
+    assert silence(rig) < 6 * SECOND
+
+
+# ---- the next station ----
+
+
+@pytest.mark.parametrize(("token", "head_start"), [(True, 350 * MS), (False, 2 * SECOND)])
+def test_a_silent_station_has_a_short_head_start_over_the_next(rig, token, head_start):
+    attach(rig, token, handshake=50 * MS)
+    silence(rig)
+    (redial,) = rig.of(Connect)
+    assert redial.slot == 1 and next_timer(rig) == head_start
+    (other,) = rig.of(Connect)
+    assert other.slot != 1 and redial.connection in other.keep
+
+
+def test_the_host_stays_at_its_station_after_a_gap_in_coverage(rig):
+    attach(rig)
+    silence(rig)
+    event = ConnectionEvent(rig.of(Connect)[0].connection, "established")
+    next_timer(rig)
+    rig.tick(lambda core: core.connection_changed(event), after=SECOND)
+    assert station(rig) == "s1" and rig.core.next_deadline() >= rig.now + 2 * SECOND
+
+
+def test_a_nat_that_drops_idle_connections_is_detected_with_a_token(rig):
+    attach(rig)
+    while rig.core.next_deadline() < rig.now + 60 * SECOND:
+        answer_ping(rig)
+    silence(rig)
+    attach(rig)
+    assert "idle-ping-shortened" in rig.reports
+
+
+def test_stations_that_die_one_after_another_cause_no_pause(rig):
+    attach(rig)
+    for _ in range(8):
+        dead = station(rig)
+        lose(rig, after=SECOND)
+        refuse(rig)
+        assert state(rig) == "attaching" and station(rig) != dead
+        attach(rig)
+
+
+def test_a_station_that_keeps_ending_sessions_causes_a_pause(rig):
+    attach(rig)
+    lose(rig, after=SECOND)
+    attach(rig)
+    lose(rig, after=SECOND)
+    assert state(rig) == "paused"
+
+
+def test_repeated_rolling_restarts_cause_no_pause(rig):
+    attach(rig)
+    for _ in range(12):
+        stopping = station(rig)
+        rig.receive(Move(rig.credential), after=300 * MS)
+        assert state(rig) == "attaching" and station(rig) != stopping
+        attach(rig)
+
+
+@pytest.mark.parametrize("welcomed", [False, True])
+def test_a_redirect_loop_ends_in_a_pause(rig, welcomed):
+    attach(rig)
+    for _ in range(8):
+        rig.receive(Move(rig.credential), after=10 * MS)
+        if state(rig) == "paused":
+            break
+        if welcomed:
+            attach(rig)
+    assert state(rig) == "paused"
