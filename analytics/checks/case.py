@@ -14,7 +14,18 @@ from typing import Any
 import numpy as np
 import pyarrow as pa  # type: ignore[import-untyped]
 
-from roamcast.analytics.checks import causal, clock, completeness, fifo, journals, latency, live, mails, stamps
+from roamcast.analytics.checks import (
+    causal,
+    clock,
+    completeness,
+    failover,
+    fifo,
+    journals,
+    latency,
+    live,
+    mails,
+    stamps,
+)
 from roamcast.analytics.checks.derived import receivers
 from roamcast.analytics.checks.derived.lives import Lives, LiveTables, Part
 from roamcast.analytics.checks.derived.membership import Membership
@@ -107,6 +118,7 @@ class Case:
         self.accounts = Accounts(
             self.history, self.sessions, self.membership, self.owed, self.names, options.floor, options.since
         )
+        self.uncertain_topics = failover.UncertainTopics(self.history, made)
         self.clock: Ints = self.history.hlc
         """T; the engine replaces it by the repaired one if it does not extend happened-before."""
         self.live = LiveTables(made)
@@ -152,6 +164,7 @@ class Case:
         pairs = zip(clients.column("host").to_pylist(), clients.column("incarnation").to_pylist(), strict=True)
         numbers = {i: self.options.numbers[pair] for i, pair in enumerate(pairs) if pair in self.options.numbers}
         outcome.findings += fifo.own_numbers(history, self.names, lossy, numbers)
+        outcome.findings += failover.resent(history, self.names)
         outcome.findings += completeness.messages(
             history,
             self.sessions,
@@ -185,7 +198,7 @@ class Case:
         last[np.unique(column)] = 0
         np.maximum.at(last, column, n)
         waiting = (history.n > last[history.column]) & (history.n <= self.membership.cut[history.column])
-        return np.flatnonzero(waiting & is_given(history.kind))
+        return np.flatnonzero(waiting & is_given(history.kind) & ~history.resent)
 
     def mail_check(self) -> mails.MailCheck:
         """The check of station mail."""
@@ -229,7 +242,11 @@ class Case:
     def deliveries(self, begin: int, end: int) -> Deliveries:
         """What the sessions of clients begin to end - 1 gave."""
         made = self.sessions.expand(self.history, begin, end, self.subscriptions.expand(begin, end))
+        if self.history.resent.any():
+            checked = ~self.history.is_resent(made["message"])
+            made = {name: values[checked] for name, values in made.items()}
         add_walls(made, self.acks(begin, end))
+        self.sessions.add_resume_walls(made)
         return made
 
     def acks(self, begin: int, end: int) -> pa.Table:
@@ -262,7 +279,7 @@ class Case:
         pairs = []
         everybody = list(self.clients(begin, end, found))
         kept = {
-            receiver.client: self.withheld.of_claims(receiver.client, claims)
+            receiver.client: self.withheld.of_claims(receiver.client, claims) | self.sessions.unreported(claims)
             for receiver, claims in everybody
             if receiver.client in self._journaled
         }
@@ -309,4 +326,4 @@ class Case:
     def _weighed(self, row: dict[str, Any]) -> dict[str, Any]:
         if row.get("client", -1) in self.unsure and row["kind"] in NOT_SURE and row.get("severity") != INFO:
             return row | {"severity": UNDECIDED}
-        return row
+        return self.uncertain_topics.weighed(row)

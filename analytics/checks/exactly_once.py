@@ -62,6 +62,7 @@ class Accounts:
         self._owed = owed
         self._names = names
         self._exists = history.n <= membership.cut[history.column] if history.count else np.zeros(0, bool)
+        self._exists &= ~history.resent
 
     def check(
         self, client: int, mine: Deliveries, earlier: list[Deliveries], kept: Ints | None = None
@@ -204,7 +205,7 @@ class Accounts:
         history, sessions = self._history, self._sessions
         a, b = (int(i) for i in sessions.range_of[life.client : life.client + 2])
         seen = sessions.seen[a:b]
-        base, width = sessions.base[a:b][seen], len(history.slots)
+        base, width = sessions.final_base[a:b][seen], len(history.slots)
         past = base.max(axis=0, initial=0)
         np.maximum.at(past, history.column[acked], history.n[acked])
         meant = history.audience_of(life.host)
@@ -260,7 +261,7 @@ class Accounts:
         a, b = (int(i) for i in sessions.range_of[life.client : life.client + 2])
         name, what = self._names[life.client], history.name(message)
         row = self._row(kind, life.client, slot=history.slot[message], n=history.n[message], wall=history.wall[message])
-        covers = sessions.base[a:b, history.column[message]] >= history.n[message]
+        covers = sessions.final_base[a:b, history.column[message]] >= history.n[message]
         covering = np.flatnonzero(covers & sessions.seen[a:b])
         if len(covering):
             s = a + int(covering[0])
@@ -278,7 +279,7 @@ class Accounts:
         a, b = (int(i) for i in sessions.range_of[client : client + 2])
         if b - a < 2:
             return []
-        base = np.where(sessions.seen[a:b, None], sessions.base[a:b], 0)
+        base = np.where(sessions.seen[a:b, None], sessions.final_base[a:b], 0)
         highest = np.maximum.accumulate(base, axis=0)
         if not (sessions.base[a:b] < highest).any():
             return []

@@ -135,7 +135,7 @@ def own_numbers(history: History, clients: list[str], lossy: str, before: Mappin
     no violation. before: client -> the number up to which earlier nights have seen all; of a client that is not in it,
     numbers below the first one that is known are not asked for.
     """
-    line = history.by_sender
+    line = history.all_sends
     client, number = history.client[line], history.number[line]
     same = client[1:] == client[:-1]
     step = np.diff(number)
@@ -149,7 +149,7 @@ def own_numbers(history: History, clients: list[str], lossy: str, before: Mappin
                 "slot": history.slot[line[i]], "n": history.n[line[i]], "wall": history.wall[line[i]],
                 "count": number[i] - last - 1, "witness": text,
             })  # fmt: skip
-    for i in np.flatnonzero(same & (step != 1)).tolist():
+    for i in np.flatnonzero(same & (step != 1) & ~((step == 0) & history.resent[line[1:]])).tolist():
         a, b = int(line[i]), int(line[i + 1])
         row: dict[str, Any] = {
             "client": client[i], "host": clients[int(client[i])], "slot": history.slot[b], "n": history.n[b],

@@ -39,6 +39,7 @@ BOUNDS = {
     "stamp": (0, STAMP_MAX), "horizon": (0, STAMP_MAX), "reading": (0, STAMP_MAX), "delta": _time, "deadline": _time,
     "hosts": (0, (1 << 31) - 1), "cause": _small, "count": _n, "taken": _n, "handed": _n, "left": (-TIME_MAX, TIME_MAX),
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
+    "alone": _small,
 }  # fmt: skip
 """Column -> the least and the greatest value that can be."""
 
@@ -54,7 +55,7 @@ BY_EVENT = {
 """Event and column -> other bounds than elsewhere."""
 
 PAIRS = {"stamp": N_MAX, "spool": N_MAX, "vector": N_MAX, "floor": N_MAX, "past": STAMP_MAX}
-"""Lists of slot, n, slot, n, and the greatest n; `base` is a list of n by slot."""
+"""Lists of slot, n, slot, n, and the greatest n; `base` and `acked` are lists of n by slot."""
 
 
 def only_possible(segment: Segment) -> Segment:

@@ -17,6 +17,7 @@ import numpy.typing as npt
 import pyarrow as pa  # type: ignore[import-untyped]
 
 from roamcast.analytics.ingest.bounds import only_possible
+from roamcast.analytics.ingest.failover import failover_tables
 from roamcast.analytics.ingest.journals import journal_tables
 from roamcast.analytics.ingest.live import live_tables
 from roamcast.analytics.ingest.mails import mail_tables
@@ -28,7 +29,7 @@ from roamcast.analytics.model.columns import found
 from roamcast.analytics.model.evidence import Segment, joined, joined_texts, rows, without_copies
 from roamcast.analytics.model.tables import Ints, Tables
 
-OF_HOSTS = ("session", "ack", "member", "handoff", "ended", "subscribed", "live")
+OF_HOSTS = ("session", "ack", "member", "handoff", "ended", "subscribed", "live", "resumed")
 JOIN = 5
 
 
@@ -54,6 +55,7 @@ def ingest(segments: Sequence[Segment], carried: Sequence[Segment] = ()) -> tupl
         "orders": orders,
         "segments": _segments(segments),
         **client_events(stations, client_of, messages),
+        **failover_tables(stations, client_of),
         **subscription_tables(stations, order, client_of),
         **journal_tables(journals, clients),
         **mail_tables(stations),

@@ -41,8 +41,8 @@ def client_events(stations: Sequence[Segment], client_of: Clients, messages: pa.
             {
                 **opened,
                 "gap": opened["gap"] != 0,
-                "base": _lists(base, by),
-                "spool": _lists(spool, by),
+                "base": list_rows(base, by),
+                "spool": list_rows(spool, by),
                 "acked": acked,
                 "given": np.maximum(acked, _given(opened, messages)),
             },
@@ -65,7 +65,7 @@ def columns_of_event(stations: Sequence[Segment], event: str, client_of: Clients
     return made
 
 
-def _lists(ragged: tuple[Ints, Ints], by: Ints) -> pa.Array:
+def list_rows(ragged: tuple[Ints, Ints], by: Ints) -> pa.Array:
     """The rows `by` of a ragged column."""
     offsets, values = ragged
     _, element = laid_out(offsets[by], offsets[by + 1] - offsets[by])
@@ -124,7 +124,7 @@ def _given(opened: dict[str, Ints], messages: pa.Table) -> Ints:
 def _members(stations: Sequence[Segment], client_of: Clients) -> pa.Table:
     made = columns_of_event(stations, "member", client_of, "what")
     by = np.lexsort((made["wall"], made["station"], made["client"]))
-    base = _lists(joined_lists(stations, "member", "base"), by)
+    base = list_rows(joined_lists(stations, "member", "base"), by)
     return tables.table(tables.MEMBERS, {**{name: values[by] for name, values in made.items()}, "base": base})
 
 

@@ -15,6 +15,7 @@ import pyarrow as pa  # type: ignore[import-untyped]
 
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.columns import found, message_key, starts_of
+from roamcast.analytics.model.resends import resent_entries
 from roamcast.analytics.model.tables import Flags, Ints, Tables, is_change, is_on_topic, is_sent
 
 BROADCAST, MAIL, REFUSED = 0, 1, 2
@@ -57,8 +58,12 @@ class History:
         self.column = self.column_of_slot[self.slot] if self.count else self.slot
         self._set_topics(made)
         sends = np.flatnonzero((self.client >= 0) & is_sent(self.kind))
-        self.by_sender: Ints = sends[np.lexsort((self.n[sends], self.number[sends], self.client[sends]))]
+        self.all_sends: Ints = sends[np.lexsort((self.n[sends], self.number[sends], self.client[sends]))]
         """Messages of hosts, sorted by (client, number)."""
+        self.resent = resent_entries(made)
+        """The entries of messages that were resent after a failover. Their deliveries are not checked."""
+        self.by_sender: Ints = self.all_sends[~self.resent[self.all_sends]] if self.resent.any() else self.all_sends
+        """`all_sends` without the resent ones."""
         self.sends_of = np.searchsorted(self.client[self.by_sender], np.arange(len(made["clients"]) + 1))
         """Messages of client i in `by_sender`: sends_of[i] to sends_of[i + 1]."""
         begins = np.searchsorted(self.column, np.arange(len(self.slots) + 1))
@@ -169,6 +174,11 @@ class History:
                 positions[order.message[::-1]] = order.position[::-1]
             self._positions[station] = positions
         return self._positions[station][message]
+
+    def is_resent(self, message: Ints) -> Flags:
+        """Return `resent` for each message; False for -1."""
+        flags: Flags = np.append(self.resent, False)[message]
+        return flags
 
     def audience_of(self, host: int) -> Flags:
         """Which messages are meant for a host (index in `hosts`), members or not."""

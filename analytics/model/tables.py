@@ -101,6 +101,15 @@ MEMBERS = _schema(("client", _i32), ("station", _i32), ("what", _i8), ("base", p
 HANDOFFS = _schema(("client", _i32), ("station", _i32), ("e", _i64), ("to", _i32), ("wall", _i64))
 CLOSED = _schema(("station", _i32), ("slot", _i32), ("heir", _i32), ("cut", _i64), ("wall", _i64))
 
+RESUMED = _schema(
+    ("client", _i32), ("station", _i32), ("e", _i64), ("alone", pa.bool_()), ("acked", pa.list_(_i64)), ("wall", _i64)
+)
+"""Sessions that began with a resume token, sorted by (client, e). `alone`: the former station did not answer. `acked`:
+n by slot."""
+
+DUPLICATES = _schema(("station", _i32), ("position", _i64), ("slot", _i32), ("n", _i64), ("wall", _i64))
+"""Log entries that `station` suppressed as duplicates, sorted by (station, slot, n)."""
+
 CHANGES = _schema(
     ("client", _i32), ("topic", _i64), ("number", _i64), ("sub", pa.bool_()), ("slot", _i32), ("n", _i64),
     ("place", _i64), ("station", _i32), ("position", _i64),
@@ -206,6 +215,7 @@ TABLES: dict[str, pa.Schema] = {
     "members": MEMBERS, "handoffs": HANDOFFS, "closed": CLOSED, "segments": SEGMENTS, "given": GIVEN, "sent": SENT,
     "holes": HOLES, "changes": CHANGES, "ended": ENDED, "posts": POSTS, "arrivals": ARRIVALS,
     "lives": LIVES, "handed": HANDED, "missed": MISSED, "untold": UNTOLD, "heard": HEARD,
+    "resumed": RESUMED, "duplicates": DUPLICATES,
 }  # fmt: skip
 """What ingest makes, by name."""
 

@@ -212,6 +212,10 @@ def _events(case: Case, floor: dict[int, int]) -> dict[int, dict[str, list[Row]]
             le, c = (0, 0) if gone else (row["le"], row["c"])
             told = (row["e"], row["at"], le, c, int(row["gap"]), row["base"], row["spool"])
             made[row["station"]]["session"].append((row["wall"], (hosts[client], incarnations[client], *told)))
+    for row in tables_of["resumed"].to_pylist():
+        if row["e"] in epochs[row["client"]]:
+            of = (hosts[row["client"]], incarnations[row["client"]])
+            made[row["station"]]["resumed"].append((row["wall"], (*of, row["e"], int(row["alone"]), row["acked"])))
     for row in _last_acks(tables_of["acks"]):
         if row["e"] in epochs[row["client"]]:
             of = (hosts[row["client"]], incarnations[row["client"]])

@@ -57,6 +57,9 @@ KINDS: dict[str, Kind] = {
     "gap_unexplained": Kind("Unexplained gap", "A host was told that messages were given up, and nothing allowed that.",
                             _LOST, SESSION),
     "sent_twice": Kind("One number, two messages", "A host's own number stands for two messages.", _HOST),
+    "resent": Kind("Resent after a failover", "A host sent a message again through another station, and the stations "
+                   "suppressed the duplicate. The audit does not check the deliveries of that message.",
+                   "Nothing to do if a station was down or cut off at that time."),
     "send_lost": Kind("A send is in no log", "A host's own numbers have a hole: a message that it sent is nowhere.",
                       _LOST),
     "facts_differ": Kind("Stations disagree", "Two stations tell different facts of one message.", _LOGS),

@@ -77,7 +77,7 @@ class Owed:
     def _passing(self, sessions: Ints, messages: Ints) -> Passing:
         """The last of these sessions of one client whose base, or an earlier one's, does not cover each message."""
         history = self._history
-        base = np.maximum.accumulate(self._sessions.base[sessions], axis=0)
+        base = np.maximum.accumulate(self._sessions.final_base[sessions], axis=0)
         width = base.shape[1]
         flat = ((np.arange(width) << (N_BITS + 1)) + base).T.reshape(-1)
         column = history.column[messages]

@@ -50,6 +50,7 @@ class Places:
         asked = np.flatnonzero(~journaled)
         for part in np.array_split(asked, max(1, len(asked) // 200_000)):
             best[part] = np.minimum(best[part], self._in_sessions(client[part], message[part]))
+        best[self._history.is_resent(message)] = NEVER
         return best
 
     def _in_sessions(self, client: Ints, message: Ints) -> Ints:

@@ -60,6 +60,9 @@ class Journals:
         """Clients whose journals miss segments, have damaged ones or two of one number: they are not used."""
         sound = [client not in self.broken for client in range(len(made["clients"]))]
         given, sent = (_of(made[name], np.array(sound, bool)) for name in ("given", "sent"))
+        if history.resent.any():
+            message = history.find(tables.column(given, "slot"), tables.column(given, "n"))
+            given = given.filter(pa.array(~history.is_resent(message)))
         self.client, self.row, self.e, self.c, self.slot, self.n, self.host32, self.number, self.wall = (
             tables.column(given, name) for name in ("client", "row", "e", "c", "slot", "n", "host32", "number", "wall")
         )
@@ -164,10 +167,10 @@ def _from_journal(journals: Journals, client: int, sent: Ints, sent_place: Ints,
 
 
 def stations(history: History) -> Iterator[Receiver]:
-    """Every station with an order, without the rows of control."""
+    """Every station with an order, without control entries and resent messages."""
     scratch, nothing = np.zeros(history.count + 1, np.int64), np.zeros(0, np.int64)
     for station, order in history.orders.items():
         first = first_occurrences(order.message, scratch)
-        first = first[is_given(history.kind[order.message[first]])]
+        first = first[is_given(history.kind[order.message[first]]) & ~history.resent[order.message[first]]]
         message, position, wall = (values[first] for values in (order.message, order.position, order.wall))
         yield Receiver(NO_CLIENT, station, message, position, wall, nothing, nothing)

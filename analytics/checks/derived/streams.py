@@ -37,7 +37,16 @@ class Sessions:
         self.seen = self._seen(history, made["acks"])
         """Whether the host took part. If not, its WELCOME never came, and what the base says is no claim."""
         self.host_of_client: Ints = np.searchsorted(history.hosts, tables.column(clients, "host"))
-        self.first = self._first_positions(history)
+        self.reported = self.acked
+        """The position up to which the host has acknowledged each session by its cursor. `acked` can be higher."""
+        self.final_base = self.base
+        """The part of each base that no later session delivers again; see `_follow_tokens`."""
+        self._left_at = np.zeros(len(self.e), np.int64)
+        """The time at which a session with a token continued each session, or 0."""
+        if len(made["resumed"]):
+            self._follow_tokens(history, made["resumed"])
+        self.first = _first_uncovered(history, self.station, self.base)
+        """The first position of each session's station that its base does not cover."""
         self.low, self.high = self._ranges(history)
         """The rows of `History.all_orders` in which each session can have given anything."""
         self._low, self._high = self.low, self.high
@@ -53,7 +62,7 @@ class Sessions:
         """Sessions of client i: range_of[i] to range_of[i + 1]."""
 
     def _seen(self, history: History, acks: pa.Table) -> Flags:
-        sends = history.by_sender
+        sends = history.all_sends
         known = np.concatenate((
             session_keys(tables.column(acks, "client"), tables.column(acks, "e")),
             session_keys(history.client[sends], history.place[sends] >> PLACE_SHIFT),
@@ -61,25 +70,51 @@ class Sessions:
         seen: Flags = np.isin(session_keys(self.client, self.e), known)
         return seen
 
-    def _first_positions(self, history: History) -> Ints:
-        """The first position of the session's station with a row that its base does not cover; NEVER if there is none.
+    def index(self, client: Ints, e: Ints) -> Ints:
+        """Return the index of each session (client, e), or -1 if it is in no log."""
+        return found(session_keys(self.client, self.e), session_keys(client, e))
 
-        No order of a station is trusted to be in the order of n: the smallest position of what is uncovered counts.
+    def _follow_tokens(self, history: History, resumed: pa.Table) -> None:
+        """Extend `given` and `acked` of the sessions that a session with a resume token continues.
+
+        Such a session starts after the last message that the application has received, acknowledged or not, so its base
+        shows how far the previous session came. An agent that restarts goes back to its last acknowledgement. A
+        delivery therefore counts as acknowledged unless a later base goes back before it.
         """
-        first = np.full(len(self.e), NEVER)
-        for station, order in history.orders.items():
-            mine = np.flatnonzero(self.station == station)
-            if not len(mine):
-                continue
-            position = np.full(history.count + 1, NEVER)
-            position[order.message[::-1]] = order.position[::-1]  # what no station tells of goes behind the others
-            for k, (a, b) in enumerate(pairwise(history.begins.tolist())):
-                if a == b:
-                    continue
-                lowest = np.append(np.minimum.accumulate(position[a:b][::-1])[::-1], NEVER)
-                begin = lowest[np.searchsorted(history.n[a:b], self.base[mine, k], side="right")]
-                first[mine] = np.minimum(first[mine], begin)
-        return first
+        session = self.index(tables.column(resumed, "client"), tables.column(resumed, "e"))
+        acked = matrix(*ragged(resumed, "acked"), int(history.slots.max(initial=0)) + 1)[:, history.slots]
+        session, rows = np.unique(session, return_index=True)
+        session, acked = session[session >= 0], acked[rows[session >= 0]]
+        received = np.where(self.gap[session, None], acked, self.base[session])  # a gap raises the base further
+        final = received.copy()
+        for a, b in pairwise([*starts_of(self.client[session]).tolist(), len(session)]):
+            restarts = np.where(self.seen[session[a:b], None], self.base[session[a:b]], NEVER)
+            final[a:b] = np.minimum(final[a:b], np.minimum.accumulate(restarts[::-1], axis=0)[::-1])
+        final = np.maximum(final, np.minimum(acked, received))
+        self.final_base = self.base.copy()
+        self.final_base[session] = np.where(self.gap[session, None], self.base[session], final)
+
+        previous = self.index(self.client[session], self.le[session])
+        known = previous >= 0
+        session, previous = session[known], previous[known]
+        final = np.where(self.seen[session, None], final[known], acked[known])
+        self.acked, self.given = self.acked.copy(), self.given.copy()
+        np.maximum.at(self.acked, previous, _last_covered(history, self.station[previous], final))
+        np.maximum.at(self.given, previous, _last_covered(history, self.station[previous], received[known]))
+        self.given = np.maximum(self.given, self.acked)
+        np.maximum.at(self._left_at, previous, self.wall[session])
+
+    def add_resume_walls(self, deliveries: Deliveries) -> None:
+        """Give the deliveries that only a later base shows as acknowledged the time of that session."""
+        if self._left_at.any():
+            rows = np.flatnonzero((deliveries["wall"] == 0) & (deliveries["acked"] != 0))
+            deliveries["wall"][rows] = self._left_at[self.index(deliveries["client"][rows], deliveries["e"][rows])]
+
+    def unreported(self, deliveries: Deliveries) -> Flags:
+        """Return which deliveries only a later base shows as acknowledged. The application may still hold them."""
+        reported = self.reported[self.index(deliveries["client"], deliveries["e"])]
+        flags: Flags = (deliveries["acked"] != 0) & (deliveries["position"] > reported)
+        return flags
 
     def _ranges(self, history: History) -> tuple[Ints, Ints]:
         low, high = np.zeros(len(self.e), np.int64), np.zeros(len(self.e), np.int64)
@@ -170,6 +205,36 @@ class Sessions:
             "session": session, "position": history.all_orders.position[row], "message": what,
             "slot": history.slot[what], "n": n,
         }  # fmt: skip
+
+
+def _first_uncovered(history: History, stations: Ints, vectors: Ints) -> Ints:
+    """Return the first position in each station's order that the vector does not cover; NEVER if there is none.
+
+    No order of a station is trusted to be in the order of n: the smallest position of what is uncovered counts.
+    """
+    first = np.full(len(stations), NEVER)
+    for station, order in history.orders.items():
+        mine = np.flatnonzero(stations == station)
+        if not len(mine):
+            continue
+        position = np.full(history.count + 1, NEVER)
+        position[order.message[::-1]] = order.position[::-1]  # what no station tells of goes behind the others
+        for k, (a, b) in enumerate(pairwise(history.begins.tolist())):
+            if a == b:
+                continue
+            lowest = np.append(np.minimum.accumulate(position[a:b][::-1])[::-1], NEVER)
+            begin = lowest[np.searchsorted(history.n[a:b], vectors[mine, k], side="right")]
+            first[mine] = np.minimum(first[mine], begin)
+    return first
+
+
+def _last_covered(history: History, stations: Ints, vectors: Ints) -> Ints:
+    """Return the position up to which each vector covers its station's order, as far as that order is known."""
+    end = np.zeros(len(stations), np.int64)
+    for station, order in history.orders.items():
+        end[stations == station] = order.position[-1]
+    last: Ints = np.minimum(_first_uncovered(history, stations, vectors) - 1, end)
+    return last
 
 
 def ragged(source: pa.Table, name: str) -> tuple[Ints, Ints]:
