@@ -215,14 +215,15 @@ class Subscriptions:
     # ---- reports to the host ----
 
     def unreported(self, record: Record, sent: int) -> list[EndedSub]:
-        """Return the ends that the host has not confirmed, and mark them as sent.
+        """Return the ends whose confirmation has not been published, and mark them as sent.
 
+        An agent forgets an end that a WELCOME omits, so WELCOME must list all that another station could repeat.
         An end is left out if a later SUB on its topic has been sent, up to position `sent`.
         """
         station = self.station
         ended = station.registry.state(record.host_id[0]).ended if station.is_current(record.host_id) else {}
         renewed = stream.subs_after(station, record, sent) if ended else {}
-        ends = [e for topic, e in ended.items() if topic not in renewed and (e.slot, e.n) not in record.confirmed_subs]
+        ends = [end for topic, end in ended.items() if topic not in renewed]
         record.reported_subs = frozenset((end.slot, end.n) for end in ends)
         return ends
 
@@ -233,7 +234,7 @@ class Subscriptions:
             return
         if station.registry.state(record.host_id[0]).ended:
             self.on_stream_changed(record.channel)  # this brings `record.sent` up to date
-            if ends := self.unreported(record, record.sent):
+            if ends := [e for e in self.unreported(record, record.sent) if (e.slot, e.n) not in record.confirmed_subs]:
                 listed = tuple(sorted((end.slot, end.n, end.name) for end in ends))
                 past = station.vector() if record.tokens else ()
                 station.send_to_host(record.channel, Unsubscribed(record.session_epoch, listed, past))
