@@ -75,17 +75,20 @@ def test_join_and_status_recommend_failover_to_a_third_station(
 
 
 def test_a_stopping_station_sends_its_hosts_away_and_leaves_its_entries_with_a_peer(
-    make_group: MakeGroup, until: Until
+    make_group: MakeGroup, until: Until, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(engine, "FLUSH_MAX", DAY)
     group, ann = failover_group(make_group, until, 2)
     host, welcome = attach(group, ann)
     assert welcome.grant is not None
     host.broadcast(1, b"last words")
     assert host.receive(Uack).last_number == 1
     stored = group.running["s1"].status()["streams"][0]["stored"]
-    group.running["s1"].stop()
-    assert group.running["s1"].error is None
-    assert "s2" in [name for name, *_ in host.receive(Move).stations]
+    with monkeypatch.context() as patch:  # a host's socket discards unread frames when its connection closes
+        patch.setattr(StationCore, "has_flushed", False)
+        group.running["s1"].station.stop()
+        assert "s2" in [name for name, *_ in host.receive(Move).stations]
+    assert group.running["s1"].join() is None
     assert group.running["s2"].status()["streams"][0]["stored"] >= stored
 
 

@@ -315,9 +315,9 @@ def test_declare_fresh_needs_a_running_station(operator: Operator) -> None:
     assert operator.image() == before
 
 
-def test_retire_lost_explains_that_the_hold_outlasts_the_return_of_the_hosts(fake_station, capsys) -> None:
+def test_retire_lost_explains_that_the_backlog_is_kept_until_it_is_released(fake_station, capsys) -> None:
     done = {"id": "s2", "state": "lost", "slot": 2, "released": False, "parts": False}
     fake_station.script = lambda request: {"ok": True, "done": done}
     assert main(["stations", "retire", str(fake_station.path), "s2", "--lost"]) == 0
     out = capsys.readouterr().out
-    assert "even after those hosts have attached elsewhere" in out and "s2 --lost --release" in out
+    assert "is kept for settings/away-max" in out and "s2 --lost --release" in out

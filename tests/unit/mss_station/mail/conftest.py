@@ -15,6 +15,7 @@ from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.station_frames import StationFrame
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import DurableState
+from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.mail.api import Mailbox, Offer
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.mail.service import MailService
@@ -33,6 +34,9 @@ class Directory:
 
     def value(self, name: str) -> int | None:
         return self.values.get(name)
+
+    def default(self, name: str) -> int | str:
+        return SETTINGS[name].default
 
     def record(self, id: str) -> Any:
         return next((record for record in self.members() if record.id == id), None)

@@ -28,6 +28,7 @@ from roamcast.middleware.model.station_frames import (
 from roamcast.middleware.peer_link.core import RETRY_MIN, UNSENT_RETRY, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, Seen
 from roamcast.mss_station.net.join import BAD_FRAMES_MAX, JOINS_BURST
+from roamcast.mss_station.net.peer_sender import QUEUE_FRAMES_MAX
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP
 from roamcast.transport.wire.join import decode_join_answer, encode_join
@@ -120,10 +121,10 @@ def test_a_linked_channel_belongs_to_the_key_that_linked_it(port: Port) -> None:
 
 
 def test_a_link_of_another_major_version_is_refused_even_if_its_layout_is_unknown(port: Port) -> None:
-    port.router.arrive(CHANNEL, "station:s2", b"\x83\x18\x20\x82\x02\x00\x61x")
+    port.router.arrive(CHANNEL, "station:s2", b"\x83\x18\x20\x82\x03\x00\x61x")
     port.drain()
     (refusal,) = port.answers()
-    assert isinstance(refusal, Refusal) and refusal.code == "version" and "2.0" in refusal.text
+    assert isinstance(refusal, Refusal) and refusal.code == "version" and "3.0" in refusal.text
 
 
 @pytest.mark.parametrize("data", [b"", b"\xff", b"\x82\x18\x63\x00"])
@@ -151,7 +152,8 @@ def test_nothing_is_sent_to_a_peer_that_is_not_linked(port: Port) -> None:
     port.port.broadcast(b"data")
     assert port.dealer.sent[1:] == [b"data"]
     port.dealer.full = True
-    port.port.send(2, b"more")
+    assert all(port.port.send(2, b"more") for _ in range(QUEUE_FRAMES_MAX))
+    assert not port.port.send(2, b"more")
     assert port.metrics.counters["eagain.stations"] == 1
 
 
@@ -278,10 +280,10 @@ def test_a_one_time_key_cannot_use_the_channel_of_a_peer(port: Port) -> None:
 
 
 def test_a_join_of_another_major_version_is_refused(port: Port) -> None:
-    assert send_as_joiner(port, b"\x83\x18\x50\x82\x02\x00\x61x") == 0
+    assert send_as_joiner(port, b"\x83\x18\x50\x82\x03\x00\x61x") == 0
     refused = decode_join_answer(port.router.sent[-1][1])
     assert isinstance(refused, JoinRefused) and (refused.code, refused.wait) == ("version", False)
-    assert "2.0" in refused.text
+    assert "3.0" in refused.text
 
 
 def test_joins_are_rate_limited_per_key(port: Port) -> None:

@@ -247,7 +247,7 @@ def test_a_message_that_many_spools_wait_for_is_read_once_in_a_tick(bench: Bench
     parts = [AdoptPart((1, host, 2), 0, 1, ((-1, SpoolItem(1, 1, None, len(item(1)))),)) for host in range(5)]
     bench.perform(*(SendPeer(2, part) for part in parts))
     assert (len(bench.dealer.sent), bench.reads) == (5, [1])
-    bench.perform(SendPeer(2, parts[0]))
+    bench.perform(SendPeer(2, AdoptPart((1, 5, 2), 0, 1, parts[0].entries)))
     assert bench.reads == [1, 1]
 
 
