@@ -23,6 +23,7 @@ class Group:
     def start(self, people: list[str]) -> None:
         """Create the rooms, enrol `people`, and start the stations. Raises CommandFailed."""
         first = self._cluster.stations[0].directory
+        station_command("config", "set", first, "settings/failover", "on")
         station_command("config", "set", first, "settings/presence", "on")
         station_command("config", "set", first, "settings/presence-grace", "1s")
         for room in ROOMS:

@@ -35,6 +35,7 @@ Run stations as local processes while hosts send, publish, subscribe and roam. D
   - an agent process is killed, and a host is suspended
   - a host's permission on a topic is revoked and granted again
 
+With three or more stations, failover is on: the hosts of the killed station continue at the others.
 A checker then verifies exactly-once causal delivery from the applications' own logs.
 
 exit codes:
@@ -79,7 +80,7 @@ def parse_options(arguments: list[str]) -> tuple[Options, Path | None]:
         choices=("spark", "local"),
         metavar="ENGINE",
         help="also audit the delivery logs and the agents' journals, and keep the HTML report; "
-        "ENGINE is spark (default) or local",
+        "ENGINE is spark (default) or local; failover stays off, because the audit cannot check resent messages",
     )
     parsed = parser.parse_args(arguments)
     if parsed.seconds is None:

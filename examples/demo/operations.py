@@ -92,6 +92,10 @@ class Operator:
             self.cluster.wait_serving()
         self.founders = self.cluster.stations[:]
 
+    def enable_failover(self) -> None:
+        """Turn failover on. The stations keep two copies of each message once there are three of them."""
+        station_command("config", "set", self.cluster.stations[0].directory, "settings/failover", "on")
+
     def make_topics(self, crew: Sequence[str]) -> None:
         """Create the topics and the host group, and turn presence on."""
         first = self.cluster.stations[0].directory

@@ -41,9 +41,11 @@ DOWN_S = 4.0
 """The time for which the killed station stays down."""
 SET_S = 1.5
 """The time from that kill until a setting is changed at another station."""
-REMARK = """\
-  A handoff needs the host's previous station, so the slowest handoffs and deliveries waited for the killed one.
-  The suspended host is left out of the latencies."""
+FAILOVER_STATIONS_MIN = 3
+"""The smallest group that can keep two copies of each message while a station is down."""
+WITH_FAILOVER = "  Failover was on, so hosts did not have to wait for the killed station."
+WITHOUT_FAILOVER = "  Failover was off, so the slowest handoffs and deliveries waited for the killed station."
+REMARK = "  The suspended host is left out of the latencies."
 OVERTIME_S = 40.0
 """The longest extension of the run for steps of the operator that have not started yet."""
 HEAL_S_MAX = 40.0
@@ -69,6 +71,11 @@ class Options:
     """Whether the stations form two sites, joined by a gateway with a standby."""
     network: str | None = None
     """The profile of all links between hosts and stations, or None for unshaped links."""
+
+    @property
+    def failover(self) -> bool:
+        """Whether to turn failover on. An audited run leaves it off: the audit cannot check resent messages."""
+        return self.stations >= FAILOVER_STATIONS_MIN and self.audit is None
 
 
 @dataclass(slots=True)
@@ -166,6 +173,7 @@ class Run:
         done = self.faults.rows() | {"stations joined": self.operator.joined, "stations retired": self.operator.retired}
         self.show("")
         self.show(table(verdict, history, done, [self.sleeper] if self.slept else []))
+        self.show(WITH_FAILOVER if self.options.failover else WITHOUT_FAILOVER)
         self.show(REMARK)
         for witness in verdict.witnesses:
             self.show(f"  {witness}")
@@ -198,6 +206,8 @@ class Run:
             f"seed {options.seed}: {options.stations} stations, {options.hosts} hosts in {len(self.workers)} processes"
         )
         self.operator.found()
+        if options.failover:
+            self.operator.enable_failover()
         self.operator.make_topics(self.names)
         if options.clusters:
             self.sites = self.operator.split()
@@ -353,16 +363,14 @@ class Run:
         if down:
             text += f"  down: {', '.join(down)}"
         if self.slept:
-            text += f"  pending for {self.sleeper}: {len(progress.missing_at(self.sleeper)):,}{self._spooled()}"
+            text += f"  pending for {self.sleeper}: {len(progress.missing_at(self.sleeper)):,}{self._backlog()}"
         return text
 
-    def _spooled(self) -> str:
-        """Describe how many of the sleeper's pending messages are in its station's spool."""
+    def _backlog(self) -> str:
+        """Describe the backlog on disk at the first running station that has one."""
         for station in self._stations():
-            records = (station.status() or {"records": []})["records"]
-            for record in records:
-                if record["host"] == self.sleeper and record["spooled"]:
-                    return f" ({record['spooled']:,} in the spool at {station.id})"
+            if (status := station.status()) and status["backlog"]["entries"]:
+                return f" (backlog at {station.id}: {status['backlog']['entries']:,})"
         return ""
 
     # ---- faults ----
@@ -438,7 +446,7 @@ class Run:
         worker = self._worker(len(self.names) - 1)
         worker.post("quiet", self.sleeper)
         worker.post("suspend", self.sleeper)
-        self._report(f"{self.sleeper} is suspended; its messages wait at its station")
+        self._report(f"{self.sleeper} is suspended; the stations keep its messages")
         self.operator.follow_sleep(self.sleeper)
 
     def _wake_up(self) -> None:

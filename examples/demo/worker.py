@@ -7,6 +7,7 @@ answered by one line on stdout. At the end of stdin the process closes all agent
                 `AgentSettings`), and `ack_every`, the most messages that one acknowledgement covers.
     close       Acknowledge all delivered messages and close the agent.
     send        Send `count` messages of `size` bytes to `to` (null: broadcast), as fast as the agent accepts them.
+                Optional for a broadcast: `topic` and `retain`.
     load        For `duration_s`, send `rate` messages per second at random. The fraction `direct` goes to one of the
                 hosts `to`, the fraction `on_topics` to one of `topics`, and the rest are broadcasts. About every
                 `roam_s` (0: never), move to one of `stations` (null: any that the agent knows). About every
@@ -121,7 +122,7 @@ class Host(threading.Thread):
         self._load: Load | None = None
         self._subscribed: set[str] = set()
         """The topics that this process has subscribed to. Those of earlier processes are unknown."""
-        self._backlog: deque[tuple[str | None, int]] = deque()
+        self._backlog: deque[tuple[str | None, int, str, bool]] = deque()
         self._unacknowledged: list[tuple[str, Message]] = []
         self._pending: list[tuple[str, Receipt]] = []
         self._watched: deque[tuple[str, Receipt]] = deque(maxlen=WATCHED_RECEIPTS)
@@ -201,7 +202,8 @@ class Host(threading.Thread):
                 self._close_command = command
                 return
             case "send":
-                self._backlog += [(command["to"], command["size"])] * command["count"]
+                message = (command["to"], command["size"], command.get("topic", ""), command.get("retain", False))
+                self._backlog += [message] * command["count"]
             case "load":
                 self._load = Load(command, self._rng)
             case "quiet":

@@ -14,6 +14,7 @@ from examples.support.interrupts import shielded
 
 VIEWER: Final = "viewer"
 SETTINGS: Final = {
+    "failover": "on",  # hosts continue at another station while theirs is down
     "copies": "2",  # a stored message survives the loss of any one station
     "attach-interval": "100ms",  # vehicles roam often
     "attach-burst": "100",
@@ -114,7 +115,7 @@ class Group:
             raise Refused("another station is not up; kill only one at a time")
         mast.state = "down"
         mast.station.kill()
-        self._report(f"{mast.id} was killed with SIGKILL")
+        self._report(f"{mast.id} was killed with SIGKILL; its hosts continue at other stations")
 
     def _declare_lost(self, mast: Mast) -> None:
         if mast.state != "down":
@@ -122,7 +123,7 @@ class Group:
         station_command("stations", "retire", self._running_directory(), mast.id, "--lost", "--force")
         mast.state = "lost"
         mast.station.retired = True
-        self._report(f"{mast.id} was declared lost; its hosts continue at other stations")
+        self._report(f"{mast.id} was declared lost; the other stations stop keeping messages for it")
 
     def _replace(self, mast: Mast) -> None:
         """Start to join a new station in the lost one's directory and at its endpoints."""

@@ -116,7 +116,7 @@ class Vehicle(threading.Thread):
         self.status = status
 
     def _receive_until(self, agent: Agent, end: float) -> None:
-        """Consume events until the time `end`. Every host has to, or its station keeps the broadcasts for it."""
+        """Consume events until the time `end`. Every host has to, or the stations keep the broadcasts for it."""
         while (left_s := end - time.monotonic()) > 0:
             event = agent.receive(timeout=left_s)
             if isinstance(event, Message) and not event.own and (arrival := decode(event.body)):

@@ -91,23 +91,25 @@ def check_driving(page: Page) -> None:
 
 
 def check_kill_and_restart(page: Page) -> None:
-    """While s1 is down its hosts wait at other stations, and other hosts' arrivals continue. Then all recover."""
+    """While s1 is down its hosts send positions through other stations, and arrivals continue. Then s1 serves again."""
     seen = wait_until(page, lambda seen: attached_at(seen, "s1") and seen["link"].endswith("at s3"), "a host at s1")
     affected = attached_at(seen, "s1")
     press(page, 1, "kill")
     wait_until(page, lambda seen: seen["masts"][0]["state"] == "down" and not attached_at(seen, "s1"), "s1 is down")
 
     def elsewhere(seen: Snapshot) -> bool:
-        return all(seen["hosts"][name]["station"] in ("s2", "s3") for name in affected)
+        return affected <= attached_at(seen, "s2") | attached_at(seen, "s3")
 
-    before = arrivals(wait_until(page, elsewhere, f"{affected} show another station"))
+    before = arrivals(wait_until(page, elsewhere, f"{affected} are attached at other stations"))
+    check_driving(page)
     wait_until(page, lambda seen: arrivals(seen) > before, "arrivals continue while a station is down")
     press(page, 1, "start")
-    wait_until(page, lambda seen: seen["masts"][0]["state"] == "up" and fresh(seen), "all hosts recover")
+    wait_until(page, lambda seen: seen["masts"][0]["state"] == "up" and fresh(seen), "s1 is up")
+    wait_until(page, lambda seen: attached_at(seen, "s1"), "a host is back at s1")
 
 
 def check_loss_and_replacement(page: Page) -> None:
-    """After s2 is declared lost its hosts continue elsewhere, and a new station joins in its place."""
+    """All hosts continue after s2 is declared lost, and a new station joins in its place."""
     wait_until(page, lambda seen: attached_at(seen, "s2"), "a host at s2")
     press(page, 2, "kill")
     wait_until(page, lambda seen: seen["masts"][1]["state"] == "down" and not attached_at(seen, "s2"), "s2 is down")
