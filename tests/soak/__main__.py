@@ -24,6 +24,7 @@ BATCHES = {
     "topics": 40,
     "mixed-live": 40,
     "composite": 15,
+    "failover": 30,
     "networks": 15,
     "lan": 200,
     "cmd": 1000,

@@ -64,7 +64,7 @@ class Group:
         return agent
 
     def spool_for_bob(self, bodies: list[bytes]) -> Agent:
-        """Leave `bodies` in bob's spool at s2, and return its suspended agent."""
+        """Leave `bodies` in bob's backlog on disk, and return its suspended agent."""
         bob = self.agent("bob")
         bob.suspend()
         send(self.agent("ada"), "bob", bodies)
