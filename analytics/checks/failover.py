@@ -24,7 +24,7 @@ def resent(history: History, names: Sequence[str]) -> list[dict[str, Any]]:
         first = int(mine[0])
         client, numbers = int(history.client[first]), history.number[mine]
         count = len(np.unique(numbers))
-        ids = " and ".join(map(history.name, mine[numbers == numbers[0]].tolist()))
+        ids = " and ".join(map(history.name, sorted(mine[numbers == numbers[0]].tolist())))
         more = f", and {count - 1} more" if count > 1 else ""
         findings.append({
             "kind": "resent", "severity": UNDECIDED, "client": client, "host": names[client], "count": count,

@@ -223,22 +223,30 @@ HOPS: dict[str, Any] = {
 }  # fmt: skip
 """Much moves, nothing else happens, and live frames are slow."""
 
+SMALL = HOPS | {
+    "stations": 3, "hosts": 3, "late_hosts": 0, "added_count": 0, "retired_count": 0, "lost_count": 0,
+    "claims_tick": 20_000, "away": 0.0, "messages": 50,
+}  # fmt: skip
+STILL = SMALL | {"hops_count": 0}
+
 MUTANTS = [
-    ("live_floor", "live_early", 3, {}),
-    ("live_settle", "live_overtaken", 38, {}),
-    ("live_number", "live_early", 6, {}),
-    ("live_front", "live_early", 28, {}),
-    ("live_state", "live_twice", 51, HOPS),
-    ("live_state", "live_overtaken", 3, HOPS),
+    ("live_floor", "live_early", STILL | {"wired_loss": 0.3}),
+    ("live_settle", "live_overtaken", STILL),
+    ("live_number", "live_early", STILL | {"radio_loss": 0.1}),
+    ("live_front", "live_early", STILL | {"window_entries": 1, "lazy": 1.0}),
+    ("live_state", "live_twice", SMALL),
+    ("live_state", "live_overtaken", SMALL),
 ]
-"""Rule switched off, what the audit finds, seed, options."""
+"""The disabled rule, the finding that it causes, and options that make it likely."""
 
 
-@pytest.mark.parametrize(("mutant", "kind", "seed", "options"), MUTANTS)
-def test_rules_that_were_switched_off(
-    mutant: str, kind: str, seed: int, options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert kind in wrong(found_in(seed, monkeypatch, mutant, **options)[0])
+@pytest.mark.parametrize(("mutant", "kind", "options"), MUTANTS)
+def test_rules_that_were_switched_off(mutant: str, kind: str, options: dict[str, Any]) -> None:
+    def is_found(seed: int) -> bool:
+        with pytest.MonkeyPatch.context() as patch:
+            return kind in wrong(found_in(seed, patch, mutant, **options)[0])
+
+    assert any(map(is_found, range(1, 61)))
 
 
 def test_two_that_changed_places_in_a_log_of_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -52,15 +52,17 @@ def same(one: Segment, other: Segment) -> bool:
 
 
 def test_segments_come_back_whatever_day_their_rows_are_of(tmp_path: Path) -> None:
-    simulation, _ = simulated.run("mixed", 7)
+    simulation, _ = simulated.run("mixed", 7, messages=150, stations=5, hosts=6, leaves_count=0, wipes_count=0)
     segments = simulated.logs(simulation, 200)
     for i, segment in enumerate(segments):
         for columns in segment.events.values():
             columns["wall"][::2] += simulated.DAY * (i % 3)
     segments[1].events["order"]["stamp"] = segments[1].events["order"]["stamp_len"] = None  # type: ignore[index]
     segments[2].events["order"]["size"] = None  # type: ignore[index]
-    wild = np.arange(len(segments[3].events["order"]["wall"])) * 300 * simulated.DAY - 2**62
-    segments[3].events["order"]["wall"] = wild  # type: ignore[index]
+    orders = [segment.events["order"] for segment in segments[3:] if "order" in segment.events]
+    longest = max(orders, key=lambda columns: len(columns["wall"]))
+    wild = np.arange(len(longest["wall"])) * 300 * simulated.DAY - 2**62
+    longest["wall"] = wild  # type: ignore[index]
     folder = Folder(str(tmp_path))
     for part in (0, 1):
         writer = PartWriter(folder, f"part{part}")
