@@ -82,6 +82,8 @@ class Admission:
                 attempt.alone_at = now if is_down else now + patience
             elif is_down:
                 attempt.wait_at = now
+        elif former == station.own and not station.may_write:
+            attempt.wait_at = now
         self.attempts[host_id] = self._by_channel[channel] = attempt
         self._due = min(self._due, self._next_timer(attempt))
         self._request(attempt)
@@ -178,9 +180,6 @@ class Admission:
             station.send_to_peer(attempt.former, request)
         elif (answer := self._handoff.answer(station.own, request)) is not None:
             self.receive(station.own, answer)
-        elif not station.may_write:
-            attempt.wait_at = min(attempt.wait_at, station.now)
-            self._due = station.now
 
     def _ask_host(self, attempt: Attempt) -> None:
         """Send ASK once the lost station's past is delivered here, if the host must answer one. Drop a silent host."""

@@ -75,5 +75,5 @@ class Watermark:
         }
         # A peer that stores nothing more also holds back the announcements of all others.
         silent = [slot for slot in behind if not fifo.is_live(slot, self.station.now)]
-        worst = max(sorted(silent or behind), key=lambda slot: behind[slot])
+        worst = max(sorted(silent or behind), key=lambda slot: behind[slot] - sum(fifo.accepted.claims[slot]))
         return worst if behind[worst] else 0
