@@ -29,7 +29,9 @@ MUTANTS = (
     Mutant(
         "no_sent",
         "STATE omits the host's causal past, so the new station admits the host before it has delivered that.",
-        Edit("middleware/custody/handoff.py", "Handoff._state", "merged(past, record.past)", "()"),
+        Edit(
+            "middleware/custody/handoff.py", "Handoff._state", "merged(past, record.past)", "past if is_local else ()"
+        ),
     ),
     Mutant(
         "no_taken",
@@ -324,7 +326,7 @@ MUTANTS = (
             "middleware/custody/admission.py",
             "Admission._proceed",
             "self.station.has_delivered(self._past(attempt))",
-            "True",
+            "attempt.former != self.station.own or self.station.has_delivered(self._past(attempt))",
         ),
     ),
     Mutant(
@@ -347,5 +349,30 @@ MUTANTS = (
         "A gap is reported only in the first WELCOME after an expiry, which the host may miss.",
         Edit("middleware/custody/arrival.py", "Arrival._has_expired", "", "return state.has_expired"),
         Edit("middleware/custody/handoff.py", "Handoff._state", "record.gap", "False"),
+    ),
+    Mutant(
+        "no_trim",
+        "The backlog keeps entries that nobody needs.",
+        Edit("middleware/custody/retention.py", "Retention._trim", "", "return"),
+    ),
+    Mutant(
+        "no_tick_budget",
+        "One tick publishes the progress of all hosts.",
+        Edit("middleware/custody/progress.py", "Progress.publish_touched", "HOSTS_PER_ENTRY", "None"),
+    ),
+    Mutant(
+        "no_read_budget",
+        "One tick serves all hosts that read the backlog.",
+        Edit("middleware/delivery/downlink.py", "Downlink._serve_due", "entries_left > 0 and bytes_left > 0", "True"),
+    ),
+    Mutant(
+        "slow_unbounded",
+        "The size limit of a backlog does not apply to an attached host.",
+        Edit(
+            "middleware/custody/expiry.py",
+            "Expiry._limit_exceeded",
+            "",
+            "if record.channel is not None:\n    return None",
+        ),
     ),
 )

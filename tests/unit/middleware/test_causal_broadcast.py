@@ -32,7 +32,7 @@ class Station:
 
     def start(self) -> None:
         self.table = MessageTable(MEMBERS, copy_state(self.image))
-        self.causal = CausalDelivery(self.own, View(MEMBERS), self.table, [])
+        self.causal = CausalDelivery(self.own, View(MEMBERS), self.table)
 
     def send(self, kind: Kind = Kind.BROADCAST) -> Row:
         """Create an entry, and deliver it locally if possible."""
@@ -154,27 +154,14 @@ def test_delivered_entries_keep_their_order_across_a_restart(abc):
     assert [row for slot in range(receiver.table.width) for row in receiver.causal.deliver(slot, ALL)] == []
 
 
-def test_a_host_brings_its_past(abc):
-    """After a handoff, new entries follow everything that the host has sent and received."""
-    new, receiver = Station(4), Station(1)
-    new.causal.depend((0, 0, 1))
-    mail = new.send()
-    assert mail.stamp == ((2, 1),)
-    assert new.order == [], "the station itself waits too"
-    receiver.accept(receiver.copy(abc[0]))
-    receiver.receive(mail)
-    assert (4, 1) not in receiver.order
-
-
 def test_sent_is_restored_from_undelivered_own_entries():
-    """If an own entry still waits for its host's past, the next one must follow that past too."""
+    """An own entry from store format 4 may still wait for its host's past. The next one must follow that past too."""
     for mutants, stamp in ((frozenset(), ((2, 5),)), (frozenset({"own_stamps"}), ())):
         station = Station(1, mutants)
-        station.causal.depend((0, 0, 5))
-        station.send()
-        assert station.order == []
+        station.accept(Row(1, 1, ((2, 5),), 0, Kind.BROADCAST, 1, 1, 1, (0, 0), 0, b"x", 1, None))
         station.start()
         assert station.send().stamp == stamp
+        assert station.order == []
 
 
 def test_direct_messages_share_the_order_of_broadcasts():

@@ -1,6 +1,7 @@
 """The shared fixtures and the `rules` marker."""
 
 from tests.unit.middleware.custody.fixtures import (  # noqa: F401
+    crowd,
     mutant,
     net,
     pair,

@@ -9,8 +9,8 @@ from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.host_frames import Ack, Msg, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Accept, DataBatch
-from roamcast.middleware.model.writes import PlaceRow, PutHost
+from roamcast.middleware.model.station_frames import DataBatch
+from roamcast.middleware.model.writes import PlaceRow, PutHost, PutHostState
 
 
 def newest(net, host) -> list[int]:
@@ -54,7 +54,7 @@ def send(net, host, slot: int, body: bytes, to: str | None = None) -> None:
 
 
 def scenario(net) -> bool:
-    """Play messages, a handoff and return, and a spooled absence. Return whether no crash occurred."""
+    """Play messages, a handoff and return, and an absence with a backlog. Return whether no crash occurred."""
     a, b = net.enrol("a"), net.enrol("b")
     for host in (a, b):
         host.arrive(1)
@@ -84,9 +84,8 @@ def scenario(net) -> bool:
     assert a.got == [b"1", b"2", b"3", b"4"]
     assert b.got == [b"1", b"3", b"4", b"5"]
     for host in (a, b):
-        assert [record.state for slot in net.slots for record in net.records(slot, host)] == ["open"]
-        assert not net.spooled(1, host)
-    assert not any(disk.rows or disk.items for disk in net.disks.values())
+        assert [len(net.records(slot, host)) for slot in net.slots] == [1, 0]
+    assert not any(disk.rows or disk.items or net.backlog(slot) for slot, disk in net.disks.items())
     return alive
 
 
@@ -105,18 +104,10 @@ def test_a_crash_before_any_effect_loses_and_duplicates_nothing(make_net, slot):
     assert crash_everywhere(make_net, slot) > 30
 
 
-@pytest.mark.parametrize(
-    ("mutant", "slot"), [("own_split", 1), ("spool", 2), ("save:open", 2), ("save:moved", 1), ("save:deletion", 1)]
-)
+@pytest.mark.parametrize(("mutant", "slot"), [("evict_split", 1), ("save:open", 2)])
 def test_a_missing_durable_write_is_detected(make_net, mutant, slot):
     with pytest.raises((AssertionError, InvariantError)):
         crash_everywhere(make_net, slot, (mutant,))
-
-
-@pytest.mark.parametrize(("mutant", "slot"), [("save:ready", 2), ("save:released", 2)])
-def test_ready_and_released_need_not_be_durable(make_net, mutant, slot):
-    """`ready` is derived again from the host's acknowledgements, and ACCEPT is repeated and answered again."""
-    assert crash_everywhere(make_net, slot, (mutant,)) > 30
 
 
 # ---- atomic writes ----
@@ -136,9 +127,9 @@ def test_membership_changes_atomically_with_the_position_of_its_entry(make_net):
     for source, target, frame in net.held:
         for effect in net.tick(target, lambda core, s=source, f=frame: core.receive_peer(s, f)):
             if isinstance(effect, Persist) and any(isinstance(write, PlaceRow) for write in effect.writes):
-                assert [type(write) for write in effect.writes] in ([PlaceRow], [PlaceRow, PutHost])
+                assert [type(write) for write in effect.writes] in ([PlaceRow], [PlaceRow, PutHost, PutHostState])
                 row = net.disks[target].rows[effect.writes[0].slot, effect.writes[0].n]
-                assert (len(effect.writes) == 2) == (row.kind in (Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE))
+                assert (len(effect.writes) == 3) == (row.kind in (Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE))
     assert newest(net, a) == [a.incarnation] * 2
 
 
@@ -174,8 +165,8 @@ def test_a_join_survives_a_crash_before_any_effect(make_net):
     assert alive, "every effect was covered"
 
 
-def test_a_crash_between_spooling_and_accept_leaves_no_record_at_the_former_station(make_net):
-    """The host stays away, so no acknowledgement triggers the ACCEPT."""
+def test_a_crash_before_the_move_is_published_leaves_no_record_at_the_former_station(make_net):
+    """The host stays away, so no acknowledgement triggers the PROGRESS entry."""
     for dies_after in range(12):
         net = make_net(1, 2)
         a, w = net.enrol("a"), net.enrol("w", home=2)
@@ -187,13 +178,11 @@ def test_a_crash_between_spooling_and_accept_leaves_no_record_at_the_former_stat
         a.attach(2)
         a.transmit(Ack(a.last_epoch, a.cursor))
         a.cut()
-        net.lose = lambda source, target, frame: isinstance(frame, Accept)
-        net.run(4 * SECOND)
         net.crash_after[2] = dies_after
         net.run(20 * SECOND)
         net.crash_after.clear()
-        net.lose = lambda *flight: False
         net.restart(2)
         net.run(300 * SECOND)
         assert net.rows == 0, dies_after
         assert net.records(1, a) == []
+        assert net.spooled(2, a) == [b"x"]

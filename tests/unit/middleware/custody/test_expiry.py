@@ -1,18 +1,25 @@
-"""Expiry of custody, and the gap that is reported to the host."""
+"""Expiry of hosts, and the gap that is reported to the host."""
 
 from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Msg, Replaced, Uack, Welcome
+from roamcast.middleware.model.host_frames import Ack, Msg, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import DataBatch, Probe, Query, XAck
+from roamcast.middleware.model.station_frames import Claims, DataBatch
+from tests.unit.middleware.fake_host import GAP
 
 EXPIRY = {"away_max": 20 * SECOND, "clock_settle": SECOND, "spool_grace": 2 * SECOND}
 
 
-@pytest.mark.rules("tomb_no_u", **{**EXPIRY, "spool_grace": 60 * SECOND})
-def test_a_tombstone_covers_all_that_was_sent(net, pair):
+def has_expired(net, host) -> bool:
+    """Return whether every station has stored the host's expiry and keeps no record of it."""
+    states = (disk.host_states[host.number] for disk in net.disks.values())
+    return all(state.has_expired for state in states) and not any(net.records(slot, host) for slot in net.slots)
+
+
+@pytest.mark.rules("gap_unreported", **{**EXPIRY, "spool_grace": 60 * SECOND})
+def test_an_expiry_covers_all_that_was_sent(net, pair):
     """A message that was delivered but not acknowledged before the expiry is not delivered again elsewhere."""
     a, b = pair
     net.hold = lambda source, target, frame: target == 2 and isinstance(frame, DataBatch)
@@ -20,33 +27,33 @@ def test_a_tombstone_covers_all_that_was_sent(net, pair):
     assert a.got == [b"m"]
     a.cut()
     b.busy(30)
-    assert [record.state for record in net.records(1, a)] == ["tomb"]
-    assert a.attach(2).gap
+    assert net.disks[1].host_states[a.number].has_expired
+    a.hello(2)
+    net.deliver()
     net.release()
-    assert a.entries() == []
+    assert a.last_frame(Welcome).gap and a.entries() == []
 
 
 @pytest.mark.rules(**EXPIRY)
 def test_expiry_of_an_unconfirmed_record_whose_host_names_the_old_session(net, pair):
-    """The host is notified of the gap, and both tombstones are deleted."""
+    """The host is notified of the gap, and ends with one record."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
     net.deliver()
     a.cut()
     b.busy(60)
-    assert [record.state for record in net.records(2, a)] == ["tomb"]
-    assert [record.state for record in net.records(1, a)] == ["tomb"]
+    assert has_expired(net, a)
     a.misses = ()
     assert a.attach(1).gap
     a.ack()
     b.busy(200)
-    assert [record.state for record in net.records(1, a)] == ["open"] and not net.records(2, a)
+    assert len(net.records(1, a)) == 1 and not net.records(2, a)
 
 
 @pytest.mark.rules(**EXPIRY)
 def test_expiry_of_an_unconfirmed_record_whose_host_names_the_new_session(net, pair):
-    """The host is notified of the gap, and both tombstones are deleted."""
+    """The host is notified of the gap, and ends with one record."""
     a, b = pair
     a.attach(2)
     a.cut()
@@ -54,12 +61,12 @@ def test_expiry_of_an_unconfirmed_record_whose_host_names_the_new_session(net, p
     assert a.attach(2).gap
     a.ack()
     b.busy(200)
-    assert [record.state for record in net.records(2, a)] == ["open"] and not net.records(1, a)
+    assert len(net.records(2, a)) == 1 and not net.records(1, a)
 
 
-@pytest.mark.rules("save:tombstone", **EXPIRY)
-def test_a_tombstone_is_durable_before_xack(net, pair):
-    """The former station crashes after answering EXPIRE, and still reports the gap later."""
+@pytest.mark.rules(**EXPIRY)
+def test_an_expiry_survives_a_crash(net, pair):
+    """The former station crashes after the expiry, and still reports the gap later."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -67,7 +74,7 @@ def test_a_tombstone_is_durable_before_xack(net, pair):
     a.cut()
     b.write(b"m")
     b.busy(60)
-    assert XAck(a.host_id, 2) in net.frames(XAck)
+    assert has_expired(net, a)
     net.restart(1)
     b.attach(1)
     b.busy(10)
@@ -75,31 +82,20 @@ def test_a_tombstone_is_durable_before_xack(net, pair):
     assert a.attach(1).gap
 
 
-def test_a_host_may_attach_again_after_its_former_station_has_forgotten_it(net, pair):
-    """The host missed its WELCOME and the former station's record has expired, so only that session ends."""
-    a, _ = pair
-    a.misses = (Welcome, Msg)
-    a.hello(2)
-    net.deliver()
-    (record,) = net.cores[1].station.records_of(a.number)
-    net.tick(1, lambda core: core.station.drop(record))
-    net.run(60 * SECOND)
-    assert [answer.epoch for answer in a.frames(Replaced)] == [a.epoch], "epoch 0 would be final"
-
-
 @pytest.mark.rules(**EXPIRY)
-def test_tombstones_send_no_requests(net, pair):
-    """The two records of an expired handoff are silent once EXPIRE is acknowledged."""
+def test_an_expired_host_causes_no_traffic(net, pair):
+    """Both stations of an unfinished handoff are silent after the expiry."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
     net.deliver()
     a.cut()
-    b.busy(30)
-    assert XAck(a.host_id, 2) in net.frames(XAck)
+    b.busy(40)
+    assert has_expired(net, a)
+    net.run(20 * SECOND)
     net.sent.clear()
-    b.busy(300)
-    assert not net.frames(Probe, Query)
+    net.run(300 * SECOND)
+    assert {type(frame) for _, _, frame in net.sent} == {Claims}
 
 
 @pytest.mark.rules(**EXPIRY)
@@ -141,11 +137,11 @@ def test_the_hosts_own_messages_survive_expiry(net, pair):
 
 @pytest.mark.rules(**EXPIRY)
 def test_nothing_from_before_the_return_comes_after_the_gap(net, pair):
-    """All messages sent while the record was a tombstone are skipped, even those still in the log."""
+    """All messages sent after the expiry are skipped, even those still in the log."""
     a, b = pair
     a.cut()
     b.busy(40)
-    assert [record.state for record in net.records(1, a)] == ["tomb"]
+    assert has_expired(net, a)
     b.send(b"m")
     net.deliver()
     assert net.rows
@@ -153,28 +149,35 @@ def test_nothing_from_before_the_return_comes_after_the_gap(net, pair):
 
 
 @pytest.mark.rules(**EXPIRY)
-def test_expiry_before_the_host_is_past_its_arrival(net, pair):
-    """The host has confirmed, but not acknowledged what the former station retains. Expiry releases that station."""
+def test_expiry_right_after_a_move(net, pair):
+    """The host has confirmed its session, but not acknowledged its backlog. No station keeps that."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m")
     a.attach(2)
     a.transmit(Ack(a.last_epoch, a.received_to))
     net.deliver()
-    assert [record.state for record in net.records(1, a)] == ["moved"]
     a.cut()
     b.busy(40)
-    assert [record.state for record in net.records(2, a)] == ["tomb"]
-    assert not net.records(1, a)
+    net.run(20 * SECOND)
+    assert has_expired(net, a)
+    assert not any(net.backlog(slot) for slot in net.slots)
 
 
-def test_unanswered_requests_back_off(net, pair):
-    """The interval of QUERY and PROBE doubles from one second to one minute."""
-    a, _ = pair
+@pytest.mark.rules("gap_forgotten", **EXPIRY)
+@pytest.mark.parametrize("slot", [1, 2, 3])
+def test_a_gap_is_reported_until_the_host_has_confirmed_it(net, pair, slot):
+    """The WELCOME at station 2 is lost, and the host tries again at any station."""
+    a, b = pair
+    a.cut()
+    b.write(b"missed")
+    b.busy(40)
     a.misses = (Welcome, Msg)
     a.hello(2)
-    net.deliver()
-    net.lose = lambda source, target, frame: isinstance(frame, (Query, Probe))
-    net.sent.clear()
-    net.run(600 * SECOND)
-    assert 10 <= len(net.frames(Query)) <= 20 and 10 <= len(net.frames(Probe)) <= 20
+    net.run(12 * SECOND)
+    a.misses = ()
+    assert a.attach(slot).gap
+    a.ack()
+    b.write(b"new")
+    assert a.got == [GAP, b"new"]
+    assert not a.attach(1).gap

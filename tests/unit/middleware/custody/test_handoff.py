@@ -6,11 +6,11 @@ import pytest
 
 from roamcast.middleware.model.host_frames import Ack, Hello, Msg, Stale, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Accept, Cancel, DataBatch, HandoffReq, Released, State
+from roamcast.middleware.model.station_frames import DataBatch, HandoffNack, HandoffReq, State
 
 
-def test_clean_handoff_is_four_messages(net, pair):
-    """HANDOFF_REQ, STATE, ACCEPT and RELEASED pass between the two stations, and nothing else ever follows."""
+def test_clean_handoff_is_two_frames(net, pair):
+    """HANDOFF_REQ and STATE pass between the two stations. The log then ends the former station's record."""
     a, b = pair
     b.send(b"one")
     a.ack()
@@ -19,16 +19,17 @@ def test_clean_handoff_is_four_messages(net, pair):
     a.arrive(2)
     net.run(60_000_000)
     custody = [(source, target, type(frame)) for source, target, frame in net.sent if hasattr(frame, "host_id")]
-    assert custody == [(2, 1, HandoffReq), (1, 2, State), (2, 1, Accept), (1, 2, Released)]
+    assert custody == [(2, 1, HandoffReq), (1, 2, State)]
     assert net.records(1, a) == []
     (record,) = net.records(2, a)
-    assert (record.state, record.link, record.prev) == ("open", False, 1)
+    assert (record.last_epoch, record.moved_to) == (a.epoch, None)
+    assert [disk.host_states[a.number].home for disk in net.disks.values()] == [2] * 3
     assert a.got == [b"one"]
 
 
-@pytest.mark.rules("accept_early", "moved_spool")
-def test_accept_waits_until_the_host_is_past_its_arrival(net, pair):
-    """The new station announced its GC watermark before custody came, so only the former one retains those entries."""
+@pytest.mark.rules("no_acked")
+def test_a_confirmed_move_keeps_what_the_host_has_not_acknowledged(net, pair):
+    """The entries were settled before the host moved."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2", b"m3")
@@ -41,9 +42,8 @@ def test_accept_waits_until_the_host_is_past_its_arrival(net, pair):
     assert a.got == [b"m1", b"m2", b"m3"]
 
 
-@pytest.mark.rules("moved_spool")
-def test_an_unconfirmed_session_sends_no_accept(net, pair):
-    """The former station keeps what the new one cannot serve alone."""
+@pytest.mark.rules("no_acked")
+def test_an_unconfirmed_move_keeps_what_the_host_has_not_acknowledged(net, pair):
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
@@ -55,36 +55,33 @@ def test_an_unconfirmed_session_sends_no_accept(net, pair):
     assert a.got == [b"m1", b"m2"]
 
 
-def test_accept_waits_for_the_last_entry_of_the_arrival(net, pair):
-    """Acknowledging all but the last entry before the arrival position is not enough."""
+def test_a_partial_acknowledgement_after_a_move_keeps_the_rest(net, pair):
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
     a.misses = ()
     a.attach(2)
-    positions = [position for frame in a.frames(Msg) for position, _ in frame.entries]
-    a.transmit(Ack(a.last_epoch, positions[-2]))
-    net.deliver()
-    assert [record.state for record in net.records(1, a)] == ["moved"]
-    a.ack()
-    net.deliver()
-    assert net.records(1, a) == []
+    a.cursor = next(position for frame in a.frames(Msg) for position, _ in frame.entries)
+    a.transmit(Ack(a.last_epoch, a.cursor))
+    net.run(30 * SECOND)
+    assert [net.spooled(slot, a) for slot in net.slots] == [[b"m2"]] * 3
+    a.attach(3)
+    assert a.entries() == [b"m2"]
 
 
-@pytest.mark.rules("accept_early")
-def test_the_third_station_releases_the_first(net, pair):
-    """The host leaves the second station before that is ready. ACCEPT then passes back along the chain."""
+@pytest.mark.rules()
+def test_a_chain_of_moves_leaves_one_record(net, pair):
+    """The host leaves the second station before that has published its session."""
     a, b = pair
     a.misses = (Msg,)
     b.write(b"m1", b"m2")
     a.attach(2)
     a.transmit(Ack(a.epoch, a.received_to))
     net.deliver()
-    assert [record.state for record in net.records(1, a)] == ["moved"]
+    assert [record.moved_to for record in net.records(1, a)] == [(2, a.epoch)]
     a.attach(3)
     a.transmit(Ack(a.epoch, a.received_to))
     net.deliver()
-    assert [record.state for record in net.records(1, a)] == ["moved"], "still needed"
     net.run(12 * SECOND)
     a.misses = ()
     a.attach(3)
@@ -92,12 +89,11 @@ def test_the_third_station_releases_the_first(net, pair):
     net.run(2 * SECOND)
     assert a.got == [b"m1", b"m2"]
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [0, 0, 1]
-    assert not net.records(3, a)[0].link
 
 
-@pytest.mark.rules("accept_on_state")
+@pytest.mark.rules()
 def test_a_host_that_missed_its_welcome_returns_to_the_former_station(net, pair):
-    """Custody is not released before the host has confirmed the new session."""
+    """The former station keeps its record until the host has confirmed the new session."""
     a, b = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -113,22 +109,20 @@ def test_a_host_that_missed_its_welcome_returns_to_the_former_station(net, pair)
 
 @pytest.mark.rules("no_epoch")
 def test_a_superseded_request_moves_nothing(net, pair):
-    """B5: the request of attempt 2 reaches the old station after that of attempt 3."""
+    """The request of attempt 2 reaches the old station after that of attempt 3."""
     a, _ = pair
-    net.hold = lambda source, target, frame: (
-        (source == 2 and isinstance(frame, HandoffReq)) or isinstance(frame, Accept)
-    )
+    net.hold = lambda source, target, frame: source == 2 and isinstance(frame, HandoffReq)
     a.hello(2)
     a.arrive(3)
     net.sent.clear()
     net.release()
-    assert Cancel(a.host_id, 2, 3) in net.frames(Cancel)
+    assert net.frames(HandoffNack, State) == [HandoffNack(a.host_id, 2, "stale", 3)]
     net.run(5 * SECOND)
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [0, 0, 1]
 
 
-@pytest.mark.rules("no_probe")
-def test_custody_returns_if_the_new_station_has_no_record(net, pair):
+@pytest.mark.rules()
+def test_an_abandoned_handoff_holds_no_log(net, pair):
     """STATE is lost, the new station crashes and the host never returns. The logs are still collected."""
     a, b = pair
     net.lose = lambda source, target, frame: isinstance(frame, State)
@@ -138,77 +132,90 @@ def test_custody_returns_if_the_new_station_has_no_record(net, pair):
     net.lose = lambda source, target, frame: False
     b.write(b"m")
     net.run(90 * SECOND)
-    (record,) = net.records(1, a)
-    assert (record.state, record.moved_to) == ("open", None)
     assert net.spooled(1, a) == [b"m"] and not net.rows
+    a.arrive(1)
+    assert a.got == [b"m"]
 
 
-@pytest.mark.rules("no_query", survivors=("no_cancel_push",))
-def test_a_lost_cancel_is_repaired_by_query(net, pair):
-    """The unconfirmed record at the abandoned station sends QUERY and is deleted."""
+@pytest.mark.rules()
+def test_the_record_of_an_abandoned_attempt_is_deleted(net, pair):
+    """Its station learns of the host's later session from the log."""
     a, _ = pair
     a.misses = (Welcome, Msg)
     a.hello(2)
     net.deliver()
     a.misses = ()
-    net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     a.arrive(1)
-    net.lose = lambda source, target, frame: False
     assert len(net.records(2, a)) == 1
     net.run(10 * SECOND)
     assert not net.records(2, a)
-    assert [record.state for record in net.records(1, a)] == ["open"]
+    assert len(net.records(1, a)) == 1
 
 
 @pytest.mark.rules("save:moved")
-def test_moved_is_durable_before_state(net, pair):
-    """The former station crashes after STATE, and still knows to which station it has promised custody."""
+def test_the_closed_session_is_durable_before_state(net, pair):
+    """The former station crashes after STATE, and still refuses an older attempt."""
     a, _ = pair
+    older = HandoffReq(a.host_id, 2, a.last_epoch, a.cursor, False)
+    a.epoch = 2
     a.attach(2)
     net.restart(1)
+    net.sent.clear()
+    net.hand(3, 1, older)
+    assert net.frames(HandoffNack, State) == [HandoffNack(a.host_id, 2, "stale", 3)]
     net.run(5 * SECOND)
-    a.attach(2)
-    a.ack()
+    a.arrive(2)
     net.run(5 * SECOND)
     assert [len(net.records(slot, a)) for slot in (1, 2)] == [0, 1]
+
+
+def test_a_repeated_request_gets_the_same_position(net, pair):
+    """STATE is lost, and the former station restarts before the request is repeated."""
+    a, b = pair
+    b.write(b"m1")
+    a.ack()
+    b.write(b"m2")
+    net.lose = lambda source, target, frame: isinstance(frame, State)
+    a.hello(2)
+    net.deliver()
+    net.restart(1)
+    net.lose = lambda *flight: False
+    net.run(SECOND)
+    first, second = net.frames(State)
+    assert first.base == second.base and a.entries() == [b"m2"]
 
 
 @pytest.mark.rules("save:confirm")
-def test_confirmed_is_durable_before_accept(net, pair):
-    """ACCEPT has released the former station, so the new one must still have custody after a crash."""
+def test_a_confirmed_session_is_published_after_a_crash(net, pair):
+    """The host does not return, so only the stored confirmation can end the former station's record."""
     a, _ = pair
-    net.lose = lambda source, target, frame: isinstance(frame, Released)
     a.arrive(2)
     net.restart(2)
-    net.lose = lambda source, target, frame: False
-    net.run(5 * SECOND)
-    a.attach(2)
-    a.ack()
-    net.run(5 * SECOND)
+    net.run(12 * SECOND)
     assert [len(net.records(slot, a)) for slot in (1, 2)] == [0, 1]
+    assert not a.attach(2).gap
 
 
-@pytest.mark.rules("moving_by_h")
-def test_accept_releases_only_its_own_record(net, pair):
-    """A -> B -> A -> C, and the ACCEPT of the first handoff arrives last."""
+@pytest.mark.rules()
+def test_a_published_session_ends_only_older_records(net, pair):
+    """A -> B -> A -> C, and the PROGRESS entry of the first handoff arrives last."""
     a, _ = pair
-    net.hold = lambda source, target, frame: (source, target) == (2, 1) and isinstance(frame, Accept)
     a.arrive(2)
     a.arrive(1)
+    net.hold = lambda source, target, frame: (source, target) == (2, 1) and isinstance(frame, DataBatch)
     a.misses = (Welcome, Msg)
     a.hello(3)
-    net.deliver()
+    net.run(SECOND)
+    assert net.held
     a.misses = ()
     net.release()
-    assert [(record.arrival_epoch, record.state, record.moved_to) for record in net.records(1, a)] == [
-        (3, "moved", (3, 4))
-    ]
+    assert [(record.arrival_epoch, record.moved_to) for record in net.records(1, a)] == [(3, (3, 4))]
     a.arrive(1)
     net.run(5 * SECOND)
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [1, 0, 0]
 
 
-@pytest.mark.rules(survivors=("no_cancel_push",))
+@pytest.mark.rules()
 def test_there_and_back_within_one_round_trip(net, pair):
     """A -> B -> A and A -> B -> C before any answer end with one record and every message once."""
     a, b = pair
@@ -271,10 +278,8 @@ def test_an_unconfirmed_record_is_not_reused(net, pair):
     net.deliver()
     (tentative,) = net.records(2, a)
     a.misses = ()
-    net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     a.attach(2)
     assert [record.arrival_epoch for record in net.records(2, a)] == [tentative.arrival_epoch + 1]
-    net.lose = lambda source, target, frame: False
     a.ack()
     net.run(2 * SECOND)
     (record,) = net.records(2, a)
@@ -282,7 +287,7 @@ def test_an_unconfirmed_record_is_not_reused(net, pair):
     assert a.got == [b"m1"]
 
 
-def test_the_clock_that_came_with_custody_survives_a_crash(make_net):
+def test_the_clock_that_came_with_a_host_survives_a_crash(make_net):
     """Otherwise the host's next message would have an earlier clock than one that it has received."""
     net = make_net(1, 2)
     a, w = net.enrol("a"), net.enrol("w")
@@ -294,7 +299,10 @@ def test_the_clock_that_came_with_custody_survives_a_crash(make_net):
     w.write(b"late")
     delivered = max(row.hlc for row in net.disks[1].rows.values())
     a.ack()
-    a.attach(2)
+    a.hello(2)
+    net.deliver()
+    net.release()
+    assert a.frames(Welcome)
     net.restart(2)
     a.attach(2)
     a.send(b"next")

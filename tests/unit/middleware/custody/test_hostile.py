@@ -23,21 +23,9 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     Welcome,
 )
-from roamcast.middleware.model.rows import SpoolItem
+from roamcast.middleware.model.rows import Kind, SpoolItem
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import (
-    Accept,
-    Cancel,
-    Expire,
-    HandoffNack,
-    HandoffReq,
-    NoRec,
-    Released,
-    Spooled,
-    SpoolPart,
-    State,
-    XAck,
-)
+from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 
 HUGE = 1 << 60
 
@@ -63,7 +51,7 @@ def untouched(net, a, b) -> None:
     a.attach(1)
     a.ack()
     assert a.got == [b"m", b"next"]
-    assert [record.state for record in net.records(1, a)] == ["open"]
+    assert [record.moved_to for record in net.records(1, a)] == [None]
     assert not net.records(2, a)
 
 
@@ -185,8 +173,9 @@ def test_an_invalid_cursor_through_another_station(pair):
 def test_a_request_for_a_host_that_is_not_here(pair, host_id):
     net, a, b = pair
     net.sent.clear()
-    net.hand(2, 1, HandoffReq(host_id, 5, 3, 0, 1))
-    assert [type(frame) for frame in net.frames(HandoffNack, State)] == [HandoffNack]
+    net.hand(2, 1, HandoffReq(host_id, 5, 3, 0, False))
+    (answer,) = net.frames(HandoffNack, State)
+    assert not answer.found if host_id[1] else answer.code == "bad-claim"
     untouched(net, a, b)
 
 
@@ -196,45 +185,39 @@ def test_unsolicited_custody_frames_change_nothing(pair):
     host_id = a.host_id
     before = dict(net.disks[1].records)
     for frame in (
-        State(host_id, 1, (0, 9), (0, 9), 5, (1, 1), False, 0, 0),
-        State(host_id, 7, (0, 9), (0, 9), 5, (1, 1), False, 0, 0),
+        State(host_id, 1, True, (0, 9), (0, 9), False, 0, 0, 0),
+        State(host_id, 7, True, (0, 9), (0, 9), False, 0, 0, 0),
         SpoolPart(host_id, 1, 0, 1, ()),
-        Accept(host_id, 1),
-        Released(host_id, 1),
-        Cancel(host_id, 1, 9),
-        HandoffNack(host_id, 1),
-        NoRec(host_id, 1),
-        Expire(host_id, 1, (0, 9, 9)),
-        XAck(host_id, 1),
-        Spooled(host_id, 1),
+        HandoffNack(host_id, 1, "stale", 9),
+        HandoffNack(host_id, 1, "reset"),
     ):
         net.hand(2, 1, frame)
     assert net.disks[1].records == before
     untouched(net, a, b)
 
 
-def test_custody_frames_of_a_station_that_is_not_concerned(make_net):
-    """RELEASED counts only from the former station, and CANCEL never affects a confirmed record."""
+def test_a_refusal_counts_only_from_the_former_station(make_net):
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     a.arrive(1)
     net.run(2 * SECOND)
-    net.lose = lambda source, target, frame: isinstance(frame, Accept)
-    a.arrive(2)
-    before = dict(net.disks[2].records)
-    net.hand(3, 2, Released(a.host_id, a.epoch))
-    net.hand(1, 2, Cancel(a.host_id, a.epoch, 9))
-    assert net.disks[2].records == before and net.cores[2].status()["attached"] == ["a"]
+    net.hold = lambda source, target, frame: isinstance(frame, State)
+    a.hello(2)
+    net.deliver()
+    net.hand(3, 2, HandoffNack(a.host_id, a.epoch, "reset"))
+    net.release()
+    net.hand(1, 2, HandoffNack(a.host_id, a.epoch, "stale", 9))
+    assert a.frames(Welcome) and not a.frames(Reset | Stale) and net.cores[2].status()["attached"] == ["a"]
 
 
-def test_custody_of_an_older_attempt_is_not_taken(make_net):
+def test_the_answer_to_an_older_attempt_is_ignored(make_net):
     """STATE and spool parts count only for the pending attempt, and only from the station that it named."""
-    net = make_net(1, 2, 3)
+    net = make_net(1, 2, 3, failover=True)
     a, w = net.enrol("a"), net.enrol("w")
     a.arrive(1)
     w.arrive(1)
-    a.cut()
     w.write(b"m")
+    a.cut()
     net.run(20 * SECOND)
     net.hold = lambda source, target, frame: isinstance(frame, State | SpoolPart)
     a.hello(2)
@@ -248,7 +231,7 @@ def test_custody_of_an_older_attempt_is_not_taken(make_net):
         net.hand(source, 2, SpoolPart(a.host_id, e, 0, 1, garbage))
     assert not net.records(2, a)
     net.release()
-    assert [record.arrival_epoch for record in net.records(2, a)] == [new.epoch] and a.got == [b"m"]
+    assert [record.arrival_epoch for record in net.records(2, a)] == [new.epoch] and a.entries() == [b"m"]
 
 
 def test_a_state_wider_than_the_configuration_is_refused(pair):
@@ -256,14 +239,15 @@ def test_a_state_wider_than_the_configuration_is_refused(pair):
     net.lose = lambda source, target, frame: isinstance(frame, State)
     a.hello(2)
     net.deliver()
-    net.hand(1, 2, State(a.host_id, a.epoch, (0,) * 9, (), 0, (0, 0), False, 0, 0))
+    net.hand(1, 2, State(a.host_id, a.epoch, True, (0,) * 9, (), False, 0, 0, 0))
     assert "bad-state" in net.rejected()
     assert not net.records(2, a)
 
 
 def test_a_non_member_changes_nothing(pair):
     net, a, b = pair
-    net.hand(9, 1, Accept((1, 1), 1))
+    net.hand(9, 1, HandoffReq(a.host_id, a.epoch + 1, a.last_epoch, a.cursor, False))
+    assert net.cores[1].status()["attached"] == ["a", "b"]
     untouched(net, a, b)
 
 
@@ -273,4 +257,20 @@ def test_a_host_that_is_not_enrolled(pair):
     hello = Hello(PROTOCOL_VERSION, "stranger", 77, False, 1, 1, 0, 0, 1, 60)
     effects = net.tick(1, lambda core: core.receive_host(channel, 12345, hello))
     assert Refused in [type(effect.frame) for effect in effects if isinstance(effect, SendHost)]
+    untouched(net, a, b)
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [b"\xff", b"7", b"[[1]]", b'[[4294967297,1,["x"]]]', b"[[4294967297,1,[],0,0,false,9]]", b"[" * 100_000],
+    ids=["not JSON", "not a list", "too few fields", "not an integer", "unknown stage", "too deep"],
+)
+def test_a_malformed_progress_entry_raises_an_alarm_and_blocks_nothing(pair, payload):
+    net, a, b = pair
+    before = dict(net.disks[1].host_states)
+    net.tick(2, lambda core: core.station.write_row(Kind.PROGRESS, 0, 0, body=payload))
+    net.deliver()
+    assert net.rejected().count("bad-progress") == 2, "once at each station"
+    assert net.disks[1].host_states == before
+    assert net.disks[1].streams[2].delivered == net.disks[2].streams[2].stored == 1
     untouched(net, a, b)

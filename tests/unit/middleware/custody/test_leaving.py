@@ -2,21 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from roamcast.middleware.model.host_frames import Leave, Left, Msg, Refused, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import (
-    Cancel,
-    DataBatch,
-    HandoffNack,
-    HandoffReq,
-    Probe,
-    Query,
-    Spooled,
-    State,
-)
+from roamcast.middleware.model.station_frames import DataBatch, HandoffReq, State
+from tests.unit.middleware.fake_host import Host
 
 # ---- leaving and revocation ----
 
@@ -24,7 +14,7 @@ from roamcast.middleware.model.station_frames import (
 def test_leave_is_answered_when_it_is_durable(trio):
     net, a, w = trio()
     assert a.transmit(Leave(a.last_epoch)) == [Left()]
-    assert net.records(1, a)[0].state == "tomb"
+    assert not net.records(1, a)
     net.restart(1)
     w.arrive(1)
     net.run(2 * SECOND)
@@ -38,18 +28,17 @@ def test_leave_is_answered_when_it_is_durable(trio):
 
 
 def test_leave_ends_what_other_stations_still_hold(trio):
-    """Another station has an unconfirmed record that was never cancelled."""
+    """Another station has an unconfirmed record of an abandoned attempt."""
     net, a, _ = trio()
     a.misses = (Welcome, Msg)
     a.hello(3)
     net.deliver()
     a.misses = ()
-    net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     a.attach(2)
-    assert [record.state for record in net.records(3, a)] == ["open"]
+    assert net.records(3, a)
     a.transmit(Leave(a.last_epoch))
     net.deliver()
-    assert [record.state for record in net.records(3, a)] != ["open"]
+    assert not net.records(3, a)
 
 
 def test_leave_frees_the_former_station(trio):
@@ -60,23 +49,19 @@ def test_leave_frees_the_former_station(trio):
     assert not net.records(1, a)
 
 
-def test_custody_that_comes_after_the_host_has_left_ends(trio):
-    """Another incarnation left while STATE was in transit, so the host would never claim the record."""
+def test_an_attempt_ends_if_the_host_leaves_while_state_is_in_transit(trio):
+    """Another incarnation leaves meanwhile."""
     net, a, _ = trio()
+    twin = Host(net, a.name, a.number, a.incarnation + 1)
     net.hold = lambda source, target, frame: isinstance(frame, State)
-    a.misses = (Welcome, Msg)
     a.hello(3)
     net.deliver()
-    for slot in (1, 3):
-        entry = net.cores[slot].station.hosts[a.number]
-        net.cores[slot].station.hosts[a.number] = replace(entry, gone=True)
+    twin.attach(1)
+    assert Left() in twin.transmit(Leave(twin.last_epoch))
+    net.deliver()
     net.release()
-    assert [record.state for record in net.records(3, a)] == ["open"]
-    net.run(120 * SECOND)
-    net.sent.clear()
-    net.run(600 * SECOND)
-    assert not net.frames(Query, Probe, Spooled)
-    assert not [record for slot in (1, 3) for record in net.records(slot, a) if record.state in ("open", "moved")]
+    assert a.last_frame(Refused).code == "gone" and not a.frames(Welcome)
+    assert not any(net.records(slot, a) or core.status()["pending"] for slot, core in net.cores.items())
 
 
 def revoke(net, host) -> None:
@@ -111,15 +96,18 @@ def test_revocation_before_the_enrolment_arrives(make_net):
     assert net.disks[2].hosts[a.number].gone
 
 
-def test_custody_of_a_revoked_host_does_not_move(trio):
+def test_a_revoked_host_does_not_move(trio):
     """The other station does not know of the revocation yet."""
     net, a, _ = trio()
     net.tick(1, lambda core: core.revoke(a.number))
     net.sent.clear()
     a.hello(2)
     net.deliver()
-    assert len(net.frames(HandoffReq)) == len(net.frames(HandoffNack)) == 1
-    assert not net.records(2, a)
+    assert len(net.frames(HandoffReq)) == 1 and not net.frames(State)
+    assert not net.records(2, a) and not a.frames(Welcome)
+    net.tick(2, lambda core: core.revoke(a.number))
+    net.run(SECOND)
+    assert a.frames(Refused) and not net.cores[2].status()["pending"]
 
 
 def test_a_direct_message_to_a_host_that_has_left_or_was_revoked(trio):
@@ -148,8 +136,8 @@ def test_a_refusal_is_delivered_in_order_and_uses_the_sequence_number(trio):
     assert [(row.number, row.kind) for row in rows] == [(1, Kind.BROADCAST), (2, Kind.REFUSED), (3, Kind.BROADCAST)]
 
 
-def test_a_refusal_is_spooled_like_a_direct_message(trio):
-    """The UACK is lost and the host disconnects. The refusal arrives from the spool, once."""
+def test_a_refusal_is_kept_like_a_direct_message(trio):
+    """The UACK is lost and the host disconnects. The refusal arrives from the backlog, once."""
     net, _, w = trio()
     w.misses = (object,)
     w.send(b"x", "nobody")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody.sessions import JOINS_MAX
+from roamcast.middleware.custody.arrival import JOINS_MAX
 from roamcast.middleware.model.effects import Persist
-from roamcast.middleware.model.host_frames import Ack, NoSession, Replaced, Reset, Wait, Welcome
+from roamcast.middleware.model.host_frames import Ack, Replaced, Reset, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.writes import PutRecord, PutRow
@@ -20,8 +20,8 @@ def newest(net, host) -> list[int]:
 # ---- enrolment ----
 
 
-def test_the_record_and_entry_of_an_enrolment_are_one_write(make_net):
-    net = make_net(1, 2)
+@pytest.mark.rules("own_split")
+def test_the_record_and_entry_of_an_enrolment_are_one_write(net):
     effects = net.tick(1, lambda core: core.enrol(1 << 32 | 7, "x"))
     writes = next(effect.writes for effect in effects if isinstance(effect, Persist))
     assert [type(write) for write in writes] == [PutRow, PutRecord]
@@ -85,12 +85,12 @@ def test_a_join_at_the_station_of_the_older_incarnation(trio):
     assert a.got == [b"2"]
     net.run(60 * SECOND)
     assert newest(net, a) == [a.incarnation] * 3
-    assert [(record.host_id, record.state) for record in net.records(1, a)] == [(a.host_id, "open")]
-    assert not net.disks[1].items and not any(disk.rows for disk in net.disks.values())
+    assert [record.host_id for record in net.records(1, a)] == [a.host_id]
+    assert not net.backlog(1) and not any(disk.rows for disk in net.disks.values())
 
 
 def test_what_the_older_incarnation_acknowledged_is_not_repeated(trio):
-    """This also holds before a checkpoint has stored the acknowledgement."""
+    """This also holds before the acknowledgement is published."""
     _, a, w = trio()
     w.write(b"1")
     a.ack()
@@ -103,18 +103,18 @@ def test_what_the_older_incarnation_acknowledged_is_not_repeated(trio):
 
 
 def test_join_elsewhere(trio):
-    """The stream starts now, with a gap. The older record expires where the JOIN entry is delivered."""
+    """The backlog is inherited there too. The older record ends where the JOIN entry is delivered."""
     net, a, w = trio()
     a.cut()
     w.write(b"missed")
     net.run(2 * SECOND)
     a.renew()
-    assert a.attach(2).gap
+    assert not a.attach(2).gap
     a.ack()
     net.deliver()
     w.write(b"new")
     a.ack()
-    assert a.got[1:] == [b"new"]
+    assert a.got == [b"missed", b"new"]
     w.write(b"mail", to="a")
     assert a.got[2:] == [b"mail"], "a direct message goes to the newest incarnation of the name"
     a.ack()
@@ -142,18 +142,18 @@ def test_the_older_incarnation_is_finally_replaced(trio):
 
 
 def test_messages_between_welcome_and_confirmation(trio):
-    """The host is a member from its WELCOME on, and receives these messages if they are still in the log."""
+    """The host is a member from its WELCOME on, and receives these messages."""
     net, a, w = trio()
     a.renew()
     a.attach(2)
     w.write(b"between")
     a.ack()
     net.deliver()
-    assert a.got[1:] == [b"between"]
+    assert a.got == [b"between"]
 
 
-def test_a_late_confirmation_gets_another_gap(trio):
-    """An unconfirmed join retains nothing, so the messages since its WELCOME may have been collected."""
+def test_a_late_confirmation_misses_nothing(trio):
+    """The messages since the join's WELCOME wait in the backlog."""
     net, a, w = trio()
     a.cut()
     a.renew()
@@ -161,12 +161,10 @@ def test_a_late_confirmation_gets_another_gap(trio):
     w.write(b"between")
     net.run(30 * SECOND)
     assert not any(disk.rows for disk in net.disks.values())
-    assert a.ack() == [NoSession()]
-    net.deliver()
-    assert a.attach(2).gap
     a.ack()
+    net.deliver()
     w.write(b"after")
-    assert a.got[-1] == b"after" and b"between" not in a.got
+    assert a.got == [b"between", b"after"]
 
 
 def test_unconfirmed_joins_of_a_name_are_bounded(trio):
@@ -176,7 +174,7 @@ def test_unconfirmed_joins_of_a_name_are_bounded(trio):
         a.renew()
         a.attach(2)
     assert len(net.records(2, a)) == JOINS_MAX
-    assert [record.state for record in net.records(1, a)] == ["open"], "the current incarnation is unaffected"
+    assert "a" in net.cores[1].status()["attached"], "the current incarnation is unaffected"
     a.ack()
     net.run(2 * SECOND)
     assert newest(net, a) == [a.incarnation] * 3
@@ -247,7 +245,7 @@ def test_a_second_binding_is_a_join(make_net):
     first = a.incarnation
     a.renew()
     welcome = a.attach(2)
-    assert isinstance(welcome, Welcome) and welcome.gap
+    assert not welcome.gap and [bool(record.join) for record in net.records(2, a)] == [True]
     a.ack()
     net.deliver()
     assert net.disks[1].hosts[a.number].replaced == (first,)
@@ -276,9 +274,9 @@ def test_an_older_incarnation_that_is_confirmed_late_does_not_end_the_newer(make
     a.attach(1)
     a.ack()
     net.up(*older)
-    assert [r.state for r in net.records(1, a) if r.host_id == a.host_id] == ["open"]
+    assert a.host_id in [r.host_id for r in net.records(1, a)]
     net.lose = lambda *flight: False
     net.run(10 * SECOND)
     assert newest(net, a) == [a.incarnation] * 2
-    assert [r.host_id for r in net.records(1, a) if r.state == "open"] == [a.host_id]
+    assert [r.host_id for r in net.records(1, a)] == [a.host_id]
     assert a.channel not in net.closed

@@ -1,12 +1,14 @@
-"""Garbage collection, expiry by time and by size, clock jumps, and tombstones."""
+"""Garbage collection, expiry by time and by size, and clock jumps."""
 
 from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody.retention import RANGES_MAX, with_numbers
-from roamcast.middleware.model.host_frames import Reset
+from roamcast.middleware.model.host_frames import Data, Uack
+from roamcast.middleware.model.rows import CONTROL_KINDS
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.simulator.engine.disk import stored_rows
+from roamcast.middleware.simulator.engine.items import decode_item
 
 HOUR = 3_600 * SECOND
 SLOW = {"heartbeat": 600 * SECOND, "down_after": 1_800 * SECOND, "away_max": 10 * HOUR}
@@ -21,8 +23,14 @@ def write(w, body: bytes = b"-", to: str | None = "w") -> None:
     w.net.run(12 * SECOND)
 
 
-def state(net, host) -> list[str]:
-    return [record.state for record in net.records(1, host)]
+def has_expired(net, host) -> bool:
+    return net.disks[1].host_states[host.number].has_expired
+
+
+def kept(net, slot: int) -> list[bytes]:
+    """Return the bodies of the messages in a station's log and backlog."""
+    rows = stored_rows(net.disks[slot]).values()
+    return [decode_item(row.item).body for row in rows if row.kind not in CONTROL_KINDS]
 
 
 def test_entries_are_dropped_everywhere_once_all_hosts_have_them(duo):
@@ -30,13 +38,13 @@ def test_entries_are_dropped_everywhere_once_all_hosts_have_them(duo):
     w.send(b"m", None)
     net.deliver()
     net.run(12 * SECOND)
-    assert all(len(disk.rows) == 1 for disk in net.disks.values()), "a and w have not acknowledged"
+    assert kept(net, 1) == kept(net, 2) == [b"m"], "a and w have not acknowledged"
     a.ack()
     net.run(12 * SECOND)
-    assert all(len(disk.rows) == 1 for disk in net.disks.values()), "w has not acknowledged"
+    assert kept(net, 1) == kept(net, 2) == [b"m"], "w has not acknowledged"
     w.ack()
     net.run(12 * SECOND)
-    assert not any(disk.rows for disk in net.disks.values())
+    assert not any(stored_rows(disk) for disk in net.disks.values())
     assert net.disks[1].streams == net.disks[2].streams
 
 
@@ -47,11 +55,11 @@ def test_a_station_that_is_down_holds_back_collection_and_is_named(duo):
     a.ack()
     w.ack()
     net.run(60 * SECOND)
-    assert len(net.disks[1].rows) == 1
+    assert kept(net, 1) == [b"m"]
     assert net.cores[1].status()["collection_held_by"] == 2
     net.start(2)
     net.run(20 * SECOND)
-    assert not net.disks[1].rows and not net.disks[2].rows
+    assert not any(stored_rows(disk) for disk in net.disks.values())
 
 
 def test_a_large_log_is_collected_by_its_size(duo):
@@ -74,10 +82,10 @@ def test_expiry_by_time(duo):
     write(w, b"m", None)
     net.run(9 * HOUR)
     write(w)
-    assert state(net, a) == ["open"] and net.spooled(1, a) == [b"m"]
+    assert not has_expired(net, a) and net.spooled(1, a) == [b"m"]
     net.run(2 * HOUR)
     write(w)
-    assert state(net, a) == ["tomb"] and not net.disks[1].items
+    assert has_expired(net, a) and not kept(net, 1)
     assert a.attach(1).gap
     a.ack()
     write(w, b"n", None)
@@ -94,12 +102,12 @@ def test_a_jump_of_the_wall_clock_expires_no_host(duo, jump):
     for _ in range(4):
         write(w)
         net.run(10 * 60 * SECOND)
-    assert state(net, a) == ["open"]
+    assert not has_expired(net, a)
     net.skews[1] = 0
     write(w)
     net.run(2 * HOUR)
     write(w)
-    assert state(net, a) == ["open"]
+    assert not has_expired(net, a)
 
 
 def test_no_host_expires_in_the_first_hour_after_a_start(duo):
@@ -112,38 +120,36 @@ def test_no_host_expires_in_the_first_hour_after_a_start(duo):
     net.start(1)
     w.arrive(1)
     write(w)
-    assert state(net, a) == ["open"]
+    assert not has_expired(net, a)
     net.run(2 * HOUR)
     write(w)
-    assert state(net, a) == ["tomb"]
+    assert has_expired(net, a)
 
 
 def test_expiry_by_size(duo):
-    """The limit applies to each host's spool, and the host is notified of a gap."""
+    """The limit applies to each host's backlog, and the host is notified of a gap."""
     net, a, w = duo(spool_bytes_max=1_000, spool_grace=SECOND)
     a.cut()
     for _ in range(5):
         write(w, bytes(100), None)
-    assert state(net, a) == ["open"]
+    assert not has_expired(net, a)
     for _ in range(5):
         write(w, bytes(100), None)
-    assert state(net, a) == ["tomb"] and not net.disks[1].items
+    assert has_expired(net, a) and not kept(net, 1)
     assert a.attach(2).gap
 
 
-def test_a_tombstone_is_purged_and_its_host_reset(duo):
+def test_an_expired_host_can_return_at_any_later_time(duo):
     net, a, w = duo(**SLOW)
     a.cut()
     net.run(11 * HOUR)
     write(w)
-    assert state(net, a) == ["tomb"]
-    net.run(8 * HOUR)
+    assert has_expired(net, a) and not net.records(1, a)
+    net.run(11 * HOUR)
     write(w)
-    assert state(net, a) == ["tomb"]
-    net.run(2 * HOUR)
-    write(w)
-    assert state(net, a) == []
-    assert a.hello(1) == [Reset(a.epoch)]
+    assert a.attach(1).gap
+    write(w, b"m", None)
+    assert a.got[1:] == [b"m"]
 
 
 def test_an_ephemeral_member_expires_after_a_minute(duo):
@@ -155,7 +161,7 @@ def test_an_ephemeral_member_expires_after_a_minute(duo):
     write(w)
     net.run(10 * SECOND)
     write(w)
-    assert state(net, a) in (["tomb"], [])
+    assert has_expired(net, a)
 
 
 def test_an_ephemeral_member_expires_without_traffic(duo):
@@ -165,32 +171,10 @@ def test_an_ephemeral_member_expires_without_traffic(duo):
     a.ack()
     a.cut()
     net.run(120 * SECOND)
-    assert state(net, a) in (["tomb"], [])
+    assert has_expired(net, a)
 
 
-def test_items_are_kept_once_for_all_spools(make_net):
-    net = make_net(1, 2)
-    hosts = [net.enrol(name) for name in "abc"]
-    w = net.enrol("w")
-    for host in (*hosts, w):
-        host.arrive(1)
-    for host in hosts:
-        host.cut()
-    write(w, b"m", None)
-    net.run(20 * SECOND)
-    assert [net.spooled(1, host) for host in hosts] == [[b"m"]] * 3
-    assert len(net.disks[1].items) == 1
-    for host in hosts[:2]:
-        host.arrive(1)
-    write(w)
-    assert len(net.disks[1].items) == 1
-    hosts[2].arrive(2)
-    write(w)
-    assert not net.disks[1].items
-    assert all(host.got == [b"m"] for host in hosts)
-
-
-def test_a_start_finds_spools_and_their_size(duo):
+def test_a_start_finds_a_backlog_and_its_size(duo):
     net, a, w = duo(spool_grace=SECOND)
     a.cut()
     write(w, bytes(100), None)
@@ -203,10 +187,17 @@ def test_a_start_finds_spools_and_their_size(duo):
     assert a.got == [bytes(100)]
 
 
-def test_dropped_sequence_numbers_are_kept_in_few_ranges():
-    assert with_numbers((), [3, 1, 2, 7]) == ((1, 3), (7, 7))
-    assert with_numbers(((1, 3), (7, 7)), [5, 6]) == ((1, 3), (5, 7))
-    assert with_numbers(((1, 3), (5, 7)), [4, 4]) == ((1, 7),)
-    apart = with_numbers((), range(1, 2 * RANGES_MAX + 4, 2))
-    assert len(apart) == RANGES_MAX
-    assert (apart[0], apart[-1]) == ((1, 5), (2 * RANGES_MAX + 3, 2 * RANGES_MAX + 3))
+@pytest.mark.rules("no_taken")
+def test_a_sequence_number_outlives_its_log_entry(net, pair):
+    """The host misses its UACK, and repeats the message after a collection and a restart."""
+    a, b = pair
+    a.misses = (Uack,)
+    a.send(b"x", "b")
+    b.ack()
+    net.run(20 * SECOND)
+    assert not net.rows and not net.backlog(1)
+    net.restart(1)
+    b.attach(1)
+    assert a.attach(1).last_number == 1
+    a.transmit(Data(a.last_epoch, 1, a.received_to, "b", b"x"))
+    assert b.got == [b"x"]

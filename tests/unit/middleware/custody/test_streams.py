@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Data, Msg, Uack
+from roamcast.middleware.model.host_frames import Data, Msg, Uack, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Accept, DataBatch
+from roamcast.middleware.model.station_frames import DataBatch
 
 
 @pytest.mark.rules("no_acked")
@@ -27,17 +27,17 @@ def test_late_data_of_the_old_session(net, pair):
     a, b = pair
     old, e, c = a.channel, a.last_epoch, a.received_to
     a.own, a.outbox[1] = 1, (None, b"x")
-    net.hold = lambda source, target, frame: isinstance(frame, Accept)
     a.arrive(2)
     net.tick(1, lambda core: core.receive_host(old, a.number, Data(e, 1, c, None, b"x")))
+    assert b.got == [], "the old session is closed"
     a.resend()
     net.deliver()
     assert b.got == [b"x"]
 
 
-@pytest.mark.rules("no_lastseq")
+@pytest.mark.rules()
 def test_a_lost_uack_before_a_handoff(net, pair):
-    """The host's last sequence number travels with custody."""
+    """The new station knows the host's last sequence number from the log."""
     a, b = pair
     a.misses = (Uack, Msg)
     a.send(b"x")
@@ -48,7 +48,7 @@ def test_a_lost_uack_before_a_handoff(net, pair):
     assert b.got == [b"x"]
 
 
-@pytest.mark.rules("no_sent")
+@pytest.mark.rules("no_sent", "past_not_awaited")
 def test_messages_received_elsewhere_come_first(net, pair):
     """A message that a host sends at the new station follows those that it received at the former one."""
     a, b = pair
@@ -58,56 +58,35 @@ def test_messages_received_elsewhere_come_first(net, pair):
     net.hold = lambda source, target, frame: source == 1 and isinstance(frame, DataBatch)
     b.write(b"first")
     assert a.got == [b"first"]
-    a.attach(2)
+    a.hello(2)
+    net.run(SECOND)
+    assert a.frames(Wait) and not a.frames(Welcome)
+    net.release()
     a.send(b"second")
     net.deliver()
-    assert c.got == []
-    net.release()
     assert c.got == [b"first", b"second"]
 
 
-@pytest.mark.rules("no_sent", "sdep")
+@pytest.mark.rules("no_sent")
 def test_the_causal_past_of_a_host_survives_a_crash(net, pair):
-    """The new station crashes between the arrival of custody and the host's next message."""
+    """Both stations crash while the host waits for its past to arrive."""
     a, b = pair
     c = net.enrol("c", 3)
     c.arrive(3)
     net.run(6 * SECOND)
     net.hold = lambda source, target, frame: source == 1 and isinstance(frame, DataBatch)
     b.write(b"first")
-    a.arrive(2)
-    net.restart(2)
-    a.attach(2)
-    a.send(b"second")
+    a.hello(2)
     net.deliver()
-    assert c.got == []
+    net.restart(1)
+    net.restart(2)
+    a.hello(2)
+    net.deliver()
+    assert not a.frames(Welcome)
     net.release()
+    a.send(b"second")
+    net.run(SECOND)
     assert c.got == [b"first", b"second"]
-
-
-@pytest.mark.rules(survivors=("own_stamps",))
-def test_the_timestamps_of_own_entries_survive_a_crash(net, pair):
-    """SENT includes them, so the station's next message follows them, as FIFO order per origin requires."""
-    a, b = pair
-    c, d = net.enrol("c", 3), net.enrol("d", 2)
-    c.arrive(3)
-    d.arrive(2)
-    net.run(6 * SECOND)
-    net.hold = lambda source, target, frame: source == 1 and isinstance(frame, DataBatch)
-    b.write(b"first")
-    a.attach(2)
-    a.send(b"second")
-    net.deliver()
-    a.arrive(1)
-    net.run(2 * SECOND)
-    assert not net.records(2, a), "the send floor was deleted with the record"
-    net.restart(2)
-    d.attach(2)
-    d.send(b"third")
-    net.deliver()
-    net.release()
-    net.run(2 * SECOND)
-    assert c.got == [b"first", b"second", b"third"]
 
 
 @pytest.mark.rules("mail_apart")
@@ -131,7 +110,7 @@ def test_direct_messages_and_broadcasts_share_one_order(net, pair):
 
 @pytest.mark.rules()
 def test_a_direct_message_to_a_host_that_never_attached(net, pair):
-    """It waits in the spool of the enrolment's record, in one order with the broadcasts."""
+    """It waits in the backlog, in one order with the broadcasts."""
     _, b = pair
     c = net.enrol("c", 2)
     b.send(b"mail", to="c")

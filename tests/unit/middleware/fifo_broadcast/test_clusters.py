@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from roamcast.middleware.fifo_broadcast.core import GUARD
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.middleware.model.settings import MS, SECOND
@@ -338,25 +337,17 @@ def test_the_log_is_kept_for_a_host_in_another_cluster(make_group: Make, mutants
     assert [group.up[slot].reduce.minima[1] for slot in group.slots] == [1] * 5
 
 
-def test_the_retention_hold_of_a_far_station_applies_from_its_closing(make_group: Make) -> None:
+def test_a_far_station_holds_back_the_gc_watermark_until_its_removal_is_final(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.submit(1, 2)
     group.run(SECOND)
     group.stop(5)
     for slot in (1, 2, 3, 4):
         group.up[slot].announce_reduce((0, 2, 0, 0, 0, 0))
-        group.up[slot].follow(View(group.slots, closed={5: (0, (0, 1, 0, 0, 0, 0))}))
-    entity = group.up[1]
-    assert entity.reduce.claims[GUARD - 5][1] == 1
     group.run(SECOND)
+    assert [group.up[slot].reduce.minima[1] for slot in (1, 2, 3, 4)] == [0] * 4
     for slot in (1, 2, 3, 4):
-        end = Ending(0, 0, (0,) * 6)
-        group.up[slot].follow(View(group.slots, closed={5: (0, (0, 1, 0, 0, 0, 0))}, final={5: end}))
-    group.run(SECOND)
-    assert [group.up[slot].reduce.minima[1] for slot in (1, 2, 3, 4)] == [1] * 4, "the retention hold applies"
-    for slot in (1, 2, 3, 4):
-        view = View(group.slots, closed={5: (0, (0, 1, 0, 0, 0, 0))}, final={5: end}, dropped=frozenset({5}))
-        group.up[slot].follow(view)
+        group.up[slot].follow(View(group.slots, closed={5: 0}, final={5: Ending(0, 0, (0,) * 6)}))
     group.run(SECOND)
     assert [group.up[slot].reduce.minima[1] for slot in (1, 2, 3, 4)] == [2] * 4
 

@@ -126,8 +126,6 @@ def compare(rng: Random, table: MessageTable, naive: Naive, drops_counted: bool)
     for row in log:
         assert table.row_at(row.position or 0) is (row if naive.here(row) else None)
     for host in HOSTS:
-        own = [row.position for row in log if naive.here(row) and row.kind in CHANGES and row.host == host]
-        assert [position for position in table.changes(host) if table.row_at(position) is not None] == own
         assert table.pending_count(host, after, upto) == sum(concerns(row, host) for row in counted)
         base = [rng.randint(0, len(naive.of(slot))) for slot in range(max(MEMBERS) + 1)]
         assert list(table.pending(host, tuple(base), after)) == naive.pending(host, base, after)

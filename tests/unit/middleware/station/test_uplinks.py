@@ -112,8 +112,8 @@ def test_a_held_hello_goes_with_its_channel(make_net):
 
 
 def test_a_full_log_makes_hosts_wait_for_the_station_that_holds_it(duo):
-    """Entries retained for a stopped station fill the log. WAIT names that station, and its return ends the wait."""
-    net, a, w = duo(retain_rows=20)
+    """Recent entries for a stopped station fill the log. WAIT names that station, and its return ends the wait."""
+    net, a, w = duo(retain_rows=20, spool_grace=600 * SECOND)
     net.crash(2)
     for i in range(40):
         w.send(b"%d" % i)
@@ -171,7 +171,7 @@ def test_a_slow_former_station_is_asked_again_with_growing_pauses(duo):
 
 
 def test_a_silent_channel_is_closed(duo):
-    """After twice its ping interval and ten seconds; custody stays."""
+    """After twice its ping interval and ten seconds. The host can resume."""
     net, a, _ = duo()
     a.ping_s = 5
     a.arrive(1)
@@ -181,7 +181,7 @@ def test_a_silent_channel_is_closed(duo):
     net.run(8 * SECOND)
     assert net.closed[channel] == "silent"
     assert "a" not in net.cores[1].status()["attached"]
-    assert [record.state for record in net.records(1, a)] == ["open"]
+    assert a.attach(1).gap is False
 
 
 # ---- rolled back, restarted ----
@@ -246,16 +246,18 @@ def test_the_hybrid_clock_follows_delivered_messages(duo):
     assert net.disks[2].rows[2, 1].hlc > net.disks[1].rows[1, net.disks[1].streams[1].stored].hlc
 
 
-def test_the_hybrid_clock_travels_with_custody(duo):
+def test_the_hybrid_clock_travels_with_the_host(duo):
     """A message sent at a station with a slow clock is not older than the host's previous one."""
     net, a, _ = duo()
     net.skews[2] = -3_600 * SECOND
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.send(b"1")
     first = net.disks[1].rows[1, net.disks[1].streams[1].stored].hlc
-    a.arrive(2)
+    a.hello(2)
+    net.deliver()
+    net.release()
     a.send(b"2")
-    assert net.disks[2].rows[2, 1].hlc > first
+    assert net.disks[2].rows[2, 1].hlc > first and a.got == [b"1", b"2"]
 
 
 # ---- status ----
@@ -288,7 +290,7 @@ def test_status_names_what_an_operator_asks(make_net):
 
 
 def test_idle_stations_send_only_heartbeats(duo):
-    """An idle station sends one CLAIMS per heartbeat and nothing else, even with absent, spooled hosts."""
+    """An idle station sends one CLAIMS per heartbeat and nothing else, even with a backlog for absent hosts."""
     net, a, w = duo()
     a.cut()
     w.send(b"m")
