@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self, cast
 
+from benchmarks.subscribed import subscribe
 from roamcast.middleware.model.effects import Broadcast, CloseChannel, Deliver, Effect, Persist, SendHost, SendPeer
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
@@ -30,8 +31,7 @@ from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.topics import Topics
-from roamcast.middleware.model.writes import PutRecord, Write
-from roamcast.middleware.state.extensions import Subs
+from roamcast.middleware.model.writes import Write
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.transport.wire.host import encode_down, encode_up
@@ -64,7 +64,7 @@ class CoreStation:
         """(channel, host number, frame)."""
         self.cpu_s = 0.0
         self.sent: Counter[str] = Counter()
-        """Bytes sent to peers, by frame type. The key `rows` counts log entries, summed over all peers."""
+        """Bytes sent to peers, by frame type. The key `rows` counts log entries except PROGRESS, over all peers."""
         self.received: Counter[str] = Counter()
         """Frames received from peers, by type."""
         self.downs: list[tuple[int, bytes]] = []
@@ -128,7 +128,7 @@ class CoreStation:
     def _post(self, slots: Sequence[int], frame: PeerFrame, data: bytes) -> None:
         self.sent[type(frame).__name__] += len(data) * len(slots)
         if isinstance(frame, DataBatch):
-            self.sent["rows"] += len(frame.rows) * len(slots)
+            self.sent["rows"] += sum(row.kind is not Kind.PROGRESS for row in frame.rows) * len(slots)
         for slot in slots:
             self._world.stations[slot].inbox.append((self.slot, data))
 
@@ -214,7 +214,7 @@ class CoreHost:
 class CoreWorld:
     """Fully connected stations with slots 1 to `stations`."""
 
-    def __init__(self, workdir: Path, stations: int, **settings: int) -> None:
+    def __init__(self, workdir: Path, stations: int, **settings: Any) -> None:
         workdir.mkdir()
         self.workdir = workdir
         self.settings = Settings(**settings)
@@ -231,24 +231,25 @@ class CoreWorld:
         self.channels[len(self.channels) + 1] = host
         return len(self.channels)
 
-    def enrol(self, names: Sequence[str], home_slot: int, subs: Subs | None = None) -> list[CoreHost]:
-        """Enrol hosts at the station `home_slot`, with `subs` written directly into their custody records."""
+    def enrol(self, names: Sequence[str], home_slot: int, topics: Sequence[int] = ()) -> list[CoreHost]:
+        """Enrol hosts at the station `home_slot`, subscribed to the topics with the numbers `topics`."""
         fresh = [CoreHost(self, name, home_slot << 32 | len(self.hosts) + i) for i, name in enumerate(names, 1)]
         self.hosts += fresh
 
         def enrol(core: StationCore) -> None:
             for host in fresh:
                 core.enrol(host.number, host.name)
-                (record,) = core.station.records_of(host.number)
-                record.set_subs(subs or {})
-                core.station.persist(PutRecord(record.image()))
 
         def learn(core: StationCore) -> None:
             for host in fresh:
                 core.learn_host(host.number, host.name)
 
+        def subscribe_all(core: StationCore) -> None:
+            if topics:
+                core.persist(*(subscribe(core, host.number, topics) for host in fresh))
+
         for slot, station in self.stations.items():
-            station.tick(enrol if slot == home_slot else learn)
+            station.tick(enrol if slot == home_slot else learn, subscribe_all)
         return fresh
 
     def set_topics(self, topics: Topics) -> None:

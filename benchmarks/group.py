@@ -11,12 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.child import Child, Json
+from benchmarks.subscribed import subscribe
 from examples.support.cluster import GROUP, READY_S_MAX, Cluster, CommandFailed, Station
 from roamcast.middleware.lan_update.effects import LanPersist
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.effects import Persist
-from roamcast.middleware.model.writes import PutRecord
-from roamcast.middleware.state.extensions import Subs
 from roamcast.mss_station.config.replicator import make_node
 from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.settings import Plain
@@ -47,11 +46,7 @@ def place_hosts(hosts: int, stations: int, prefix: str = "h") -> list[Placement]
 
 
 class StationGroup:
-    """Instrumented station processes. Hosts and topics are set up at the first station before the group starts.
-
-    Subscriptions are written directly into the custody records, because making a million of them through the protocol
-    would take an hour.
-    """
+    """Instrumented station processes. Hosts and topics are set up at the first station before the group starts."""
 
     def __init__(
         self,
@@ -98,27 +93,25 @@ class StationGroup:
             for card in cards:
                 node.put(host_key(card.name), host_value(card))
                 core.enrol(card.number, card.name)
-            for host, subs in self._add_topics(node, subscribed, first.slot).items():
-                (record,) = core.station.records_of(core.station.numbers[host])
-                record.set_subs(subs)
-                core.station.persist(PutRecord(record.image()))
+            topics = self._add_topics(node, subscribed)
+            states = [subscribe(core, card.number, topics[card.name]) for card in cards if card.name in topics]
             result = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
-            opened.store.commit([*rows, *result])
+            opened.store.commit([*rows, *states, *result])
         for station in others:
             config = read_station(station.directory)
             with DirectoryLock(station.directory), open_store(station.directory, config) as opened:
-                opened.store.commit(result)
+                opened.store.commit([*states, *result])
 
     @staticmethod
-    def _add_topics(node: LanNode, subscribed: Mapping[str, Sequence[str]], slot: int) -> dict[str, Subs]:
-        """Add the topics to the configuration, and return each host's subscriptions."""
+    def _add_topics(node: LanNode, subscribed: Mapping[str, Sequence[str]]) -> dict[str, list[int]]:
+        """Add the topics to the configuration, and return the topic numbers of each subscriber."""
         drawn = random.Random("topics").sample(range(1, UINT32_MAX), len(subscribed))
-        subs: dict[str, Subs] = {}
+        subs: dict[str, list[int]] = {}
         for number, (topic, hosts) in zip(drawn, subscribed.items(), strict=True):
             node.put(topic_key(topic), topic_value(TopicRecord(topic, number)))
             for host in hosts:
-                subs.setdefault(host, {})[number] = (slot, 1)
+                subs.setdefault(host, []).append(number)
         return subs
 
     def _write_credential(self, name: str) -> str:

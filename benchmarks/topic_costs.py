@@ -16,7 +16,6 @@ from benchmarks.plan import Plan
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.topics import Topic, Topics
-from roamcast.middleware.state.extensions import Subs
 from roamcast.transport.limits import UINT32_MAX
 from roamcast.transport.wire.host import decode_down
 
@@ -125,7 +124,7 @@ def _subscribing(workdir: Path, held: int, value: bool, hosts: int = 100) -> Jso
     fresh = topics[-1]
     with CoreWorld(workdir, 2) as world:
         world.set_topics(Topics(topics))
-        enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _subs(topics[:held]))
+        enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _numbers(topics[:held]))
         world.attach(enrolled, lambda i: 1)
         if value:
             enrolled[0].publish(Kind.RETAINED, fresh.name, BODY)
@@ -138,8 +137,8 @@ def _subscribing(workdir: Path, held: int, value: bool, hosts: int = 100) -> Jso
         return {"held": held, "value": value, **cost}
 
 
-def _subs(topics: Sequence[Topic]) -> Subs:
-    return {topic.number: (1, 1) for topic in topics}
+def _numbers(topics: Sequence[Topic]) -> list[int]:
+    return [topic.number for topic in topics]
 
 
 def _per_host(world: CoreWorld, hosts: Sequence[CoreHost], act: Callable[[CoreHost], None]) -> Json:
@@ -150,6 +149,9 @@ def _per_host(world: CoreWorld, hosts: Sequence[CoreHost], act: Callable[[CoreHo
             act(host)
         world.turn()
     world.settle()
+    world.now += world.settings.handoff_retry  # a station publishes the sessions of arrived hosts after this delay
+    world.turn()
+    world.turn()
     here = world.stations[1]
     there = world.stations[2]
     sent = here.sent + there.sent
@@ -185,7 +187,7 @@ def _attaching(workdir: Path, held: int, hosts: int = 100) -> Json:
     topics = topics_of(max(1, held))
     with CoreWorld(workdir, 2) as world:
         world.set_topics(Topics(topics))
-        enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _subs(topics[:held]))
+        enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _numbers(topics[:held]))
         world.attach(enrolled, lambda i: 1)
         world.collect()
         world.cut(enrolled)
@@ -209,7 +211,7 @@ def _revoking(workdir: Path, plan: Plan, hosts: int, held: int) -> Json:
     topics = topics_of(10_000)
     with CoreWorld(workdir, 1) as world:
         world.set_topics(Topics(topics))
-        enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _subs(topics[:held]))
+        enrolled = world.enrol([f"host{i:04d}" for i in range(hosts)], 1, _numbers(topics[:held]))
         world.attach(enrolled, lambda i: 1)
         world.collect()
         station = world.stations[1]

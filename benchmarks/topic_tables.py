@@ -103,7 +103,7 @@ def attaching(results: list[Json]) -> str:
         for entry in results
     ]
     head = ["", "reattach, us", "handoff: old station, us", "new station, us", "bytes between stations"]
-    notes = ["From HELLO to the first acknowledgement, or to RELEASED in a handoff; 20 hosts per tick, no sockets."]
+    notes = ["From HELLO to the first acknowledgement, or to the PROGRESS entry after a handoff; 20 hosts per tick."]
     return table("Cost of one attach", head, rows, notes)
 
 
@@ -115,7 +115,7 @@ def revoking(results: list[Json]) -> str:
     ]
     notes = [
         f"CPU milliseconds during which the station is blocked, with {results[0]['hosts']:,} attached hosts and 10,000 "
-        "topics. Revoking from all hosts writes each host's record, with all its subscriptions, and sends it one frame."
+        "topics. Revoking from all hosts writes each host's state, with all its subscriptions, and sends it one frame."
     ]
     head = ["per host", "add a topic", "revoke from one host", "revoke from all hosts"]
     return table("Cost of a permission change", head, rows, notes)

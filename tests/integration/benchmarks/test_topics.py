@@ -40,7 +40,7 @@ def test_a_subscription_is_one_log_entry_with_or_without_a_retained_message(tmp_
 def test_attaching_and_revoking(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     few, many = (topic_costs._attaching(tmp_path / f"attach{held}", held, hosts=3) for held in (0, 10))
     assert few["again"]["rows"] == many["again"]["rows"] == 0
-    assert many["moved"]["bytes"] - few["moved"]["bytes"] == pytest.approx(200, abs=20)  # 20 bytes each
+    assert many["moved"]["bytes"] == few["moved"]["bytes"] > 0  # every station has the subscriptions already
     monkeypatch.setattr(topic_costs, "SUBSCRIBED", (2,))
     assert "2 subscriptions" in topic_tables.revoking(topic_costs.revoking(tmp_path, PLAN, hosts=4))
 
