@@ -6,23 +6,12 @@ import pytest
 
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.host_frames import Msg
-from roamcast.middleware.model.rows import Kind
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Body, Claims, DataBatch, Pull
+from tests.unit.middleware.delivery.stored import backlog, kept, lean, whole
 
 LARGE = b"x" * 400
 LEAN = {"lean_bytes": 300}
-
-
-def lean(net, slot: int) -> list[tuple[int, int]]:
-    """Return the ids of the header-only entries in a station's store."""
-    return sorted(ident for ident, row in net.disks[slot].rows.items() if row.lean)
-
-
-def whole(net, slot: int) -> list[tuple[int, int]]:
-    """Return the ids of the direct messages whose body is in a station's store."""
-    rows = net.disks[slot].rows.items()
-    return sorted(ident for ident, row in rows if row.kind is Kind.MAIL and not row.lean)
 
 
 @pytest.fixture
@@ -32,6 +21,7 @@ def far(net):
     w.arrive(1)
     b.arrive(2)
     b.write(b"here")
+    w.ack()
     net.run(12 * SECOND)
     b.arrive(3)
     net.run(12 * SECOND)
@@ -101,18 +91,24 @@ def test_with_two_copies_every_station_gets_the_body(net):
 
 
 @pytest.mark.rules(**LEAN)
-def test_broadcasts_and_messages_to_unlocated_hosts_go_complete_to_all_stations(net):
-    w, b = net.enrol("w"), net.enrol("b", home=2)
-    w.arrive(1)
-    b.arrive(2)
+def test_a_broadcast_goes_complete_to_all_stations(net, far):
+    w, _ = far
+    w.send(LARGE)
+    net.deliver()
+    assert [lean(net, slot) for slot in net.slots] == [[], [], []]
+
+
+@pytest.mark.rules(**LEAN)
+def test_a_restarted_station_sends_a_body_to_the_station_of_the_last_published_session(net, far):
+    w, b = far
     net.run(30 * SECOND)
     assert net.rows == 0
     net.restart(1)
     w.arrive(1)
-    w.send(LARGE)
     w.send(LARGE, "b")
     net.deliver()
-    assert [lean(net, slot) for slot in net.slots] == [[], [], []]
+    assert [len(lean(net, slot)) for slot in net.slots] == [0, 1, 0]
+    assert (b.entries(), net.frames(Pull)) == ([LARGE], [])
 
 
 # ---- pulling ----
@@ -138,7 +134,7 @@ def test_a_host_that_waits_for_a_body_can_move_on(net, far):
     b.ack()
     net.lose = lambda *flight: False
     net.run(60 * SECOND)
-    assert net.rows == 0
+    assert kept(net) == 0
 
 
 @pytest.mark.rules("hole", **LEAN)
@@ -243,37 +239,61 @@ def test_a_restart_preserves_which_entries_have_bodies(net, far):
 
 
 @pytest.mark.rules("hole", **LEAN)
-def test_spooling_stops_at_a_missing_body_and_all_stations_keep_its_entry(net, far):
+def test_a_stream_from_the_backlog_waits_for_a_body_in_the_backlog_of_another_station(net, far):
     w, b = far
     b.cut()
-    net.lose = lambda source, target, frame: isinstance(frame, Pull)
     for body in (b"before", LARGE, b"after"):
         w.send(body, "b")
     w.ack()
     net.run(40 * SECOND)
-    assert net.spooled(3, b) == [b"before"]
-    assert [len(net.disks[slot].rows) for slot in net.slots] == [2, 2, 2]
-    net.lose = lambda *flight: False
-    net.run(20 * SECOND)
-    assert net.spooled(3, b) == [b"before", LARGE, b"after"]
-    assert net.rows == 0
-    b.attach(1)
+    assert (net.rows, net.frames(Pull)) == (0, [])
+    assert backlog(net, 1) == [b"before", LARGE, b"after"]
+    assert backlog(net, 3) == [b"before", None, b"after"]
+    net.lose = lambda source, target, frame: isinstance(frame, Pull)
+    b.attach(3)
     net.run(SECOND)
-    assert b.entries() == [b"before", LARGE, b"after"]
+    assert b.entries() == [b"before"]
+    net.lose = lambda *flight: False
+    net.run(6 * SECOND)
+    assert b.entries() == backlog(net, 3) == [b"before", LARGE, b"after"]
+    b.ack()
+    net.run(30 * SECOND)
+    assert kept(net) == 0
 
 
 @pytest.mark.rules(**LEAN)
-def test_a_long_backlog_of_an_absent_host_is_pulled_without_waiting_for_collections(net, far):
+def test_a_body_is_stored_if_its_entry_has_moved_to_the_backlog_since_the_pull(net, far):
+    w, b = far
+    net.hold = lambda source, target, frame: isinstance(frame, Body)
+    w.send(LARGE, "b")
+    net.run(30 * SECOND)
+    assert backlog(net, 3) == [None]
+    net.release()
+    net.run(MS)
+    assert b.entries() == [LARGE]
+    net.crash(1)
+    net.crash(2)
+    net.restart(3)
+    b.attach(3)
+    assert b.entries() == [LARGE]
+
+
+@pytest.mark.rules(**LEAN)
+def test_a_long_backlog_is_pulled_without_waiting_for_timers(net, far):
     w, b = far
     b.cut()
-    for i in range(200):
-        w.send(LARGE + b"%d" % i, "b")
+    bodies = [LARGE + b"%d" % i for i in range(200)]
+    for body in bodies:
+        w.send(body, "b")
     net.run(21 * SECOND)
-    assert len(net.spooled(3, b)) == 200
+    assert backlog(net, 3) == [None] * 200
+    b.attach(3)
+    net.run(MS)
+    assert b.entries() == bodies
 
 
-@pytest.mark.rules("accept_early", **LEAN)
-def test_the_former_station_retains_what_the_new_watermark_has_passed(net):
+@pytest.mark.rules(**LEAN)
+def test_all_stations_keep_an_entry_while_its_addressee_waits_for_the_body(net):
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
@@ -282,20 +302,18 @@ def test_the_former_station_retains_what_the_new_watermark_has_passed(net):
     w.ack()
     net.run(12 * SECOND)
     (ident,) = lean(net, 3)
-    assert net.cores[2].station.fifo.reduce.claims[3][1] == ident[1]
     net.hold = lambda source, target, frame: isinstance(frame, Body)
     b.misses = ()
     b.attach(3)
     b.ack()
     net.run(30 * SECOND)
-    assert [ident in net.disks[slot].rows for slot in net.slots] == [True, True, True]
-    assert [(record.link, record.ready) for record in net.records(3, b)] == [(True, False)]
+    assert (whole(net, 1), whole(net, 2), lean(net, 3)) == ([ident], [ident], [ident])
     net.release()
     net.run(SECOND)
     assert b.entries() == [LARGE]
     b.ack()
     net.run(30 * SECOND)
-    assert net.rows == 0
+    assert kept(net) == 0
 
 
 @pytest.mark.rules(**LEAN)

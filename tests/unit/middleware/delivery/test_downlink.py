@@ -7,10 +7,11 @@ import itertools
 import pytest
 
 from roamcast.middleware.model.effects import Deliver
-from roamcast.middleware.model.host_frames import Ack, Data, Msg, Ping, Pong, Progress
+from roamcast.middleware.model.host_frames import Ack, Data, Msg, Ping, Pong, Progress, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.simulator.engine.items import decode_item
+from tests.unit.middleware.delivery.stored import backlog
 
 
 @pytest.fixture
@@ -27,6 +28,10 @@ def crowd(make_net):
             host.ack()
             host.got.clear()
         net.run(12 * SECOND)
+        write(hosts[-1], b"second")  # the front passes the PROGRESS entries
+        for host in hosts:
+            host.ack()
+            host.got.clear()
         return net, *hosts
 
     return build
@@ -133,7 +138,7 @@ def test_frames_are_split_at_frame_bytes(crowd):
     assert len(a.got) == 6
 
 
-def backlog(net, a, w, *bodies: bytes) -> None:
+def reattach_after(net, a, w, *bodies: bytes) -> None:
     """Let w send while host a is away, then attach a."""
     a.cut()
     for text in bodies:
@@ -141,16 +146,16 @@ def backlog(net, a, w, *bodies: bytes) -> None:
     a.attach(1)
 
 
-@pytest.mark.parametrize("spooled", [False, True])
-def test_window_of_entries(crowd, spooled):
-    """The unacknowledged entries never exceed the window, whether they come from the log or from the spool."""
+@pytest.mark.parametrize("on_disk", [False, True])
+def test_window_of_entries(crowd, on_disk):
+    """The unacknowledged entries never exceed the window, whether they come from the log or from the backlog."""
     net, a, _, _, w = crowd(window_entries=2)
     a.cut()
     for i in range(5):
         write(w, b"%d" % i)
         w.ack()
-    net.run(60 * SECOND if spooled else SECOND)
-    assert len(net.spooled(1, a)) == (5 if spooled else 0)
+    net.run(60 * SECOND if on_disk else SECOND)
+    assert len(backlog(net, 1)) == (5 if on_disk else 0)
     a.attach(1)
     for count in (2, 4, 5):
         assert len(a.got) == count
@@ -161,7 +166,7 @@ def test_window_of_entries(crowd, spooled):
 def test_window_of_bytes(crowd):
     """An item is about 50 bytes larger than its body. An item larger than the window is sent alone."""
     net, a, _, _, w = crowd(window_bytes=400)
-    backlog(net, a, w, bytes(100), bytes(100), bytes(1_000), bytes(100))
+    reattach_after(net, a, w, bytes(100), bytes(100), bytes(1_000), bytes(100))
     for count in (2, 3, 4):
         assert len(a.got) == count
         a.ack()
@@ -169,7 +174,7 @@ def test_window_of_bytes(crowd):
 
 def test_a_partial_acknowledgement_opens_as_much(crowd):
     net, a, _, _, w = crowd(window_entries=2)
-    backlog(net, a, w, b"0", b"1", b"2", b"3")
+    reattach_after(net, a, w, b"0", b"1", b"2", b"3")
     first = a.frames(Msg)[0].entries[0][0]
     a.transmit(Ack(a.last_epoch, first))
     assert a.got == [b"0", b"1", b"2"]
@@ -231,7 +236,7 @@ def test_a_lost_frame_shows_in_pong(crowd):
 
 
 def test_a_host_that_is_ahead_of_the_log(make_net):
-    """It is served apart until the log covers it, receives nothing twice, and then joins the front."""
+    """It waits until the log covers it, receives nothing twice, and then joins the front."""
     net = make_net(1, 2, 3)
     a, b, c, d = net.enrol("a"), net.enrol("b"), net.enrol("c", 2), net.enrol("d", 3)
     for host, slot in ((a, 1), (b, 1), (c, 2), (d, 3)):
@@ -240,10 +245,11 @@ def test_a_host_that_is_ahead_of_the_log(make_net):
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and frame.origin == 1
     b.send(b"early")
     a.ack()
-    a.arrive(2)
+    a.hello(2)
+    net.deliver()
     d.send(b"other")
     net.deliver()
-    assert a.got == [b"early", b"other"] and c.got == [b"other"]
+    assert (a.got, a.frames(Welcome), c.got) == ([b"early"], [], [b"other"])
     net.release()
     assert a.got == [b"early", b"other"] and c.got == [b"other", b"early"]
     for host in (a, c):

@@ -10,7 +10,7 @@ from roamcast.middleware.model.host_frames import TopicData
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.topics import Topic, Topics
-from roamcast.middleware.state.stream import pending_entries
+from roamcast.middleware.state.stream import pending_entries, subs_after
 from tests.unit.middleware.custody.on_topics import SUB, TOPIC
 
 NAMES = [f"t{i}" for i in range(6)]
@@ -100,7 +100,7 @@ def test_scanning_by_message_and_by_topic_give_the_same_stream(busy):
             ]
             log = [(at, core.station.table.row_at(at)) for at in range(after + 1, core.station.table.last_position + 1)]
             spoken = [(at, row.addressee) for at, row in log if row is not None and row.kind is TOPIC]
-            assert found == [(at, topic) for at, topic in spoken if topic in record.subs]
+            assert found == [(at, topic) for at, topic in spoken if topic in subs_after(core.station, record, at)]
             assert len(found) >= count // 6
 
 

@@ -7,7 +7,7 @@ import pytest
 from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.rows import PRESENCE, PRESENCE_KINDS
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import DataBatch, HandoffReq, Spooled
+from roamcast.middleware.model.station_frames import DataBatch
 from tests.unit.middleware.custody.on_topics import configure, subscribe
 
 
@@ -38,48 +38,43 @@ def test_presence_is_published_on_attachment_and_after_the_grace_period(net, cro
     del p
 
 
-@pytest.mark.rules("no_shown")
-def test_custody_carries_the_published_presence(net, crowd):
-    """The new station publishes the host as offline if the host never confirms its session."""
+def test_a_host_that_never_confirms_its_next_session_goes_offline(net, crowd):
     a, *_ = crowd
     configure(net, presence=True)
-    net.tick(2, lambda core: core.set_uplinks("the disk is full"))
-    a.arrive(2)
-    net.run(SECOND)
-    assert [
-        record.published_presence for record in net.cores[2].station.all_records() if record.host_id == a.host_id
-    ] == [(1, True)]
-    a.cut()
-    net.run(20 * SECOND)
-    net.tick(2, lambda core: core.set_uplinks(None))
-    net.run(3 * SECOND)
-    assert value(net, 3, a)[1] is False
-
-
-@pytest.mark.rules("p_sum")
-def test_a_late_entry_about_an_old_session_changes_nothing(net, crowd):
-    """Offline for attempt 1, with a clock that is ahead, follows online for attempt 3 at another station."""
-    a, *_ = crowd
-    configure(net, presence=True)
-    net.skews[1] = 100 * SECOND
-    net.hold = lambda source, target, frame: source == 2 and target == 1 and not isinstance(frame, HandoffReq)
     a.misses = (Welcome, Msg)
     a.hello(2)
     net.deliver()
     a.cut()
+    net.run(12 * SECOND)
+    assert published(net, a) == [("ONLINE", a.epoch - 1), ("OFFLINE", a.epoch - 1)]
+    assert value(net, 3, a) == (a.epoch - 1, False)
+
+
+def test_a_move_shows_no_absence_even_to_a_station_with_a_full_disk(net, crowd):
+    a, *_ = crowd
+    configure(net, presence=True)
+    net.tick(2, lambda core: core.set_uplinks("the disk is full"))
+    a.arrive(2)
     net.run(20 * SECOND)
-    a.misses = ()
-    a.hello(2)
-    net.deliver()
-    a.ack()
-    net.deliver()
-    for flight in [flight for flight in net.held if isinstance(flight[2], Spooled)]:
-        net.hand(*flight)
-    net.run(3 * SECOND)
+    assert published(net, a) == [("ONLINE", a.epoch - 1), ("ONLINE", a.epoch)]
+    a.cut()
+    net.run(12 * SECOND)
+    assert value(net, 3, a) == (a.epoch, False)
+
+
+@pytest.mark.rules("p_sum")
+def test_a_late_entry_about_an_old_session_changes_nothing(net, crowd):
+    """Offline for attempt 1, with a clock that is ahead, follows online for attempt 2 at another station."""
+    a, *_ = crowd
+    configure(net, presence=True)
+    net.skews[1] = 100 * SECOND
+    net.hold = lambda source, target, frame: target == 1 and isinstance(frame, DataBatch)
+    a.arrive(2)
+    net.run(12 * SECOND)
     net.release()
     net.run(10 * SECOND)
-    assert ("OFFLINE", a.epoch - 2) in published(net, a)
-    assert value(net, 3, a) == (a.epoch, True)
+    assert ("OFFLINE", a.epoch - 1) in published(net, a)
+    assert [value(net, slot, a) for slot in net.slots] == [(a.epoch, True)] * 3
 
 
 def test_presence_is_off_by_default(net, crowd):

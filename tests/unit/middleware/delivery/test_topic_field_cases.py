@@ -7,6 +7,7 @@ import pytest
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import RETAINED, TOPIC, configure, subscribe
+from tests.unit.middleware.delivery.stored import backlog
 
 
 @pytest.fixture
@@ -26,8 +27,8 @@ def two(make_net):
     return build
 
 
-@pytest.mark.parametrize("spooled", [False, True])
-def test_a_backlog_beyond_the_window_precedes_new_messages(two, spooled):
+@pytest.mark.parametrize("on_disk", [False, True])
+def test_a_backlog_beyond_the_window_precedes_new_messages(two, on_disk):
     """60 messages wait, the window takes 5, and more are sent meanwhile."""
     net, a, p = two(window_entries=5)
     a.cut()
@@ -35,8 +36,8 @@ def test_a_backlog_beyond_the_window_precedes_new_messages(two, spooled):
     for body in sent:
         p.publish(TOPIC, "t", body)
     net.deliver()
-    net.run((15 if spooled else 1) * SECOND)
-    assert bool(net.spooled(1, a)) is spooled
+    net.run((20 if on_disk else 1) * SECOND)
+    assert backlog(net, 1) == (sent if on_disk else [])
     a.attach(1)
     for i in range(30):
         sent.append(f"live {i}".encode())
@@ -111,5 +112,5 @@ def test_topic_state_does_not_grow_with_departed_hosts(two):
     assert not net.rows
     assert len(net.disks[1].last) == 1
     assert {len(net.disks[1].items), len(net.disks[2].items)} <= {0, 1}
-    spooled = [entries for entries in net.disks[1].spools.values() if entries]
-    assert len(spooled) == 200, "each host has a spool entry, and all share one item"
+    assert backlog(net, 1) == backlog(net, 2) == [b"w"], "all hosts share one entry"
+    assert not any(net.disks[1].spools.values())

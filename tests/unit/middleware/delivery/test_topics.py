@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Msg, Unsubscribed, Welcome
+from roamcast.middleware.model.host_frames import Heard, Msg, Unsubscribed, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.topics import Topic, Topics
 from tests.unit.middleware.custody.on_topics import RETAINED, SUB, TOPIC, UNSUB, configure, subscribe
+from tests.unit.middleware.delivery.stored import backlog
 
 
 @pytest.mark.rules("no_subs", "sub_local")
@@ -67,41 +68,42 @@ def test_frames_on_a_topic_are_made_once(net, crowd, monkeypatch):
     assert [len(effect.channels) for effect in delivered] == [2]
 
 
-@pytest.mark.rules("subs_now")
 def test_the_host_moves_before_it_receives_its_sub(net, crowd):
-    """A has delivered the SUB, but the host has not received it. B has it at another place in its order."""
+    """At 1, m follows the SUB, and the host has received neither. At 3, m precedes the SUB."""
     a, _, _, p = crowd
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     net.choke(a)
     a.publish(SUB, "t")
     net.deliver()
+    net.report_full(a)
     p.publish(TOPIC, "t", b"m")
     net.deliver()
-    net.report_full(a)
-    a.attach(3)
+    a.hello(3)
+    net.deliver()
     net.release()
     net.run(SECOND)
-    assert a.got == [b"+t"], "m precedes the SUB there"
+    assert a.got == [b"+t"]
 
 
-@pytest.mark.rules("ret_pos_only", "sub_at_once")
+@pytest.mark.rules("ret_pos_only")
 def test_a_retained_message_before_the_sub_at_one_station_and_after_it_at_the_next(net, crowd):
-    """The message was skipped at A, where it preceded the SUB. At B it follows the SUB."""
+    """The host skips the message at 1, where it precedes the SUB. At 3 it follows the SUB."""
     a, _, _, p = crowd
     a.arrive(3)
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (frame.origin, target) in ((2, 3), (3, 1))
     p.publish(RETAINED, "t", b"w")
+    p.send(b"all")
     net.deliver()
     net.choke(a)
     subscribe(net, a)
     net.report_full(a)
-    a.attach(1)
-    net.run(6 * SECOND)  # its base passes w
-    a.hello(3)
-    net.deliver()
     net.release()
-    net.run(12 * SECOND)
-    assert a.got == [b"+t", b"=w"]
+    a.attach(1)
+    (position,) = [at for frame in a.frames(Msg) for at, item in frame.entries if item.body == b"all"]
+    a.cursor = position
+    a.attach(3)
+    assert a.entries() == [b"", b"w"]
+    assert a.got == [b"all", b"+t", b"=w", b"=w"], "an unacknowledged SUB is replayed with its retained message"
 
 
 @pytest.mark.rules("ret_always")
@@ -156,9 +158,8 @@ def test_a_retained_message_comes_with_the_sub_and_can_be_cleared(net, crowd):
     assert not net.rows and not any(disk.items for disk in net.disks.values() if not disk.spools)
 
 
-@pytest.mark.rules("strip_subs_only")
-def test_a_revocation_withholds_spooled_messages_of_an_earlier_sub(net, crowd):
-    """An UNSUB waits in the spool when the topic is denied. The messages before it are withheld too."""
+def test_a_revocation_withholds_waiting_messages_of_an_earlier_sub(net, crowd):
+    """An UNSUB waits in the backlog when the topic is denied. The messages before it are withheld too."""
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
@@ -169,12 +170,29 @@ def test_a_revocation_withholds_spooled_messages_of_an_earlier_sub(net, crowd):
     a.attach(1)
     a.publish(UNSUB, "t")
     a.cut()
-    net.run(15 * SECOND)
-    assert net.spooled(1, a)
+    net.run(20 * SECOND)
+    assert b"secret" in backlog(net, 2)
     configure(net, deny=[a])
     a.misses = ()
     a.attach(2)
     assert a.got == [b"+t", b"~t", b"-t"]
+
+
+@pytest.mark.rules("strip_subs_only")
+def test_a_revocation_withholds_messages_that_were_in_flight_at_a_handoff(net, crowd):
+    a, _, _, p = crowd
+    a.misses = (Msg,)
+    subscribe(net, a)
+    p.publish(TOPIC, "t", b"secret")
+    p.send(b"all")
+    net.deliver()
+    a.attach(2)
+    assert b"secret" in net.spooled(2, a)
+    a.cut()
+    configure(net, deny=[a])
+    a.misses = ()
+    a.attach(2)
+    assert a.got == [b"~t", b"all"]
 
 
 def test_a_refused_sub_ends_the_subscription_in_force(net, crowd):
@@ -196,8 +214,8 @@ def test_a_sub_that_is_denied_meanwhile_brings_no_retained_message(net, crowd):
     a.misses = (Msg,)
     subscribe(net, a)
     a.cut()
-    net.run(15 * SECOND)
-    assert net.spooled(1, a)
+    net.run(20 * SECOND)
+    assert backlog(net, 1)
     configure(net, deny=[a])
     a.misses = ()
     a.arrive(1)
@@ -261,8 +279,22 @@ def test_a_lost_notice_is_repeated_until_it_is_confirmed(net, crowd):
     a.misses = ()
     assert [topic for *_, topic in a.attach(1).ended] == ["t"]
     a.ack()
+    net.run(6 * SECOND)
     assert a.attach(2).ended == ()
     assert a.got == [b"+t", b"~t"]
+
+
+@pytest.mark.parametrize("seconds", [0, 6])
+def test_an_end_that_one_welcome_omits_is_not_repeated_by_the_next_station(net, crowd, seconds):
+    """The agent forgets an end that a WELCOME omits, and would notify the application again."""
+    a, *_ = crowd
+    subscribe(net, a)
+    a.ack()
+    configure(net, deny=[a])
+    a.transmit(Heard(a.last_epoch))
+    net.run(seconds * SECOND)
+    here = a.attach(1).ended
+    assert set(a.attach(2).ended) <= set(here)
 
 
 def test_an_end_is_not_reported_after_a_later_subscription_was_acknowledged(net, crowd):

@@ -12,6 +12,7 @@ from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch, SpoolPart
 from tests.unit.middleware.custody.on_topics import RETAINED, SUB, TOPIC, UNSUB, configure, subscribe
+from tests.unit.middleware.delivery.stored import kept
 
 
 def hold(net, *ways):
@@ -19,53 +20,60 @@ def hold(net, *ways):
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (source, target) in ways
 
 
-def publish_between_broadcasts(net, p):
-    """Let p broadcast, publish m on the topic, and broadcast again."""
+@pytest.fixture
+def skipped(net, crowd):
+    """Host a has received "first", "all" and its SUB at 1. It has skipped m, which follows the SUB at station 3."""
+    a, _, _, p = crowd
+    a.arrive(3)
+    hold(net, (3, 1), (3, 2), (2, 3))
+    net.choke(a)
+    subscribe(net, a)
+    net.report_full(a)
     p.send(b"first")
     p.publish(TOPIC, "t", b"m")
     p.send(b"all")
     net.deliver()
+    net.release()
+    a.attach(1)
+    assert a.got == [b"first", b"all", b"+t"]
+    return a
 
 
 def move(net, a, to):
-    """Move host a to the station `to`, then release all held frames."""
-    a.attach(to)
+    """Let host a attach at the station `to`, which admits it once the held frames have arrived."""
+    a.hello(to)
+    net.deliver()
     net.release()
     net.run(SECOND)
+    assert a.frames(Welcome)
 
 
 @pytest.fixture
-def changes_at_3(net, crowd):
-    """Host a sends SUB or UNSUB at station 3, misses the answer, and moves on while the given links are held."""
+def changes_at_1(net, crowd):
+    """Host a sends SUB or UNSUB at station 1, while the given links are held."""
     a, _, _, p = crowd
 
-    def change(kind, *ways, to):
-        a.arrive(3)
+    def change(kind, *ways):
         hold(net, *ways)
-        net.choke(a)
         a.publish(kind, "t")
         net.deliver()
-        net.report_full(a)
-        a.attach(to)
         return a, p
 
     return change
 
 
 @pytest.mark.rules("order_anew")
-def test_a_message_skipped_before_the_sub_follows_it_at_the_next_station(net, changes_at_3):
+def test_a_message_skipped_before_the_sub_follows_it_at_the_next_station(net, skipped):
     """At 1, m precedes the SUB and is skipped, and its successor "all" is delivered. At 3, m follows the SUB."""
-    a, p = changes_at_3(SUB, (3, 1), (3, 2), (2, 3), to=1)
-    publish_between_broadcasts(net, p)
-    assert a.got == [b"first", b"all"]
+    a = skipped
     move(net, a, to=3)
     assert a.got == [b"first", b"all", b"+t"]
 
 
 @pytest.mark.rules("order_anew")
-def test_a_message_skipped_after_the_end_precedes_it_at_the_next_station(net, crowd, changes_at_3):
+def test_a_message_skipped_after_the_end_precedes_it_at_the_next_station(net, crowd, changes_at_1):
     subscribe(net, crowd[0])
-    a, p = changes_at_3(UNSUB, (3, 2), to=1)
+    a, p = changes_at_1(UNSUB, (1, 2))
     p.publish(TOPIC, "t", b"m")
     p.send(b"all")
     net.deliver()
@@ -75,23 +83,22 @@ def test_a_message_skipped_after_the_end_precedes_it_at_the_next_station(net, cr
 
 
 @pytest.mark.rules("order_anew")
-def test_successors_of_a_message_after_the_sub_are_delivered(net, changes_at_3):
+def test_successors_of_a_message_after_the_sub_are_delivered(net, changes_at_1):
     """At 2 the SUB follows m, but at 1 the host received the SUB and "all", which precedes m."""
-    a, p = changes_at_3(SUB, (3, 2), to=1)
+    a, p = changes_at_1(SUB, (1, 2))
     p.send(b"all")
     net.deliver()
     assert a.got == [b"+t", b"all"]
-    hold(net, (3, 2), (2, 1))
+    hold(net, (1, 2), (2, 1))
     p.publish(TOPIC, "t", b"m")
     move(net, a, to=2)
     assert a.got == [b"+t", b"all", b"m"]
 
 
 @pytest.mark.rules("order_anew")
-def test_messages_sent_in_an_earlier_session_keep_their_order(net, changes_at_3):
+def test_messages_sent_in_an_earlier_session_keep_their_order(net, skipped):
     """The host has attached here again and missed the answer, so it names the session in which they were sent."""
-    a, p = changes_at_3(SUB, (3, 1), (3, 2), (2, 3), to=1)
-    publish_between_broadcasts(net, p)
+    a = skipped
     a.misses = (Welcome, Msg)
     a.hello(1)
     net.deliver()
@@ -101,9 +108,8 @@ def test_messages_sent_in_an_earlier_session_keep_their_order(net, changes_at_3)
 
 
 @pytest.mark.rules("order_anew")
-def test_a_restarted_station_does_not_know_what_it_sent(net, changes_at_3):
-    a, p = changes_at_3(SUB, (3, 1), (3, 2), (2, 3), to=1)
-    publish_between_broadcasts(net, p)
+def test_a_restarted_station_does_not_know_what_it_sent(net, skipped):
+    a = skipped
     net.restart(1)
     configure(net, 1)
     move(net, a, to=3)
@@ -134,9 +140,8 @@ def test_nothing_is_copied_without_subscription_changes(net, crowd):
     assert a.got == [b"+t", b"m", b"all"] and not net.frames(SpoolPart)
 
 
-@pytest.mark.rules("ready_by_ack")
-def test_custody_is_accepted_when_a_revocation_removes_the_last_pending_entry(net, crowd):
-    """No acknowledgement follows, so the former station would otherwise retain the log forever."""
+def test_an_entry_is_dropped_when_a_revocation_removes_its_last_recipient(net, crowd):
+    """No acknowledgement follows, so the stations would otherwise keep the entry forever."""
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
@@ -147,7 +152,7 @@ def test_custody_is_accepted_when_a_revocation_removes_the_last_pending_entry(ne
     a.attach(2)
     a.ack()
     net.run(10 * SECOND)
-    assert [record.link for record in net.records(2, a)] == [True]
+    assert kept(net)
     configure(net, deny=[a])
     net.run(30 * SECOND)
-    assert [record.link for record in net.records(2, a)] == [False] and net.records(1, a) == []
+    assert (kept(net), net.records(1, a)) == (0, [])

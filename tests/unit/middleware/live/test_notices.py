@@ -6,7 +6,7 @@ import pytest
 
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, LiveRefused, Welcome
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.model.station_frames import DataBatch
+from roamcast.middleware.model.station_frames import Claims, DataBatch
 from tests.unit.middleware.live.held_back import hold
 
 
@@ -28,15 +28,15 @@ def test_the_sender_learns_why_a_message_was_refused(net, live_trio):
 
 
 def waits(net, b):
-    """Let b arrive at 1 with an entry that 1 lacks, so that its live messages wait there."""
-    hold(net, DataBatch, target=1)
+    """Let b send an entry at 1 whose second copy is not confirmed there, so that its live messages wait."""
+    b.arrive(1)
+    net.run(SECOND)
+    hold(net, Claims, target=1)
     b.send(b"row")
     net.deliver()
-    b.ack()
-    b.attach(1)
 
 
-@pytest.mark.rules()
+@pytest.mark.rules(copies=2)
 def test_the_sender_learns_that_a_message_expired(net, live_trio):
     """A tagged message passes its deadline, or delta, before its predecessor arrives."""
     a, b, _ = live_trio
@@ -49,7 +49,7 @@ def test_the_sender_learns_that_a_message_expired(net, live_trio):
     assert a.got == [b"row", b"*y", b"*z"] and refusals(b) == [("expired", 1)]
 
 
-@pytest.mark.rules()
+@pytest.mark.rules(copies=2)
 def test_the_sender_learns_that_a_predecessor_never_arrived(net, live_trio):
     a, b, c = live_trio
     waits(net, b)
@@ -60,18 +60,25 @@ def test_the_sender_learns_that_a_predecessor_never_arrived(net, live_trio):
     assert a.got == [b"row"] and c.got == [b"row", b"*x", b"*y"] and refusals(b) == [("behind", 1)]
 
 
-@pytest.mark.rules()
+@pytest.mark.rules("live_own", copies=2)
 def test_the_sender_learns_that_a_message_was_overtaken(net, live_trio):
+    """While x waits at 1, c arrives there with the later live message y."""
     a, b, c = live_trio
-    waits(net, b)
+    d = net.enrol("d", 3)
+    d.arrive(3)
+    hold(net, DataBatch, source=1)
+    b.arrive(1)
+    b.send(b"row")
     b.live(b"x", tag=1)
-    net.deliver()
+    net.run(10 * MS)
+    d.live(b"y", "c")
     c.attach(1)
     net.release()
-    assert a.got[:1] == [b"row"] and refusals(b) == [("overtaken", 1)]
+    assert refusals(b) == [("overtaken", 1)]
+    assert (a.got, c.got) == ([b"row"], [b"*y", b"row"])
 
 
-@pytest.mark.rules("live_told")
+@pytest.mark.rules("live_told", copies=2)
 def test_no_other_session_is_notified(net, live_trio):
     """This also holds if the host has attached again on the same connection."""
     _, b, _ = live_trio

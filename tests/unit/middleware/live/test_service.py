@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from roamcast.middleware.live.pending import WAITING_BYTES_MAX, WAITING_MAX, FloorQueue
-from roamcast.middleware.model.host_frames import LiveMsg, Msg
+from roamcast.middleware.model.host_frames import LiveMsg, Msg, Welcome
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.model.station_frames import DataBatch, LiveCast, State
+from roamcast.middleware.model.station_frames import Claims, DataBatch, LiveCast, State
 from tests.unit.middleware.custody.on_topics import configure, subscribe
 from tests.unit.middleware.live.held_back import counts, hold
 
@@ -173,7 +173,7 @@ def test_a_handoff_repeats_nothing(net, live_trio):
     assert b.got == [b"*x"] and c.got == []
 
 
-@pytest.mark.rules("live_sdep")
+@pytest.mark.rules("no_sent")
 def test_a_host_that_is_ahead_of_the_log_gets_no_live_messages(net, live_trio):
     """b has received an entry at 2 without acknowledging it, and moves to 3, which lacks it and its predecessor x."""
     a, b, c = live_trio
@@ -184,7 +184,8 @@ def test_a_host_that_is_ahead_of_the_log_gets_no_live_messages(net, live_trio):
     a.send(b"row")
     net.deliver()
     assert b.got == [b"row"]
-    b.attach(3)
+    b.hello(3)
+    net.deliver()
     held, net.held = net.held, []
     net.hold = lambda source, target, frame: False
     for flight in held:
@@ -195,6 +196,7 @@ def test_a_host_that_is_ahead_of_the_log_gets_no_live_messages(net, live_trio):
         net.hand(*flight)
     net.deliver()
     assert c.got == [b"*x", b"row"] and b.got == [b"row"]
+    assert b.frames(Welcome)
 
 
 @pytest.mark.rules("no_quarantine")
@@ -272,21 +274,22 @@ def test_a_message_expired_by_a_fast_clock_does_not_follow_its_successor(net, li
     assert c.got == [b"*y"] and counts(net, 3)["overtaken"] == 1
 
 
-@pytest.mark.rules("live_own")
+@pytest.mark.rules(copies=2)
 def test_a_handoff_does_not_repeat_a_message_that_waits_at_its_origin(net, live_trio):
-    """x waits at 1 for an entry from its sender's past. b receives x at 3, which has that entry, and moves to 1."""
+    """x waits at 1 for the second copy of an entry. c receives both at 3, and moves to 1."""
     a, b, c = live_trio
-    hold(net, DataBatch, 2, 1)
+    b.arrive(1)
+    net.run(SECOND)
+    hold(net, Claims, target=1)
     b.send(b"row")
-    net.deliver()
-    b.ack()
-    b.attach(1)
     b.live(b"x")
     net.deliver()
     assert c.got == [b"row", b"*x"] and a.got == []
-    c.attach(1)
+    c.hello(1)
+    net.deliver()
     net.release()
-    assert a.got[:1] == [b"row"] and c.got == [b"row", b"*x"]
+    assert c.frames(Welcome)
+    assert a.got == c.got == [b"row", b"*x"]
 
 
 @pytest.mark.rules()
@@ -296,7 +299,7 @@ def test_a_host_that_was_ahead_gets_live_messages_once_the_log_catches_up(net, l
     hold(net, DataBatch, 1, 3)
     a.send(b"mail", "c")
     net.deliver()
-    b.attach(3)
+    b.hello(3)
     net.deliver()
     a.live(b"x")
     net.deliver()
@@ -306,16 +309,6 @@ def test_a_host_that_was_ahead_gets_live_messages_once_the_log_catches_up(net, l
         a.live(body)
         net.deliver()
     assert c.got[2:] == b.got == [b"*y", b"*z"]
-
-
-@pytest.mark.rules()
-def test_state_about_sessions_is_bounded_without_live_traffic(net, live_trio):
-    _, b, _ = live_trio
-    for _ in range(80):
-        b.attach(2)
-        b.ack()
-        net.run(SECOND // 10)
-    assert len(net.cores[2].live._behind) <= 64 + 2 * len(net.cores[2].station.channels)
 
 
 @pytest.mark.rules()

@@ -11,6 +11,7 @@ from roamcast.middleware.model.host_frames import Move, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, Reserved, Snapshot, SnapshotReq
 from tests.mutation.harness import use_mutants
+from tests.unit.middleware.delivery.stored import backlog, entries, kept
 
 
 def assigned(net) -> list[tuple[int, int]]:
@@ -118,7 +119,7 @@ def joined(duo, **settings):
 
 def test_a_joining_station_gets_the_log_and_serves_once_all_count_it(duo):
     net, a, w = joined(duo)
-    assert net.disks[3].rows.keys() == net.disks[1].rows.keys()
+    assert {row.id for row in entries(net, 3)} >= net.disks[1].rows.keys() != set()
     net.renewed(3)
     net.run(2 * SECOND)
     assert net.view(3).serving
@@ -131,17 +132,18 @@ def test_a_joining_station_gets_the_log_and_serves_once_all_count_it(duo):
 
 
 def test_nothing_is_dropped_that_a_joining_station_still_needs(duo):
-    net, _, w = duo()
+    net, a, w = duo()
     net.lose = lambda source, target, frame: isinstance(frame, SnapshotReq)
     net.join(1, 3)
     w.write(b"x", b"y")
+    a.ack()
     net.run(60 * SECOND)
-    assert len(net.disks[1].rows) == len(net.disks[2].rows) == 2
+    assert backlog(net, 1) == backlog(net, 2) == [b"x", b"y"]
     net.lose = lambda *flight: False
     net.run(2 * SECOND)
     net.renewed(3)
     net.run(30 * SECOND)
-    assert net.rows == 0
+    assert kept(net) == 0
 
 
 @pytest.mark.parametrize("dies", [1, 3])
@@ -153,7 +155,7 @@ def test_a_snapshot_resumes_after_a_crash_of_either_side(duo, dies, monkeypatch)
     net.lose = lambda source, target, frame: isinstance(frame, SnapshotReq) and frame.after >= 10
     net.join(1, 3)
     net.run(3 * SECOND)
-    taken = len(net.disks[3].rows)
+    taken = len(backlog(net, 3))
     assert 0 < taken < 9
     net.restart(dies)
     net.lose = lambda *flight: False
@@ -169,9 +171,9 @@ def test_a_late_copy_of_a_part_changes_nothing(duo, monkeypatch):
     monkeypatch.setattr("roamcast.middleware.membership.snapshot.PART_ROWS", 2)
     net, _, _ = joined(duo)
     parts = net.frames(Snapshot)
-    rows = dict(net.disks[3].rows)
+    rows = entries(net, 3)
     net.hand(1, 3, parts[0])
-    assert net.disks[3].rows == rows
+    assert entries(net, 3) == rows
 
 
 def test_a_joining_station_changes_its_sponsor_when_that_is_removed(make_net):

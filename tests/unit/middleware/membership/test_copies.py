@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Uack, Welcome
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Uack, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Claims, DataBatch, HandoffReq, State
+from roamcast.middleware.model.station_frames import Claims, DataBatch, HandoffReq
 
 MUTANTS = [(), ("no_copies",)]
 
@@ -60,13 +60,13 @@ def test_of_several_those_that_have_a_copy_are_acknowledged_at_once(alone):
     assert a.last_frame(Uack).last_number == 1
 
 
-def test_custody_does_not_move_while_messages_of_the_host_are_unreplicated(alone):
+def test_a_host_is_not_admitted_elsewhere_while_its_messages_are_unreplicated(alone):
     net, a, _ = alone()
     a.send(b"x")
     a.hello(2)
     net.run(5 * SECOND)
     assert net.frames(HandoffReq)
-    assert net.frames(State) == []
+    assert a.frames(Wait) and not a.frames(Welcome)
     net.lose = lambda *flight: False
     net.run(10 * SECOND)
     assert a.last_frame(Welcome).last_number == 1
@@ -130,16 +130,19 @@ def test_the_loss_of_one_station_loses_nothing_that_was_acknowledged(make_net):
 
 
 def test_a_late_first_hello_is_no_join_though_the_binding_has_no_copy_yet(make_net):
-    """group seed 17, copies=2 stations=4 lost_count=1 retired_count=0 added_count=0 wired_loss=0.3"""
     net = make_net(1, 2, copies=2)
     net.run(2 * SECOND)
     c = net.enrol("c")
     net.run(2 * SECOND)
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch)
-    c.arrive(2)
+    c.hello(2)
+    net.deliver()
     late = net.connect(c, 1)
     hello = Hello(PROTOCOL_VERSION, c.name, c.incarnation, False, 1, 1, 0, 0, 1, 60)
     net.tick(1, lambda core: core.receive_host(late, c.number, hello))
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
+    c.ack()
+    net.run(SECOND)
+    assert c.frames(Welcome)
     assert (net.records(1, c), len(net.records(2, c))) == ([], 1)

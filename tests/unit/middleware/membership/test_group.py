@@ -9,6 +9,7 @@ from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, Nack
 from tests.mutation.harness import use_mutants
+from tests.unit.middleware.delivery.stored import backlog, kept
 
 
 def finals(net) -> list[dict]:
@@ -64,19 +65,6 @@ def test_a_removal_waits_for_the_report_of_a_station_that_is_down(three):
     one, other = finals(net)
     assert one == other
     assert one.keys() == {1}
-
-
-def test_the_retention_holds_of_all_reports_are_merged(three):
-    net, a, w = three
-    net.lose = lambda source, target, frame: isinstance(frame, Claims) and (source, target) == (1, 3)
-    w.write(b"x")
-    a.ack()
-    net.run(12 * SECOND)
-    rows = [net.cores[slot].station.fifo.reduce.claims[1] for slot in (2, 3)]
-    assert rows[0] != rows[1], "the third station has missed the last watermark of the lost one"
-    net.lose = lambda *flight: False
-    net.lose_station(1)
-    assert net.view(2).closed[1] == net.view(3).closed[1] == (0, tuple(rows[0]))
 
 
 def test_two_concurrent_removals_have_the_same_result_everywhere(make_net):
@@ -155,93 +143,65 @@ def test_a_removal_is_durable_before_the_claims_that_name_it_are_used(three):
     assert net.view(2).closed.keys() == {1}
 
 
-# ---- retention holds ----
+# ---- releasing the hosts of a lost station ----
 
 
-@pytest.mark.parametrize(("mutants", "dropped"), [((), frozenset()), (("release_alone",), frozenset({1}))])
-def test_a_hold_stays_until_no_station_needs_it(three, mutants, dropped):
+def test_a_release_spreads_to_all_stations_and_survives_a_restart(three):
     net, *_ = three
-    use_mutants(mutants)
-    net.restart(2)
     net.lose_station(1)
-    net.lose = lambda source, target, frame: source == 3
-    net.tick(2, lambda core: core.release_station(1))
-    net.run(5 * SECOND)
-    assert net.view(2).dropped == dropped
-    net.lose = lambda *flight: False
-    net.run(5 * SECOND)
-    assert net.view(2).dropped == net.view(3).dropped == {1}
+    net.tick(3, lambda core: core.release_station(1))
+    net.run(2 * SECOND)
+    net.restart(2)
+    assert net.cores[2].view.released == net.cores[3].view.released == {1}
 
 
-def retained_by_the_first(net):
-    """Return a host that has moved to station 2, and needs a message that only station 1 retains for it."""
+def test_a_station_that_has_not_been_removed_cannot_be_released(three):
+    net, *_ = three
+    net.tick(3, lambda core: core.release_station(1))
+    assert net.cores[3].view.released == set()
+
+
+@pytest.mark.parametrize("is_final", [True, False], ids=["after the loss is final", "before"])
+def test_a_release_spares_a_host_that_has_moved_away(make_net, is_final):
+    net = make_net(1, 2, 3)
     b, w = net.enrol("b"), net.enrol("w", home=2)
     b.arrive(1)
     w.arrive(2)
     b.misses = (Msg,)
     w.write(b"x")
     net.run(12 * SECOND)
-    b.attach(2)
+    b.arrive(3)
     b.cut()
-    return b
-
-
-@pytest.mark.parametrize(("mutants", "got"), [((), [b"x"]), (("release_alone",), [])])
-def test_a_hold_stays_while_a_record_from_the_lost_station_needs_it(make_net, mutants, got):
-    """The local GC watermark was ahead of the host when it arrived, so only the lost station retained its backlog."""
-    net = make_net(1, 2, 3, mutants=mutants, spool_grace=3_600 * SECOND)
-    b = retained_by_the_first(net)
-    net.lose_station(1)
-    net.tick(3, lambda core: core.release_station(1))
-    net.run(60 * SECOND)
-    b.misses = ()
-    b.attach(2)
-    net.deliver()
-    assert b.got == got
-    b.ack()
-    net.run(30 * SECOND)
-    assert net.view(2).dropped == net.view(3).dropped == {1}
-
-
-def test_holds_end_together(make_net):
-    net = make_net(1, 2, 3, 4)
-    for lost in (1, 2):
-        net.lose_station(lost)
-    net.tick(3, lambda core: core.release_station(1))
-    net.run(5 * SECOND)
-    assert net.view(3).retention_holds().keys() == {1, 2}
-    net.tick(4, lambda core: core.release_station(2))
-    net.run(5 * SECOND)
-    assert net.view(3).retention_holds() == net.view(4).retention_holds() == {}
-
-
-def test_an_ended_hold_does_not_return_with_the_next_loss(make_net):
-    net = make_net(1, 2, 3)
-    net.lose_station(1)
-    net.tick(2, lambda core: core.release_station(1))
-    net.run(5 * SECOND)
-    net.lose_station(2)
-    net.restart(3)
-    net.run(5 * SECOND)
-    assert net.view(3).retention_holds().keys() == {2}
-
-
-def test_a_hold_does_not_end_in_the_tick_in_which_the_loss_becomes_final(make_net):
-    """The peer has reported that it needs no hold. The loss must first reach the local record that needs it."""
-    net = make_net(1, 2, 3, spool_grace=3_600 * SECOND)
-    b = retained_by_the_first(net)
     net.crash(1)
-    net.lose = lambda source, target, frame: (source, target) == (3, 2)
+    net.lose = lambda source, target, frame: (source, target) == (3, 2) and not is_final
     for slot in (2, 3):
         net.tick(slot, lambda core: core.close_station(1, 0))
-    net.tick(3, lambda core: core.release_station(1))
-    net.run(5 * SECOND)
-    assert finals(net)[0] == {} != finals(net)[1]
+    net.run(2 * SECOND)
+    assert bool(net.view(2).final) is is_final
+    net.tick(2, lambda core: core.release_station(1))
+    net.run(20 * SECOND)
     net.lose = lambda *flight: False
     net.run(60 * SECOND)
-    assert finals(net)[0] == finals(net)[1]
-    assert net.view(2).dropped == frozenset()
     b.misses = ()
-    b.attach(2)
-    net.deliver()
+    b.arrive(2)
     assert b.got == [b"x"]
+    net.run(30 * SECOND)
+    assert kept(net) == 0
+
+
+def test_a_release_applies_to_one_lost_station_only(make_net):
+    net = make_net(1, 2, 3, 4)
+    a, b, w = hosts = [net.enrol(name, slot) for slot, name in enumerate("abw", start=1)]
+    for slot, host in enumerate(hosts, start=1):
+        host.arrive(slot)
+    net.lose_station(1)
+    net.tick(4, lambda core: core.release_station(1))
+    net.run(20 * SECOND)
+    net.lose_station(2)
+    w.write(b"for a", to="a")
+    w.write(b"for b", to="b")
+    net.run(60 * SECOND)
+    assert backlog(net, 3) == backlog(net, 4) == [b"for b"]
+    for host in (a, b):
+        net.admit(host, 4, stands=((3, 0),))
+    assert (a.got, b.got) == ([b"<gap>"], [b"for b"])

@@ -15,16 +15,16 @@ from roamcast.middleware.model.station_frames import (
     Adopt,
     Adopted,
     AdoptPart,
-    Claimed,
     Claims,
-    GroupQuery,
-    Noted,
+    HandoffReq,
     Reserve,
     Reserved,
     Snapshot,
     SnapshotReq,
+    State,
 )
 from roamcast.middleware.model.view import Closing, GroupView, View
+from roamcast.middleware.model.writes import HostEntry
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import HLC_LIMIT
 
@@ -37,10 +37,9 @@ WIDE = (COUNTER,) * (SLOT + 1)
 
 UNKNOWN_HOST = (3 << 32 | 77, 5)
 ITEM = SpoolItem(1, COUNTER, b"item", 4)
-IMAGE = Record(
-    UNKNOWN_HOST, NATURAL, last_epoch=NATURAL, base=WIDE, send_floor=WIDE, arrival_vector=WIDE, moved_to=(SLOT, NATURAL)
-).image()
+IMAGE = Record(UNKNOWN_HOST, NATURAL, last_epoch=NATURAL, base=WIDE, past=WIDE, moved_to=(SLOT, NATURAL)).image()
 GROUP = GroupView((1, 2, 3))
+PART = Snapshot(SnapshotReq(0), SnapshotReq(9), (), (), (), (), (), False, (), (), 0, 0, View((1, 2, 3)))
 
 
 def claims(view: GroupView | None = GROUP, **fields: object) -> Claims:
@@ -55,15 +54,14 @@ FRAMES = {
     "reserve nothing": Reserve(0, NATURAL),
     "reserve a member": Reserve(1, NATURAL),
     "reserved nothing": Reserved(SLOT, NATURAL, True, SLOT),
-    "request behind the end": SnapshotReq(PLACE, NATURAL),
-    "request before the beginning": SnapshotReq(-PLACE, 0),
-    "snapshot": Snapshot(0, 0, 0, (), (), (), True, ((SLOT, COUNTER, COUNTER),), PLACE, NATURAL, View((SLOT,))),
-    "claimed": Claimed(UNKNOWN_HOST, NATURAL),
-    "noted": Noted(UNKNOWN_HOST, NATURAL),
-    "group query": GroupQuery(UNKNOWN_HOST, 0),
-    "closings of an unknown slot": claims(replace(GROUP, closings=(Closing(SLOT, SLOT, COUNTER, COUNTER, WIDE),))),
-    "closing of the receiver": claims(replace(GROUP, closings=(Closing(2, 3, COUNTER, COUNTER, WIDE),))),
-    "released and off": claims(replace(GROUP, released=(SLOT, 1), off=(SLOT, 1), final=(SLOT, 1))),
+    "request behind the end": SnapshotReq(PLACE, (PLACE, NATURAL), PLACE),
+    "request before the beginning": SnapshotReq(-PLACE, (-PLACE, 0), -PLACE),
+    "snapshot": replace(PART, complete=True, delivered=WIDE, settled=WIDE, last_position=PLACE, view=View((SLOT,))),
+    "handoff of an unknown host": HandoffReq(UNKNOWN_HOST, 2, 1, PLACE, True, (65_535,)),
+    "state for no attempt": State(UNKNOWN_HOST, NATURAL, True, WIDE, WIDE, True, NATURAL, NATURAL, 65_536, {}),
+    "closings of an unknown slot": claims(replace(GROUP, closings=(Closing(SLOT, SLOT, COUNTER, COUNTER),))),
+    "closing of the receiver": claims(replace(GROUP, closings=(Closing(2, 3, COUNTER, COUNTER),))),
+    "released and final": claims(replace(GROUP, released=(SLOT, 1), final=(SLOT, 1))),
     "no members": claims(GroupView(())),
     "without a view": claims(None),
     "streams of an unknown slot": claims(stored=((SLOT, COUNTER),)),
@@ -104,11 +102,12 @@ def test_a_joining_station_accepts_only_requested_parts_from_its_sponsor(make_ne
     net = make_net(1, 2)
     net.lose = lambda source, target, frame: isinstance(frame, SnapshotReq)
     net.join(1, 3)
-    part = Snapshot(0, 0, 0, (), (), (), False, (), 0, 0, View((1, 2, 3)))
+    part = replace(PART, hosts=(HostEntry(*UNKNOWN_HOST, (0, 0, 0), False),))
     for source, frame in (
         (2, part),
-        (1, replace(part, after=9)),
-        (1, replace(part, host=9)),
+        (1, replace(part, request=SnapshotReq(9))),
+        (1, replace(part, request=SnapshotReq(0, value=9))),
+        (1, replace(part, request=SnapshotReq(0, (0, 9)))),
         (1, replace(part, view=View((1, 2)))),
         *((1, frame) for frame in FRAMES.values() if not isinstance(frame, Claims)),
     ):
@@ -177,10 +176,10 @@ def test_an_unexpected_seen_is_ignored(three):
     assert len(a.received) == before
 
 
-@pytest.mark.parametrize("vector", ["base", "send_floor", "arrival_vector"])
+@pytest.mark.parametrize("vector", ["base", "past"])
 def test_an_adopted_record_has_no_more_slots_than_there_are(three, vector):
     net, *_ = three
-    image = replace(IMAGE, base=(0,), send_floor=(0,), arrival_vector=(0,))
+    image = replace(IMAGE, base=(0,), past=(0,))
     net.hand(1, 2, Adopt(replace(image, **{vector: WIDE}), 0, 0, 0))
     assert (net.rejected(), net.disks[2].held) == (["bad-adopt"], {})
     net.hand(1, 2, Adopt(image, 0, 0, 0))

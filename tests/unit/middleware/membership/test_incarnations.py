@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ask, Msg, Reset, Wait, Welcome
+from roamcast.middleware.model.host_frames import Msg, Reset, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Claims, DataBatch, HandoffNack
-from roamcast.middleware.state.record import Record
+from roamcast.middleware.model.station_frames import Claims, DataBatch, State
 
 
 def newest(net, host) -> list[int]:
@@ -15,31 +14,24 @@ def newest(net, host) -> list[int]:
     return [net.disks[slot].hosts[host.number].incarnation for slot in net.cores]
 
 
-def test_a_binding_lost_with_a_station_is_repeated(make_net):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_host_whose_binding_was_lost_while_it_waited_is_bound_again(make_net, restarts):
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
-    a.arrive(2)
+    a.hello(2)
+    net.run(SECOND)
+    assert not a.frames(Welcome)
     net.lose_station(1)
+    if restarts:
+        net.restart(2)
+        a.hello(2)
+        net.deliver()
+    a.write(b"m")
     net.run(5 * SECOND)
     assert newest(net, a) == [a.incarnation] * 2
     a.arrive(3)
-    assert newest(net, a) == [a.incarnation] * 2
-
-
-def test_a_restart_before_the_repetition_forgets_no_binding(make_net):
-    """Otherwise acknowledged messages would be reported as lost."""
-    net = make_net(1, 2, 3)
-    a = net.enrol("a")
-    net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
-    a.arrive(2)
-    net.crash(2)
-    net.start(2, linked=False)
-    net.lose_station(1)
-    assert newest(net, a) == [0, 0]
-    net.restart(2)
-    net.run(10 * SECOND)
-    assert newest(net, a) == [a.incarnation] * 2
+    assert (a.last_frame(Welcome).last_number, a.got) == (1, [b"m"])
 
 
 def test_the_admitting_station_repeats_the_binding_of_a_host_of_the_lost_station(make_net):
@@ -63,7 +55,7 @@ def test_the_lowest_remaining_slot_orders_the_joins_in_place_of_a_lost_enrolling
         a.renew()
         net.sent.clear()
         a.attach(3)
-        asked = [source for source, _, frame in net.sent if isinstance(frame, HandoffNack)]
+        asked = [source for source, _, frame in net.sent if isinstance(frame, State)]
         assert asked == [2], incarnation
         a.ack()
         net.run(5 * SECOND)
@@ -75,19 +67,21 @@ def test_the_lowest_remaining_slot_orders_the_joins_in_place_of_a_lost_enrolling
 def test_an_enrolled_host_that_never_came_joins_when_its_station_is_lost(three):
     net, _, w = three
     c = net.enrol("c")
+    w.write(b"early", to="c")
+    net.run(30 * SECOND)
     net.lose_station(1)
-    assert c.attach(3).gap
+    assert not c.attach(3).gap
     c.ack()
     net.run(5 * SECOND)
     assert newest(net, c) == [c.incarnation] * 2
     w.write(b"x", to="c")
-    assert c.got[-1] == b"x"
+    assert c.got == [b"early", b"x"]
 
 
 # ---- a first HELLO and its binding entry ----
 
 
-def test_a_first_hello_whose_binding_awaits_delivery_gets_ask(three):
+def test_a_first_hello_whose_binding_awaits_delivery_waits_for_it(three):
     """A predecessor of the binding is in transit, and the host never received the lost station's WELCOME."""
     net, _, w = three
     c = net.enrol("c")
@@ -101,27 +95,28 @@ def test_a_first_hello_whose_binding_awaits_delivery_gets_ask(three):
     assert net.disks[3].hosts[c.number].incarnation == 0
     c.hello(3)
     net.deliver()
-    assert (c.frames(Reset), bool(c.frames(Wait))) == ([], True)
+    net.run(SECOND)
+    assert (c.frames(Reset), c.frames(Welcome), bool(c.frames(Wait))) == ([], [], True)
     net.lose = lambda *flight: False
     net.run(5 * SECOND)
-    assert c.frames(Ask)
+    assert (c.got, newest(net, c)) == ([b"x"], [c.incarnation] * 2)
 
 
 def test_a_binding_that_arrives_while_a_join_order_is_requested_causes_no_reset(make_net):
-    """The host reports no earlier session. While another station is asked, the entry that binds it arrives."""
+    """A first HELLO waits at 3 for the substitute's answer. Meanwhile the host gives up, and joins at 4."""
     net = make_net(1, 2, 3, 4)
     a = net.enrol("a")
     net.lose_station(1)
-    net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (source, target) == (4, 3)
-    a.arrive(4)
-    rows, net.held = net.held, []
-    net.hold = lambda source, target, frame: isinstance(frame, HandoffNack)
-    a.hello(3, last=1, last_epoch=0)
+    net.hold = lambda source, target, frame: isinstance(frame, State) and target == 3
+    a.hello(3)
     net.deliver()
-    for flight in rows:
-        net.hand(*flight)
+    a.arrive(4)
+    assert newest(net, a) == [a.incarnation] * 3
     net.release()
-    assert (a.frames(Reset), bool(a.frames(Ask))) == ([], True)
+    net.run(SECOND)
+    assert "host-state-went-back" not in net.rejected()
+    assert (net.records(3, a), net.cores[3].status()["pending"]) == ([], [])
+    assert a.channel not in net.closed
 
 
 # ---- join orders ----
@@ -132,21 +127,21 @@ def place(net, slot: int, host) -> int:
     return net.disks[slot].hosts[host.number].stamp[0]
 
 
-def test_the_join_order_travels_with_custody(three):
-    """The JOIN entry was lost with a station, and the station with custody repeats it."""
-    net, a, _ = three
+def test_an_incarnation_whose_join_was_lost_with_a_station_is_the_newest_again(three):
+    net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.renew()
     a.arrive(1)
     order = place(net, 1, a)
-    a.arrive(2)
+    net.lose_station(1)
+    net.admit(a, 2, stands=((2, 0),))
     net.restart(2)
     a.arrive(3)
-    net.lose_station(1)
-    net.run(5 * SECOND)
+    w.arrive(2)
+    w.write(b"x", to="a")
     assert newest(net, a) == [a.incarnation] * 2
-    assert [place(net, slot, a) for slot in (2, 3)] == [order] * 2
-    assert order > 0
+    assert place(net, 2, a) == place(net, 3, a) > order > 0
+    assert a.got == [b"x"]
 
 
 def test_the_host_of_a_lost_station_keeps_its_join_order(three):
@@ -155,25 +150,25 @@ def test_the_host_of_a_lost_station_keeps_its_join_order(three):
     a.arrive(1)
     net.lose_station(1)
     net.admit(a, 2, stands=((2, 0),))
-    (record,) = net.records(2, a)
-    assert Record.of(record).order == place(net, 2, a) > 0
+    a.ack()
+    net.deliver()
+    (record,) = net.cores[2].station.records_of(a.number)
+    assert record.order == place(net, 2, a) == place(net, 1, a) > 0
 
 
-def test_an_incarnation_that_can_no_longer_be_bound_is_superseded(make_net):
+def test_an_incarnation_whose_binding_was_lost_is_superseded_by_a_later_one(make_net):
     net = make_net(1, 2, 3)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
-    a.arrive(2)
-    net.crash(2)
-    net.start(2, linked=False)  # it cannot repeat the binding
+    a.arrive(1)
     net.lose_station(1)
-    old = a.host_id
+    net.admit(a, 2, stands=((2, 0),))
+    a.cut()  # before it has confirmed the session
     a.renew()
     a.arrive(3)
     net.run(10 * SECOND)
     assert newest(net, a) == [a.incarnation] * 2
-    assert {record.state for record in net.records(2, a)} <= {"tomb"}
-    assert old[1] not in net.disks[2].hosts[a.number].replaced
+    assert net.records(2, a) == []
 
 
 def test_a_newer_incarnation_is_not_superseded_by_the_known_one(three):
@@ -185,10 +180,14 @@ def test_a_newer_incarnation_is_not_superseded_by_the_known_one(three):
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.renew()
     a.arrive(1)
-    a.arrive(2)
+    a.hello(2)
     net.run(20 * SECOND)
     assert net.disks[2].hosts[a.number].incarnation == known
-    assert [(record.host_id, record.state) for record in net.records(2, a)] == [(a.host_id, "open")]
+    assert {type(frame) for frame in a.received} == {Wait}
+    net.lose = lambda *flight: False
+    net.run(5 * SECOND)
+    assert [record.host_id for record in net.records(2, a)] == [a.host_id]
+    assert a.frames(Welcome)
     assert a.channel not in net.closed
 
 

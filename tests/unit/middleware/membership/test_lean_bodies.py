@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from roamcast.middleware.model.effects import HandedOver, Notice
-from roamcast.middleware.model.host_frames import Msg, Wait, Welcome
+from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Adopt, Body, DataBatch, Keep, Kept, Pull
+from tests.unit.middleware.delivery.stored import backlog, entries, kept, lean
 
 LARGE = b"x" * 400
-
-
-def lean(net, slot: int) -> list[tuple[int, int]]:
-    """Return the ids of the header-only entries in a station's store."""
-    return sorted(ident for ident, row in net.disks[slot].rows.items() if row.lean)
 
 
 def alarms(net) -> list[str]:
@@ -108,7 +102,7 @@ def test_a_body_that_no_remaining_station_has_is_declared_lost_with_an_alarm(gon
     for slot in (3, 4):
         net.tick(slot, lambda core: [core.release_station(ended) for ended in (1, 2)])
     net.run(60 * SECOND)
-    assert [len(net.disks[slot].rows) for slot in (3, 4)] == [0, 0]
+    assert kept(net) == 0
     assert net.cores[3].station.lost_bodies == set()
 
 
@@ -118,7 +112,7 @@ def test_an_answer_from_before_a_membership_change_does_not_count(gone):
     net.hold = lambda *flight: False
     net.lose = lambda source, target, frame: source == 4 and isinstance(frame, Body)
     net.run(10 * SECOND)
-    (row,) = [row for row in net.disks[3].rows.values() if row.lean]
+    (row,) = [row for row in entries(net, 3) if row.lean]
     old = net.frames(Pull)[0]
     net.hand(4, 3, Body(row.slot, old.since - 1, (), (row.n,)))
     net.run(SECOND)
@@ -147,95 +141,61 @@ def test_the_last_station_declares_a_body_lost_by_itself(world):
 # ---- custody without a former station ----
 
 
-@pytest.mark.parametrize("mutants", [(), ("lean_unguarded",)])
-def test_a_host_of_a_lost_station_is_admitted_once_no_body_below_the_watermark_is_missing(world, mutants):
-    net, w, b = world(*mutants)
+@pytest.mark.parametrize("seconds", [1, 30], ids=["log", "backlog"])
+def test_a_host_of_a_lost_station_gets_a_body_from_its_origin(world, seconds):
+    net, w, b = world()
     b.misses = (Msg,)
-    w.send(LARGE, "b")
-    w.ack()
-    net.run(12 * SECOND)
+    w.write(LARGE, b"after", to="b")
+    net.run(seconds * SECOND)
     net.hold = lambda source, target, frame: isinstance(frame, Body)
     net.lose_station(2)
     b.misses = ()
-    b.hello(3)
-    net.deliver()
-    b.transmit(net.seen(b, stands=((2, 1),)))
-    net.run(2 * SECOND)
-    admitted = bool(net.records(3, b))
-    assert admitted is bool(mutants)
-    assert bool([wait for wait in b.frames(Wait) if "bodies" in wait.reason]) is not admitted
-    net.release()
-    net.run(SECOND)
-    b.transmit(net.seen(b, stands=((2, 1),)))
-    net.run(SECOND)
-    assert LARGE in b.entries()
-
-
-@pytest.fixture
-def asleep(world):
-    """b is absent from station 2, which hands over to 3. Only stations 1 and 2 have the body of its message."""
-
-    def build(*mutants: str):
-        net, w, b = world(*mutants, slots=(1, 2, 3))
-        b.cut()
-        net.run(20 * SECOND)
-        return net, w, b
-
-    return build
-
-
-@pytest.mark.parametrize(("mutants", "rows"), [((), 1), (("lean_held",), 0)])
-def test_the_watermark_of_a_successor_does_not_pass_a_body_that_a_held_record_lacks(asleep, mutants, rows):
-    net, w, b = asleep(*mutants)
-    net.hand_over(2, 3)
-    net.hold = lambda source, target, frame: isinstance(frame, Body)
-    w.send(LARGE, "b")
-    w.ack()
-    net.run(20 * SECOND)
-    assert len(lean(net, 3)) == 1
-    net.end(2, 3)
+    assert not net.admit(b, 3, stands=((2, 1),)).gap
+    b.ack()
     net.run(30 * SECOND)
-    assert [len(net.disks[slot].rows) for slot in (1, 3)] == [rows, rows]
+    assert b.entries() == []
     net.release()
-    net.run(20 * SECOND)
-    assert net.spooled(3, b) == ([LARGE] if rows else [])
-    assert [len(net.disks[slot].rows) for slot in (1, 3)] == [0, 0]
+    net.run(SECOND)
+    assert (b.entries(), alarms(net)) == ([LARGE, b"after"], [])
 
 
-@pytest.mark.parametrize("mutants", [(), ("lean_unguarded",)])
-def test_a_successor_holds_a_record_once_no_body_below_its_watermark_is_missing(asleep, mutants):
-    """No host of the successor needed the message, so its GC watermark has passed it; the record's base has not."""
-    net, w, _ = asleep(*mutants)
-    net.hold = lambda source, target, frame: isinstance(frame, Body | Adopt)
+@pytest.mark.parametrize("is_adopted", [False, True], ids=["before the adoption", "after the adoption"])
+def test_a_body_sent_during_a_handover_is_kept_for_the_absent_host(world, is_adopted):
+    """b is absent from station 2, which hands over to 3. Only stations 1 and 2 receive the body."""
+    net, w, b = world(slots=(1, 2, 3))
+    b.cut()
+    net.hold = lambda source, target, frame: isinstance(frame, Adopt) and not is_adopted
     net.tick(2, lambda core: core.retire(3))
     net.run(5 * SECOND)
-    adopt = next(flight for flight in net.held if isinstance(flight[2], Adopt))
-    w.send(LARGE, "b")
-    w.ack()
-    net.run(12 * SECOND)
-    (ident,) = lean(net, 3)
-    assert net.cores[3].station.fifo.reduce.claims[3][1] >= ident[1]
-    net.hold = lambda source, target, frame: isinstance(frame, Body)
-    image = replace(adopt[2].image)
-    net.hand(2, 3, replace(adopt[2], image=image))
-    assert bool(net.disks[3].held) is bool(mutants)
+    w.write(LARGE, to="b")
+    net.run(20 * SECOND)
     net.release()
-    net.run(5 * SECOND)
-    assert (bool(net.disks[3].held), lean(net, 3)) == (True, [])
+    net.run(2 * SECOND)
+    net.end(2, 3)
+    net.run(30 * SECOND)
+    assert (backlog(net, 1)[-1], backlog(net, 3)[-1]) == (LARGE, None)
+    b.attach(3)
+    net.run(SECOND)
+    assert b.entries() == [LARGE]
+    for host in net.hosts.values():
+        host.ack()
+    net.run(30 * SECOND)
+    assert kept(net) == 0
 
 
 # ---- retiring and joining ----
 
 
+@pytest.mark.parametrize("seconds", [2, 30], ids=["log", "backlog"])
 @pytest.mark.parametrize("mutants", [(), ("no_keep",)])
-def test_a_retiring_station_hands_over_its_bodies(world, mutants):
+def test_a_retiring_station_hands_over_its_bodies(world, mutants, seconds):
     """Station 1 retires with a message for b, whose station has only the header and cannot fetch the body."""
     net, w, b = world(*mutants, slots=(1, 2, 3))
     net.cores[1].station.fifo.body_to = lambda row: frozenset()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Body) and 2 in (source, target)
     w.send(LARGE, "b")
     w.arrive(3)
-    net.run(2 * SECOND)
+    net.run(seconds * SECOND)
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
     assert [slot for slot, _ in net.group_effects(HandedOver)] == [1]
@@ -258,7 +218,7 @@ def test_outstanding_bodies_are_reported_and_offered_again_to_another_successor(
     net.tick(1, lambda core: core.retire(3))
     net.run(30 * SECOND)
     assert net.group_effects(HandedOver) == []
-    assert net.cores[1].drain.obstacles() == ["message bodies not handed over yet: 1"]
+    assert net.cores[1].drain.obstacles() == ["message bodies not handed over yet: at least 1"]
     net.lose = lambda *flight: False
     net.sent.clear()
     net.tick(1, lambda core: core.retire(4))
@@ -278,7 +238,6 @@ def test_a_joining_station_gets_header_only_entries_unchanged(world):
     net.run(5 * SECOND)
     net.renewed(3)
     assert lean(net, 3) == lean(net, 2) != []
-    assert net.cores[3].station.table.lean_total == 1
     net.lose = lambda *flight: False
     b.attach(3)
     net.run(5 * SECOND)

@@ -1,4 +1,4 @@
-"""The loss of a station: the cut, the retention hold, and the recovery of its hosts."""
+"""The loss of a station: the backlog of its hosts, their receipts, and their recovery."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from dataclasses import replace
 import pytest
 
 from roamcast.middleware.model import effects as fx
-from roamcast.middleware.model.host_frames import Ask, Fates, Refused, Seen, Welcome
+from roamcast.middleware.model.host_frames import Ask, Msg, Refused, Seen, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from tests.mutation.harness import use_mutants
+from tests.unit.middleware.custody.on_topics import TOPIC, configure, subscribe
+from tests.unit.middleware.delivery.stored import backlog, kept
 
 
 def test_hosts_of_the_lost_station_have_everything_once(three):
@@ -29,43 +31,49 @@ def test_hosts_of_the_lost_station_have_everything_once(three):
     assert a.got == [b"had", b"missed", b"later"]
     a.ack()
     net.run(30 * SECOND)
-    assert [record.link for record in net.records(2, a)] == [False]
+    assert kept(net) == 0
 
 
-def test_the_log_is_held_for_its_hosts_until_they_are_released(three):
-    net, _, w = three
+@pytest.mark.parametrize(("mutants", "waiting"), [((), [b"x"]), (("no_guard",), [])])
+def test_messages_are_kept_for_its_hosts_until_they_are_released(three, mutants, waiting):
+    net, a, w = three
+    use_mutants(mutants)
     net.lose_station(1)
     w.write(b"x")
     net.run(60 * SECOND)
-    assert net.disks[2].rows
+    assert backlog(net, 2) == backlog(net, 3) == waiting
     net.tick(3, lambda core: core.release_station(1))
     net.run(60 * SECOND)
-    assert not net.disks[2].rows
-    assert net.view(2).dropped == net.view(3).dropped == {1}
+    assert kept(net) == 0
+    net.admit(a, 3, stands=((2, 0),))
+    w.write(b"y")
+    assert a.got == [b"<gap>", b"y"]
 
 
-def test_without_the_retention_hold_the_log_is_dropped(make_net):
-    net = make_net(1, 2, 3, mutants=["no_guard"])
-    w = net.enrol("w", home=2)
-    w.arrive(2)
-    net.lose_station(1)
-    w.write(b"x")
-    net.run(60 * SECOND)
-    assert not net.disks[2].rows
-
-
-def test_a_host_that_may_have_missed_messages_gets_a_gap_and_all_that_is_in_the_log(three):
+def test_a_sleeping_host_keeps_its_backlog(three):
     net, a, w = three
     a.cut()
-    w.write(b"gone")
+    w.write(b"all")
+    w.write(b"direct", to="a")
     net.run(60 * SECOND)
-    assert net.rows == 0, "spooled at the station that will be lost, and dropped by the others"
+    assert net.rows == 0
     net.lose_station(1)
-    w.write(b"here")
-    welcome = net.admit(a, 2, stands=((2, 0),))
-    net.deliver()
-    assert welcome.gap
-    assert a.got == [b"<gap>", b"here"]
+    w.write(b"later")
+    assert not net.admit(a, 2, stands=((2, 0),)).gap
+    assert a.got == [b"all", b"direct", b"later"]
+
+
+def test_a_host_without_a_token_is_told_to_subscribe_again(three):
+    net, a, w = three
+    configure(net)
+    subscribe(net, a)
+    a.ack()
+    net.lose_station(1)
+    net.admit(a, 2, stands=((2, 0),))
+    w.publish(TOPIC, "t", b"unheard")
+    subscribe(net, a)
+    w.publish(TOPIC, "t", b"m")
+    assert a.got == [b"+t", b"~", b"+t", b"m"]
 
 
 def test_a_host_that_never_learned_its_vector_starts_at_the_end(three):
@@ -100,53 +108,49 @@ def test_messages_of_the_host_that_no_station_has_are_reported(three):
 def test_what_was_delivered_and_dropped_is_not_sent_again(three, mutants, absent):
     net, a, w = three
     use_mutants(mutants)
-    for slot in (2, 3):
-        net.restart(slot)
-    w.arrive(2)
     a.send(b"m", "w")
+    net.deliver()
     w.ack()
     a.cut()
     net.run(60 * SECOND)
-    assert net.rows == 0
+    assert kept(net) == 0
+    net.restart(2)
     net.lose_station(1)
     welcome = net.admit(a, 2, stands=((2, 0),), highest_sent=1)
     assert (welcome.last_number, welcome.absent) == (1, absent)
 
 
-def test_an_attached_host_is_asked_until_it_has_learned_of_its_losses(three):
+def test_a_host_that_waits_for_its_own_message_is_told_of_the_loss_until_it_has_heard(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
-    a.send(b"alone")
-    a.outbox.clear()
-    a.ack()
-    net.lose = lambda *flight: False
-    a.arrive(2)
+    a.write(b"alone")
+    a.hello(2)
+    net.run(SECOND)
+    assert not a.frames(Welcome)
     net.lose_station(1)
     assert a.frames(Ask)
-    a.transmit(replace(net.seen(a, stored=(1,)), epoch=a.last_epoch))
-    assert a.last_frame(Fates).absent == (1,)
-    net.run(2 * SECOND)
-    assert len(a.frames(Ask)) > 1, "the answer may have been lost"
-    a.transmit(replace(net.seen(a), epoch=a.last_epoch))
-    asked = len(a.frames(Ask))
-    net.run(10 * SECOND)
-    assert len(a.frames(Ask)) == asked
-    assert w.got == []
+    a.misses = (Welcome, Msg)
+    a.transmit(net.seen(a, stored=(1,)))
+    net.deliver()
+    a.misses = ()
+    assert net.admit(a, 3, stored=(1,)).absent == (1,)
+    a.write(b"next")
+    assert a.attach(2).absent == ()
+    assert w.got == [b"next"]
 
 
-def test_an_orphaned_record_is_deleted_when_its_host_is_in_custody_elsewhere(three):
-    net, a, w = three
+def test_a_host_that_has_passed_through_the_lost_station_leaves_no_record_behind(three):
+    net, _, w = three
     b = net.enrol("b", home=2)
     b.arrive(2)
     b.arrive(1)
     w.write(b"x")
-    b.attach(3)  # not past its arrival, so the first two stations still retain the log
+    b.attach(3)
     net.lose_station(1)
     b.ack()
     net.run(60 * SECOND)
-    living = {slot: [record.state for record in net.records(slot, b)] for slot in (2, 3)}
-    assert living == {2: [], 3: ["open"]}
-    assert a.received is not None
+    assert [len(net.records(slot, b)) for slot in (2, 3)] == [0, 1]
+    assert b.got == [b"x"]
 
 
 def test_a_station_wrongly_declared_lost_halts_when_it_learns_so(three):
@@ -176,22 +180,16 @@ def test_an_impossible_report_is_refused(three, fields):
     assert net.records(2, a) == []
 
 
-def test_dropped_sequence_numbers_count_before_the_host_is_bound_again(make_net):
-    """The binding entry was lost with the station to which the host had returned."""
+def test_a_host_whose_binding_and_messages_were_lost_is_told_so_and_continues(make_net):
     net = make_net(1, 2, 3)
-    a = net.enrol("a")
+    a, w = net.enrol("a"), net.enrol("w", home=2)
+    w.arrive(2)
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
-    a.arrive(2)
-    a.write(b"m")
     a.arrive(1)
-    net.run(SECOND)
+    a.write(b"lost", to="w")
     net.lose_station(1)
-    net.tick(2, lambda core: core.release_station(1))
-    net.run(30 * SECOND)
-    assert [(net.disks[slot].rows, net.disks[slot].hosts[a.number].incarnation) for slot in (2, 3)] == [({}, 0)] * 2
-    welcome = net.admit(a, 3, stands=((2, 0),), highest_sent=1)
-    assert (welcome.last_number, welcome.absent) == (1, ())
-    a.ack()
-    net.run(5 * SECOND)
-    entries = [net.disks[slot].hosts[a.number] for slot in (2, 3)]
-    assert [(entry.incarnation, entry.collected) for entry in entries] == [(a.incarnation, ((1, 1),))] * 2
+    welcome = net.admit(a, 3, stands=((2, 0),), stored=(1,))
+    assert (welcome.last_number, welcome.absent) == (1, (1,))
+    a.write(b"next", to="w")
+    assert [net.disks[slot].hosts[a.number].incarnation for slot in (2, 3)] == [a.incarnation] * 2
+    assert w.got == [b"next"]

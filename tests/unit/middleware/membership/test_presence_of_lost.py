@@ -7,7 +7,6 @@ import pytest
 from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Cancel
 from roamcast.middleware.model.topics import Topics
 
 
@@ -50,10 +49,9 @@ def test_an_unconfirmed_join_keeps_no_host_online(at_one):
     assert away(net, w) == [True]
 
 
-@pytest.mark.parametrize(("mutants", "offline"), [((), True), (("p_of_former",), False)])
-def test_a_former_incarnation_goes_offline_wherever_the_current_one_is_in_custody(make_net, mutants, offline):
+def test_a_former_incarnation_goes_offline_wherever_the_current_one_is_in_custody(make_net):
     """The host joined again, moved to a station without confirming the session, and never returned."""
-    net = make_net(1, 2, 3, mutants=mutants)
+    net = make_net(1, 2, 3)
     w = net.enrol("w", home=2)
     for slot in net.slots:
         net.tick(slot, lambda core: core.set_topics(Topics([], presence=True)))
@@ -67,17 +65,16 @@ def test_a_former_incarnation_goes_offline_wherever_the_current_one_is_in_custod
     w.hello(3)
     net.deliver()
     w.cut()
-    assert [record.state for slot in (2, 3) for record in net.records(slot, w)] == ["moved", "open"]
+    assert [len(net.records(slot, w)) for slot in (2, 3)] == [1, 1]
     for slot in (2, 3):
         net.tick(slot, lambda core: core.close_station(1, 0))
     net.run(30 * SECOND)
-    assert away(net, w) == [offline] * 2
+    assert away(net, w) == [True] * 2
 
 
-@pytest.mark.parametrize(("mutants", "offline"), [((), True), (("p_older",), False)])
-def test_a_leftover_record_keeps_no_host_online(make_net, mutants, offline):
-    """The host had returned to its former station, and the CANCEL was lost with that station."""
-    net = make_net(1, 2, mutants=mutants)
+def test_a_leftover_record_keeps_no_host_online(make_net):
+    """The host had returned to its former station, which was lost before it published that session."""
+    net = make_net(1, 2)
     w = net.enrol("w")
     for slot in net.slots:
         net.tick(slot, lambda core: core.set_topics(Topics([], presence=True)))
@@ -87,12 +84,11 @@ def test_a_leftover_record_keeps_no_host_online(make_net, mutants, offline):
     net.deliver()
     net.tick(2, lambda core: core.channel_lost(w.channel))
     w.misses = ()
-    net.lose = lambda source, target, frame: isinstance(frame, Cancel)
     w.hello(1)
     net.deliver()
     w.ack()
     net.deliver()
-    assert [record.last_epoch for record in net.records(2, w)] != [w.epoch - 1], "the record is unconfirmed"
+    assert [record.session_epoch for record in net.records(2, w)] == [w.epoch - 1]
     net.lose_station(1)
     net.run(30 * SECOND)
-    assert away(net, w) == [offline]
+    assert away(net, w) == [True]

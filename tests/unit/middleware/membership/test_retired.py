@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model import effects as fx
-from roamcast.middleware.model.host_frames import Move, Wait, Welcome
+from roamcast.middleware.model.host_frames import Move, Msg, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart
+from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart, DataBatch
+from tests.unit.middleware.delivery.stored import backlog, kept
 
 
 @pytest.fixture
@@ -62,8 +63,7 @@ def test_an_absent_host_finds_its_backlog_at_the_successor(absent_host):
     assert a.got == [b"had", b"one", b"two", b"three"]
     a.ack()
     net.run(60 * SECOND)
-    assert net.disks[2].rows == {}
-    assert [record.state for record in net.records(2, a)] == ["open"]
+    assert (kept(net), len(net.records(2, a))) == (0, 1)
 
 
 def test_a_cursor_from_the_retired_station_is_translated(make_net):
@@ -82,14 +82,22 @@ def test_a_cursor_from_the_retired_station_is_translated(make_net):
     assert a.got == [b"one", b"two", b"three"]
 
 
-def test_later_messages_of_a_host_follow_what_it_had_received(absent_host):
-    net, a, w = absent_host
-    net.hand_over(1, 2)
-    net.end(1, 2)
-    a.arrive(2)
+def test_later_messages_of_a_host_follow_what_it_had_received(make_net):
+    """The host has received x at the retiring station, and its next station has not delivered x."""
+    net = make_net(1, 2, 3, 4)
+    a, w, reader = net.enrol("a"), net.enrol("w", home=2), net.enrol("reader", home=3)
+    for slot, host in enumerate((a, w, reader), start=1):
+        host.arrive(slot)
+    net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and (frame.origin, target) == (2, 3)
+    w.write(b"x")
+    net.tick(1, lambda core: core.retire(4))
+    a.hello(3)
+    net.run(5 * SECOND)
+    assert (a.got, a.frames(Welcome)) == ([b"x"], [])
+    net.lose = lambda *flight: False
+    net.run(10 * SECOND)
     a.write(b"reply")
-    assert w.got[-1] == b"reply"
-    assert net.records(2, a)[0].send_floor[2] >= 3
+    assert reader.got == a.got == [b"x", b"reply"]
 
 
 def test_spool_parts_may_be_lost_and_duplicated(make_net):
@@ -97,12 +105,15 @@ def test_spool_parts_may_be_lost_and_duplicated(make_net):
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
     w.arrive(2)
-    a.cut()
+    a.misses = (Msg,)
     w.write(*(b"%d" % n for n in range(30)))
+    a.cut()
+    a.misses = ()
     net.run(20 * SECOND)
     net.lose = lambda source, target, frame: isinstance(frame, AdoptPart | Adopted) and len(net.sent) % 3 == 0
     net.tick(1, lambda core: core.retire(2))
     net.run(60 * SECOND)
+    assert len(net.frames(AdoptPart)) > 30
     for frame in net.frames(Adopt, AdoptPart):
         net.hand(1, 2, frame)
     net.lose = lambda *flight: False
@@ -141,7 +152,7 @@ def test_nothing_that_the_successor_lacks_is_dropped_during_the_handover(absent_
     assert net.view(1).handing_over
     w.write(b"meanwhile")
     net.run(60 * SECOND)
-    assert net.disks[2].rows
+    assert backlog(net, 2) == [b"one", b"two", b"meanwhile"]
 
 
 def test_another_successor_takes_over_if_the_first_is_removed(make_net):

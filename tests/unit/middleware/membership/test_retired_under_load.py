@@ -29,7 +29,7 @@ def write_on(net, writer, seconds: float, late: int = 0) -> None:
     net.release()
 
 
-def test_absent_hosts_are_spooled_when_no_other_obstacle_remains(make_net):
+def test_an_absent_host_is_handed_over_under_continuous_traffic(make_net):
     """Under this traffic the last collection never covers all messages."""
     net, a, w = asleep(make_net)
     net.tick(1, lambda core: core.retire(2))
@@ -45,8 +45,8 @@ def test_a_host_that_has_just_gone_is_given_time_to_arrive_elsewhere(make_net):
     net, a, w = asleep(make_net)
     w.write(b"x")
     net.tick(1, lambda core: core.retire(2))
-    net.run(5 * SECOND)
-    assert net.cores[1].drain.obstacles() == ["a is not spooled yet"]
+    net.run(900 * MS)
+    assert net.cores[1].drain.obstacles() == ["a is on its way to another station"]
     a.attach(3)
     net.deliver()
     assert a.got == [b"x"]

@@ -9,30 +9,31 @@ import pytest
 from roamcast.middleware.membership.drain import RECORDS_AT_ONCE
 from roamcast.middleware.model.host_frames import Ask, Msg, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Accept, Adopt, Adopted, AdoptPart, Cancel, HandoffReq, NoRec, Probe
+from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart, HandoffNack, HandoffReq, State
+from tests.unit.middleware.delivery.stored import kept
 
 
-def states(net, host) -> dict[int, list[tuple[str, bool]]]:
-    """Return (state, link) of the host's records at each running station."""
-    return {slot: [(record.state, record.link) for record in net.records(slot, host)] for slot in net.cores}
-
-
-def rows(net) -> int:
-    """Return the number of log entries at the running stations."""
-    return sum(len(net.disks[slot].rows) for slot in net.cores)
+def records(net, host) -> dict[int, int]:
+    """Return the number of the host's records at each running station."""
+    return {slot: len(net.records(slot, host)) for slot in net.cores}
 
 
 @pytest.fixture
 def asleep(make_net):
     """A factory of three stations: a is absent from the first with two messages waiting, and w sends at the third."""
 
-    def build(*mutants: str, **settings: int):
-        net = make_net(1, 2, 3, mutants=mutants, **settings)
+    def build(*, in_flight: bool = False, **settings: int):
+        net = make_net(1, 2, 3, **settings)
         a, w = net.enrol("a"), net.enrol("w", home=3)
         a.arrive(1)
         w.arrive(3)
-        a.cut()
+        if not in_flight:
+            a.cut()
+        a.misses = (Msg,)
         w.write(b"one", b"two")
+        a.misses = ()
+        if in_flight:
+            a.cut()
         net.run(20 * SECOND)
         return net, a, w
 
@@ -43,20 +44,14 @@ def test_held_records_serve_no_host_before_the_removal_is_final(asleep):
     net, a, _ = asleep()
     net.hand_over(1, 2)
     assert net.disks[2].held.keys() == {(*a.host_id, 0)}
-    assert states(net, a)[2] == []
+    assert records(net, a)[2] == 0
     net.sent.clear()
-    for frame in (
-        Probe(a.host_id, 1),
-        HandoffReq(a.host_id, 5, 1, 0, 1),
-        Accept(a.host_id, 1),
-        Cancel(a.host_id, 1, 9),
-    ):
-        net.hand(3, 2, frame)
-    assert net.frames(NoRec) == []
+    net.hand(3, 2, HandoffReq(a.host_id, 5, 1, 0, False))
+    assert net.frames(State, HandoffNack) == []
     assert net.disks[2].held.keys() == {(*a.host_id, 0)}
     net.end(1, 2)
     assert net.disks[2].held == {}
-    assert states(net, a)[2] == [("open", False)]
+    assert records(net, a)[2] == 1
 
 
 def test_held_records_survive_a_crash_and_are_activated_at_a_start(asleep):
@@ -75,31 +70,18 @@ def test_held_records_survive_a_crash_and_are_activated_at_a_start(asleep):
         assert a.got == [b"one", b"two", b"three"]
 
 
-@pytest.mark.parametrize(
-    ("mutants", "got"), [((), [b"one", b"two", b"between"]), (("held_not_spooled",), [b"one", b"two"])]
-)
-def test_messages_that_arrived_while_a_record_was_held_are_spooled_before_collection(asleep, mutants, got):
-    net, a, w = asleep(*mutants)
+@pytest.mark.parametrize("in_flight", [False, True])
+def test_messages_sent_while_a_record_is_held_are_kept(asleep, in_flight):
+    net, a, w = asleep(in_flight=in_flight)
     net.hand_over(1, 2)
     w.write(b"between")
+    net.run(30 * SECOND)
     net.end(1, 2)
-    net.run(60 * SECOND)
-    assert rows(net) == 0
-    a.attach(2)
-    net.deliver()
-    assert a.got == got
-
-
-@pytest.mark.parametrize(("mutants", "got"), [((), [b"one", b"two", b"between"]), (("r_runs_on",), [b"one", b"two"])])
-def test_the_watermark_of_the_retiring_station_is_frozen_during_the_handover(asleep, mutants, got):
-    net, a, w = asleep(*mutants)
-    net.hand_over(1, 2)
-    w.write(b"between")
-    net.run(60 * SECOND)
-    net.end(1, 2)
-    a.attach(2)
-    net.deliver()
-    assert a.got == got
+    net.run(30 * SECOND)
+    a.arrive(2)
+    assert a.entries() == [b"one", b"two", b"between"]
+    net.run(30 * SECOND)
+    assert (kept(net), net.disks[2].items) == (0, {})
 
 
 @pytest.mark.parametrize(("mutants", "again"), [((), [b"three"]), (("no_shift",), [])])
@@ -120,31 +102,30 @@ def test_positions_of_the_retired_station_are_translated(make_net, mutants, agai
 
 
 def test_a_host_that_is_gone_meanwhile_is_not_activated(asleep):
-    net, a, _ = asleep()
+    net, a, _ = asleep(in_flight=True)
     net.hand_over(1, 2)
     net.tick(2, lambda core: core.revoke(a.number))
     net.end(1, 2)
-    assert states(net, a)[2] == []
+    assert records(net, a)[2] == 0
     assert (net.disks[2].held, net.disks[2].items) == ({}, {})
 
 
 def test_records_of_a_station_that_is_lost_while_retiring_are_discarded(asleep):
-    net, a, w = asleep()
+    net, a, w = asleep(in_flight=True)
     net.hand_over(1, 2)
     net.lose_station(1)
     assert (net.disks[2].held, net.disks[2].items) == ({}, {})
     w.write(b"three")
-    assert net.admit(a, 3, stands=((3, 0),)).gap
-    net.deliver()
-    assert a.got[-1] == b"three"
+    net.admit(a, 3, stands=((3, 0),))
+    assert a.got == [b"one", b"two", b"three"]
 
 
 def test_a_station_that_is_not_the_final_successor_discards_its_held_records(asleep):
-    net, a, _ = asleep()
+    net, a, _ = asleep(in_flight=True)
     net.hand_over(1, 2)
     net.end(1, 3)
     assert (net.disks[2].held, net.disks[2].items) == ({}, {})
-    assert states(net, a) == {2: [], 3: []}
+    assert records(net, a) == {2: 0, 3: 0}
 
 
 # ---- pairs of records ----
@@ -152,7 +133,7 @@ def test_a_station_that_is_not_the_final_successor_discards_its_held_records(asl
 
 @pytest.mark.parametrize("successor", [2, 3])
 def test_a_host_that_was_moving_to_the_successor_or_another_station_arrives(asleep, successor):
-    """The second station's WELCOME was lost, and the record at the first station retains the log for the host."""
+    """The second station's WELCOME was lost, so the host still names its session at the first."""
     net, a, w = asleep()
     a.misses = (Welcome, Msg)
     a.hello(2)
@@ -168,8 +149,8 @@ def test_a_host_that_was_moving_to_the_successor_or_another_station_arrives(asle
     assert a.got == [b"one", b"two", b"three"]
     a.ack()
     net.run(60 * SECOND)
-    assert states(net, a) == {2: [("open", False)], 3: []}
-    assert rows(net) == 0
+    assert records(net, a) == {2: 1, 3: 0}
+    assert kept(net) == 0
 
 
 @pytest.mark.parametrize("calls", [1, 2, 3])
@@ -195,32 +176,30 @@ def test_a_host_that_was_moving_from_the_successor_arrives(make_net, calls):
     assert a.got == [b"one"]
     a.ack()
     net.run(60 * SECOND)
-    assert states(net, a) == {2: [], 3: [("open", False)]}
-    assert rows(net) == 0
+    assert records(net, a) == {2: 0, 3: 1}
+    assert kept(net) == 0
 
 
-@pytest.mark.parametrize(("mutants", "elsewhere"), [((), 0), (("by_hearsay",), 1)])
-def test_the_record_that_custody_came_from_takes_precedence_over_an_abandoned_one(make_net, mutants, elsewhere):
+def test_the_record_that_custody_came_from_takes_precedence_over_an_abandoned_one(make_net):
     """A superseded record of the retired station passes to the successor, which was its former station."""
-    net = make_net(1, 2, 3, 4, mutants=mutants, custody_retry=200 * SECOND)
+    net = make_net(1, 2, 3, 4)
     a = net.enrol("a", home=2)
     a.arrive(2)
     a.misses = (Welcome, Msg)
     a.hello(2)
     a.hello(1)
     net.deliver()
-    net.lose = lambda source, target, frame: isinstance(frame, Cancel) and target == 1
     a.hello(3)
     net.deliver()
     a.cut()
     net.run(60 * SECOND)
     net.hand_over(1, 2)
     net.end(1, 2)
-    assert states(net, a) == {2: [("moved", False), ("open", True)], 3: [("open", True)], 4: []}
+    assert records(net, a) == {2: 2, 3: 1, 4: 0}
     a.misses = ()
     a.arrive(4)
-    net.run(900 * SECOND)
-    assert states(net, a) == {2: [("moved", False)] * elsewhere, 3: [("open", True)] * elsewhere, 4: [("open", False)]}
+    net.run(2 * SECOND)
+    assert records(net, a) == {2: 0, 3: 0, 4: 1}
 
 
 def test_a_chain_of_successors_answers_for_the_first_station(make_net):
@@ -242,16 +221,19 @@ def test_a_chain_of_successors_answers_for_the_first_station(make_net):
     assert a.got == [b"one", b"two"]
 
 
-def test_a_station_hands_nothing_over_while_a_host_is_on_its_way_to_one_that_is_down(asleep):
+def test_a_host_on_its_way_to_a_station_that_is_down_finds_its_backlog_at_the_successor(asleep):
     net, a, _ = asleep()
     a.misses = (Welcome, Msg)
-    net.lose = lambda source, target, frame: source == 2 and not isinstance(frame, HandoffReq)
     a.hello(2)
     net.deliver()
-    net.tick(1, lambda core: core.retire(3))
-    net.run(30 * SECOND)
-    assert not net.view(1).handing_over
-    assert "a is on its way to station 2" in net.cores[1].drain.obstacles()
+    net.crash(2)
+    net.hand_over(1, 3)
+    net.start(2)
+    net.end(1, 3)
+    a.misses = ()
+    a.arrive(3)
+    net.run(SECOND)
+    assert (a.got, records(net, a)) == ([b"one", b"two"], {2: 0, 3: 1})
 
 
 # ---- join orders ----
@@ -277,7 +259,7 @@ def test_the_successor_assigns_join_orders_above_those_of_the_retired_station(as
 
 
 def test_reordered_and_mismatched_parts_give_the_same_spool(asleep):
-    net, a, _ = asleep(spool_part_bytes=1)
+    net, a, _ = asleep(in_flight=True, spool_part_bytes=1)
     net.hold = lambda source, target, frame: isinstance(frame, Adopt | AdoptPart)
     net.tick(1, lambda core: core.retire(2))
     net.run(3 * SECOND)
@@ -302,7 +284,7 @@ def test_reordered_and_mismatched_parts_give_the_same_spool(asleep):
 
 
 def test_a_spool_whose_positions_do_not_ascend_is_refused(asleep):
-    net, _, _ = asleep(spool_part_bytes=1)
+    net, _, _ = asleep(in_flight=True, spool_part_bytes=1)
     net.hold = lambda source, target, frame: isinstance(frame, Adopt | AdoptPart)
     net.tick(1, lambda core: core.retire(2))
     net.run(3 * SECOND)
@@ -346,7 +328,7 @@ def test_a_join_that_was_confirmed_elsewhere_meanwhile_is_not_activated(make_net
     a.arrive(3)
     net.end(1, 2)
     assert net.disks[2].held == {}
-    assert states(net, a) == {2: [], 3: [("open", False)]}
+    assert records(net, a) == {2: 0, 3: 1}
 
 
 def test_a_successor_whose_own_removal_is_not_final_is_waited_for(make_net):
@@ -381,9 +363,9 @@ def test_a_host_that_was_moving_to_a_station_lost_meanwhile_returns_to_the_succe
     net.run(60 * SECOND)
     net.hand_over(1, 2)
     net.lose_station(3)
-    assert states(net, a)[2] == []
+    assert records(net, a)[2] == 0
     net.end(1, 2)
-    assert states(net, a) == {2: [("open", False)], 4: []}
+    assert records(net, a) == {2: 1, 4: 0}
     a.misses = ()
     a.attach(4)
     net.deliver()
