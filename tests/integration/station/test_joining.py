@@ -57,7 +57,8 @@ def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: Make
     assert joiner.progress == ["connected to s1, asking to join"]
     second = group.start("s2")
     until(lambda: serving(second))
-    assert second.status()["rows"] >= 1 and second.status()["group"]["joining"] is None
+    status = second.status()
+    assert status["rows"] + status["backlog"]["entries"] >= 1 and status["group"]["joining"] is None
     there = group.host(bob, 2, joiner.done().info)
     there.send(Ack(2, there.attach(2, last_epoch=1, c=at).at))
     assert [item.body for _, item in there.next_entries()] == [b"before"]

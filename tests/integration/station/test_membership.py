@@ -127,7 +127,7 @@ def test_the_last_station_is_not_retired(make_group: MakeGroup, until: Until, ca
         and "s2 is already lost; to discard the backlog of its absent hosts" in capsys.readouterr().err
     )
     assert retire(group, "s1", "s2", "--lost", "--release") == 0
-    assert "Messages are not kept for its hosts" in capsys.readouterr().out
+    assert "Its hosts that have not attached elsewhere expire" in capsys.readouterr().out
     assert retire(group, "s1", "s2", "--lost", "--release") == 2
     assert record(group, "s1", "s2").released is True
 
@@ -157,22 +157,20 @@ def test_a_station_that_is_down_begins_when_it_runs(make_group: MakeGroup, until
 def test_list_and_status_show_what_an_orderly_retirement_waits_for(
     make_group: MakeGroup, until: Until, capsys: Capture
 ) -> None:
-    group = make_group(2)
-    group.enrol("ann", "s2")
-    never_spool(group, "s2")
-    first, second = start(group, until)
-    owe(group, until, "s1", "bob")
+    group = make_group(3)
+    first, second = start(group, until, "s1", "s2")
+    obstacle = "station 3 has not reported its view, or has not joined completely"
     assert retire(group, "s1", "s2") == 0
     until(lambda: second.status()["group"]["retiring"])
     shown = second.status()["group"]["retiring"]
     assert (shown["heir"], shown["handing"]) == ("s1", False)
-    until(lambda: second.status()["group"]["retiring"]["obstacles"] == ["ann is not spooled yet"])
+    until(lambda: second.status()["group"]["retiring"]["obstacles"] == [obstacle])
     one = listed(group, "s2", capsys)["s2"]
     assert (one["state"], one["heir"], one["end"]) == ("retiring", "s1", None)
-    assert one["obstacles"] == ["ann is not spooled yet"]
+    assert one["obstacles"] == [obstacle]
     assert main(["stations", "list", str(group.path("s2"))]) == 0
     printed = capsys.readouterr().out
-    assert "retiring, successor s1" in printed and "s2 waits: ann is not spooled yet" in printed
+    assert "retiring, successor s1" in printed and f"s2 waits: {obstacle}" in printed
     assert main(["status", str(group.path("s2"))]) == 0
     assert "retiring, successor s1: moving hosts to other stations" in capsys.readouterr().out
     assert first.status()["group"]["ended"] == []
