@@ -13,7 +13,8 @@ class LinkDelay:
         """The time to add to every timeout on this connection."""
         self._allowance_max = allowance_max
         self._variation = 0
-        self._gap = 0
+        self.gap = 0
+        """The recent time between two fragments."""
 
     def add_round_trip(self, sample: int) -> None:
         """Record the time between a request and its answer."""
@@ -24,13 +25,13 @@ class LinkDelay:
             self.shortest_round_trip = min(self.shortest_round_trip, sample)
             self._variation += (abs(sample - self.round_trip) - self._variation) // 4
             self.round_trip += (sample - self.round_trip) // 8
-        self._gap //= 2
+        self.gap //= 2
         self._update()
 
     def add_gap(self, sample: int) -> None:
         """Record the time between two fragments. The estimate rises at once and falls slowly."""
-        self._gap = max(sample, self._gap * 7 // 8)
+        self.gap = max(sample, self.gap * 7 // 8)
         self._update()
 
     def _update(self) -> None:
-        self.allowance = min((self.round_trip or 0) + 4 * self._variation + self._gap, self._allowance_max)
+        self.allowance = min((self.round_trip or 0) + 4 * self._variation + self.gap, self._allowance_max)

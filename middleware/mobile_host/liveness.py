@@ -27,6 +27,8 @@ FAILOVER_PING = 3 * SECOND
 FAILOVER_TIMEOUT = 3 * SECOND
 FAILOVER_ROUND_TRIPS = 16
 """Round trips that are added to FAILOVER_TIMEOUT. A narrow link needs about as long for one fragment."""
+FAILOVER_GAPS = 8
+"""Gaps between fragments that are added as well, because a false alarm restarts a slow transfer."""
 
 
 class Liveness:
@@ -218,7 +220,8 @@ class Liveness:
         """The time for which a station may answer nothing at all."""
         timeout = self._settings.answer_timeout
         if self.has_token and isinstance(timeout, Default):
-            return min(timeout, FAILOVER_TIMEOUT + FAILOVER_ROUND_TRIPS * self.delay.shortest_round_trip)
+            slowness = FAILOVER_ROUND_TRIPS * self.delay.shortest_round_trip + FAILOVER_GAPS * self.delay.gap
+            return min(timeout, FAILOVER_TIMEOUT + slowness)
         return timeout
 
     @property

@@ -66,7 +66,7 @@ class AgentSettings:
     """Microseconds between pings on an idle connection. The agent shortens the interval behind a NAT."""
     answer_timeout: int = Default(10 * SECOND)
     """Microseconds after which an unanswered ping, message or request to leave ends the session. With failover, the
-    default for a station that is entirely silent is 3 s plus 16 round trips, up to 10 s."""
+    default for a station that is entirely silent is 3 s on a fast link, and up to 10 s on a slow one."""
     allowance_max: int = 20 * SECOND
     """The link's measured delay is added to every timeout, up to this many microseconds."""
     timeout_backoff_max: int = 120 * SECOND

@@ -117,6 +117,14 @@ def test_a_transfer_that_advances_is_not_interrupted(rig):
     assert state(rig) == "open" and rig.epoch == 1
 
 
+@pytest.mark.parametrize(("gap", "timeout"), [(10 * MS, 3_080 * MS), (2 * SECOND, 10 * SECOND)])
+def test_a_slow_transfer_may_stall_for_longer_than_a_fast_one(rig, gap, timeout):
+    attach(rig)
+    next_timer(rig)
+    rig.receive(Fragment(0, 9_000, b"x"), after=gap)
+    assert silence(rig) == timeout + gap
+
+
 def test_a_wait_suspends_the_shorter_timeout(rig):
     attach(rig)
     rig.submit()
