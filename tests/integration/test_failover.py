@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from examples.demo.auditing import audit, upload
 from examples.demo.history import Event
 from examples.support.cluster import station_command
 from tests.support.harness import Bench, until
@@ -82,9 +83,13 @@ def drain(bench: Bench) -> None:
 
 
 def finish(bench: Bench) -> None:
-    """Assert that the checker finds no violation, and no loss that was reported to an application."""
+    """Assert that no host has missed a message, and that neither the checker nor the audit finds a violation."""
     verdict = bench.settle()
     assert (verdict.gaps, verdict.gone, verdict.missed, verdict.repeated) == (0, 0, 0, 0)
+    uploaded = bench.home / "uploaded"
+    upload(bench.cluster.members, bench.home / "journals", uploaded)
+    found, _ = audit(uploaded, bench.home / "audit", "local", print)
+    assert found in ("clean", "undecided")  # the audit cannot check resent messages or a destroyed log
 
 
 def test_hosts_continue_while_their_station_is_dead(make_bench: Callable[..., Bench]) -> None:
