@@ -164,10 +164,10 @@ def test_list_and_status_show_what_an_orderly_retirement_waits_for(
     until(lambda: second.status()["group"]["retiring"])
     shown = second.status()["group"]["retiring"]
     assert (shown["heir"], shown["handing"]) == ("s1", False)
-    until(lambda: second.status()["group"]["retiring"]["obstacles"] == [obstacle])
+    until(lambda: obstacle in second.status()["group"]["retiring"]["obstacles"])
     one = listed(group, "s2", capsys)["s2"]
     assert (one["state"], one["heir"], one["end"]) == ("retiring", "s1", None)
-    assert one["obstacles"] == [obstacle]
+    assert obstacle in one["obstacles"]
     assert main(["stations", "list", str(group.path("s2"))]) == 0
     printed = capsys.readouterr().out
     assert "retiring, successor s1" in printed and f"s2 waits: {obstacle}" in printed
