@@ -193,10 +193,7 @@ class Case:
         ended = self.membership.cut[history.column_of_slot[receiver.station]] < NEVER
         if receiver.station in self.incomplete or ended:
             return np.zeros(0, np.int64)
-        last = np.full(len(history.slots), np.iinfo(np.int64).max)
-        column, n = history.column[receiver.message], history.n[receiver.message]
-        last[np.unique(column)] = 0
-        np.maximum.at(last, column, n)
+        last = history.last_ordered(receiver.station)
         waiting = (history.n > last[history.column]) & (history.n <= self.membership.cut[history.column])
         return np.flatnonzero(waiting & is_given(history.kind) & ~history.resent)
 

@@ -313,8 +313,9 @@ class Accounts:
             text = f"host {name} was told of a gap in session {sessions.e[s]} at station {sessions.station[s]}"
             settled_join = bool(self._floor) and sessions.at[s] == JOINED_AT  # its JOIN row is not read again
             joined = s == a and (life.joined or not life.enrolled or settled_join)
-            if joined or self._membership.lost or life.expired:  # by whose clock it was first proves nothing
-                why = "its custody had ended" if life.expired else "it is new" if joined else "a station was lost"
+            expired = bool(life.expired) or (life.inherits_expiry and not joined)
+            if joined or self._membership.lost or expired:  # by whose clock it was first proves nothing
+                why = "its custody had ended" if expired else "it is new" if joined else "a station was lost"
                 row |= {"severity": INFO, "witness": f"{text}: {why}; {given_up} messages given up"}
                 made.append(row | {"count": max(1, given_up)})
             else:

@@ -175,6 +175,20 @@ class History:
             self._positions[station] = positions
         return self._positions[station][message]
 
+    def last_ordered(self, station: int) -> Ints:
+        """Return, per column, the highest n in a station's order; NEVER where its log does not show how far it came.
+
+        The log of a station that joined late begins with its backlog, which lacks the entries that nobody needed.
+        """
+        order = self.orders[station]
+        is_initial = order.wall == order.wall[0]
+        begins_with_gaps = order.position[is_initial][-1] > is_initial.sum()
+        message = order.message[(order.message >= 0) & ~(is_initial & begins_with_gaps)]
+        last = np.full(len(self.slots), NEVER)
+        last[self.column[message]] = 0
+        np.maximum.at(last, self.column[message], self.n[message])
+        return last
+
     def is_resent(self, message: Ints) -> Flags:
         """Return `resent` for each message; False for -1."""
         flags: Flags = np.append(self.resent, False)[message]

@@ -112,14 +112,11 @@ def _cut(report: Report, hold: int, margin: int) -> int:
             cut = min(cut, int(history.hlc[messages].min()))
     ordered = np.zeros(history.count, np.int64)
     living = 0
-    for station, order in history.orders.items():
+    for station in history.orders:
         if station in case.incomplete or case.membership.cut[history.column_of_slot[station]] < NEVER:
             continue
         living += 1
-        last = np.full(len(history.slots), -1)
-        real = order.message[order.message >= 0]
-        np.maximum.at(last, history.column[real], history.n[real])
-        ordered += (last[history.column] < 0) | (history.n <= last[history.column])
+        ordered += history.n <= history.last_ordered(station)[history.column]
     waiting = (ordered < living) & (history.n <= case.membership.cut[history.column]) if history.count else ordered > 0
     return min(cut, int(history.hlc[waiting].min())) if waiting.any() else cut
 

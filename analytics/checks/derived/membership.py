@@ -20,6 +20,9 @@ from roamcast.analytics.model.tables import Flags, Ints, Tables
 BIND = 4
 """Kind of the row by which an incarnation is the first one of its host."""
 
+JOIN = 5
+"""Kind of the row by which a later incarnation replaces it."""
+
 ENROLLED, EXPIRED, LEFT = 0, 1, 2
 """`what` of members; as in middleware/model/delivery_log.py."""
 
@@ -43,6 +46,8 @@ class Life:
     """It may still be given what it is owed: it has not left, was not replaced, its custody has not expired."""
     expired: list[int] = field(default_factory=list)
     """When its custody ended, by expiry or because it left, us."""
+    inherits_expiry: bool = False
+    """The name expired while this incarnation's JOIN entry was in transit, so the expiry names an earlier one."""
 
 
 class Membership:
@@ -57,6 +62,8 @@ class Membership:
         self._sessions = sessions
         self._first = set(history.client[history.kind == BIND].tolist())
         """Clients that are known to be the first incarnations of their hosts."""
+        joins = np.flatnonzero(history.kind == JOIN).tolist()
+        self._join_entries = {int(history.client[i]): (int(history.column[i]), int(history.n[i])) for i in joins}
         incarnation = clients.column("incarnation").to_numpy()
         self._unbound = incarnation == 0
         self.lives: dict[int, Life] = {}
@@ -120,7 +127,16 @@ class Membership:
             self.lives[client] = Life(
                 client, host, start, enrolled, bool(self._join[client]), before, not ended, expired
             )
+            self.lives[client].inherits_expiry = self._expired_before_join(client, bound[:i], rows)
             before = (*before, client)
+
+    def _expired_before_join(self, client: int, earlier: list[int], rows: Ints) -> bool:
+        """Return whether a station expired an earlier incarnation before it had delivered the client's JOIN entry."""
+        expiries = rows[(self.what[rows] == EXPIRED) & np.isin(self.client[rows], earlier)]
+        if client not in self._join_entries:  # an earlier night has settled it
+            return len(expiries) > 0
+        column, n = self._join_entries[client]
+        return bool((self._base[expiries, column] < n).any())
 
     def _first_session(self, client: int) -> int | None:
         a, b = (int(i) for i in self._sessions.range_of[client : client + 2])

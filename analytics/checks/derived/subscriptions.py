@@ -325,7 +325,12 @@ class Ends:
         at = found(changes.keys()[by_key], key)
         one, change = one[at >= 0], by_key[at[at >= 0]]
         mine = changes.client[change] == client[one]
-        self._end(change[mine], e[one][mine], c[one][mine], last[one][mine])
+        one, change = one[mine], change[mine]
+        # The end of a SUB also ends the host's earlier SUBs on that topic.
+        first = changes.pair_begins[np.searchsorted(changes.pair_begins, change, side="right") - 1]
+        owner, change = laid_out(first, change + 1 - first)
+        one, change = one[owner][changes.sub[change]], change[changes.sub[change]]
+        self._end(change, e[one], c[one], last[one])
         self._set_in_sessions(changes)
 
     def _counts(self, made: Tables, client: Ints, e: Ints, c: Ints, station: Ints, wall: Ints) -> tuple[Flags, Flags]:
