@@ -35,25 +35,6 @@ def start(group: Any, until: Until, *names: str) -> list[Any]:
     return running
 
 
-def never_spool(group: Any, at: str) -> None:
-    """Keep the stopped station `at` from spooling for absent hosts, which would let its retirement finish."""
-    assert main(["config", "set", str(group.path(at)), "settings/spool-grace", "10min"]) == 0
-
-
-def owe(group: Any, until: Until, at: str, sender: str) -> None:
-    """Leave a message pending for every other host. `sender` is enrolled at `at`."""
-    credential, slot = group.enrol(sender, at), group.running[at].status()["station"]["slot"]
-
-    def delivered(running: Any) -> int:
-        return sum(stream["delivered"] for stream in running.status()["streams"] if stream["origin"] == slot)
-
-    stored = delivered(group.running[at])
-    host = group.host(credential, slot)
-    host.attach()
-    host.broadcast(1, b"for all")
-    until(lambda: all(delivered(one) == stored + 2 for one in group.running.values()))
-
-
 def record(group: Any, at: str, id: str) -> StationRecord:
     value = read_lan(group.path(at)).entries[schema.station_key(id)].value
     assert value is not None
@@ -234,11 +215,9 @@ def test_a_slot_is_not_closed_for_a_station_that_never_had_it(make_group: MakeGr
 
 
 def test_a_lost_successor_is_replaced(make_group: MakeGroup, until: Until) -> None:
-    group = make_group(3)
+    group = make_group(4)
     group.enrol("ann", "s3")
-    never_spool(group, "s3")
-    _, _, third = start(group, until)
-    owe(group, until, "s2", "bob")
+    _, _, third = start(group, until, "s1", "s2", "s3")  # the stopped s4 keeps the retirement from finishing
     assert retire(group, "s2", "s3", "--heir", "s1") == 0
     until(lambda: third.status()["group"]["retiring"])
     assert retire(group, "s2", "s1", "--lost", "--force") == 0
