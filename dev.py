@@ -27,6 +27,8 @@ VENV = ROOT / ".venv"
 TYPING_ROOT = ROOT / ".typing-root"
 PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+BROKERS = {"--links": "mosquitto", "--failover": "nats-server"}
+"""The program and Debian package that a benchmark compares with, by option."""
 SYSTEM_PACKAGES_FLAG = "--install-system-packages"
 
 
@@ -195,39 +197,39 @@ def link_typing_root() -> None:
             link.symlink_to(os.path.relpath(ROOT / folder, link.parent))
 
 
-def has_mosquitto() -> bool:
-    """Return whether the system or `.venv` has the MQTT broker that the link benchmark compares with."""
-    search_path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", str(VENV / "mosquitto/usr/sbin")])
-    return shutil.which("mosquitto", path=search_path) is not None
+def has_broker(name: str) -> bool:
+    """Return whether the system or `.venv` has the program `name`, one of `BROKERS`."""
+    search_path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", str(VENV / name / "usr/sbin")])
+    return shutil.which(name, path=search_path) is not None
 
 
-def unpack_mosquitto() -> None:
-    """Unpack Debian's mosquitto into `.venv`. This leaves the system alone; installing it would start a service."""
-    if has_mosquitto() or shutil.which("apt-get") is None:
+def unpack_broker(name: str) -> None:
+    """Unpack Debian's package `name` into `.venv`. This leaves the system alone; installing it starts a service."""
+    if has_broker(name) or shutil.which("apt-get") is None:
         return
-    report("unpacking mosquitto into .venv")
+    report(f"unpacking {name} into .venv")
     with tempfile.TemporaryDirectory(dir=VENV) as scratch:
 
         def output_of(*argv: str) -> str:
             return subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=True).stdout
 
         try:
-            plan = output_of("apt-get", "install", "--simulate", "--no-install-recommends", "mosquitto")
+            plan = output_of("apt-get", "install", "--simulate", "--no-install-recommends", name)
             packages = [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
             output_of("apt-get", "download", *packages)
             for package in Path(scratch).glob("*.deb"):
                 output_of("dpkg-deb", "--extract", package.name, "unpacked")
         except subprocess.CalledProcessError as error:
-            report(f"cannot download mosquitto; run `apt-get update` as root, or install it.\n{error.stderr}")
+            report(f"cannot download {name}; run `apt-get update` as root, or install it.\n{error.stderr}")
             return
-        shutil.rmtree(VENV / "mosquitto", ignore_errors=True)
-        Path(scratch, "unpacked").rename(VENV / "mosquitto")
+        shutil.rmtree(VENV / name, ignore_errors=True)
+        Path(scratch, "unpacked").rename(VENV / name)
 
 
 def install_system_packages() -> None:
     """Provide Chromium and mosquitto with apt-get. Tests that need a missing program are skipped, except in CI."""
     has_browser = any(map(shutil.which, BROWSERS))
-    if has_browser and has_mosquitto():
+    if has_browser and has_broker("mosquitto"):
         return
     if shutil.which("apt-get") is None or os.geteuid() != 0:
         report("installing Chromium and mosquitto needs apt-get and root; install them with your package manager")
@@ -239,15 +241,16 @@ def install_system_packages() -> None:
         command = ["apt-get", "-qq", "install", "-y", "--no-install-recommends", "chromium"]
         if subprocess.call(command, env=environment, stdout=subprocess.DEVNULL):
             report("cannot install chromium")
-    unpack_mosquitto()
+    unpack_broker("mosquitto")
 
 
 def prepare(name: str, options: list[str]) -> list[str]:
     """Install what the command needs, and return the options to pass on to it."""
     install(COMMANDS[name].extras_for(options))
     link_typing_root()
-    if name == "bench" and has_option(options, "--links"):
-        unpack_mosquitto()
+    for option, broker in BROKERS.items():
+        if name == "bench" and has_option(options, option):
+            unpack_broker(broker)
     if name == "test":
         shutil.rmtree(ROOT / "build", ignore_errors=True)  # setuptools would put its stale files into the wheel
         if SYSTEM_PACKAGES_FLAG in options or os.environ.get("CI", "").lower() in ("true", "1"):

@@ -23,6 +23,7 @@ from benchmarks import (
     causal_headers,
     cluster_load,
     cluster_tables,
+    failover,
     fan_out,
     headers,
     lan,
@@ -100,6 +101,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--live": "latency and loss of live messages by offered load, and under floods",
         "--publish": "broadcasts between stations over DEALER sockets and over PUB/SUB",
         "--clusters": "load per station in a flat group and in composite clusters",
+        "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
     }.items():
         modes.add_argument(flag, action="store_true", help=description)
     modes.add_argument(
@@ -171,6 +173,8 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
         return publish.measure, publish.report, lambda results: True
     if args.clusters:
         return cluster_load.measure, cluster_tables.report, lambda results: True
+    if args.failover:
+        return failover.measure, failover.report, failover.passed
     if args.audit:
         from benchmarks import audit, audit_tables
 
@@ -238,7 +242,7 @@ def main(arguments: list[str]) -> int:
     plan = (quick_plan if args.quick else default_plan)(args.hosts)
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    long = args.audit or args.topics or args.live or args.headers or args.clusters
+    long = args.audit or args.topics or args.live or args.headers or args.clusters or args.failover
     signal.alarm(LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))

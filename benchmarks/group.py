@@ -12,7 +12,7 @@ from typing import Any
 
 from benchmarks.child import Child, Json
 from benchmarks.subscribed import subscribe
-from examples.support.cluster import GROUP, READY_S_MAX, Cluster, CommandFailed, Station
+from examples.support.cluster import GROUP, READY_S_MAX, Cluster, CommandFailed, Station, wait_for
 from roamcast.middleware.lan_update.effects import LanPersist
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.effects import Persist
@@ -169,6 +169,15 @@ class StationGroup:
                 if time.monotonic() > end:
                     raise CommandFailed(f"timed out waiting for {station.id} to synchronise: {station.status()}")
                 time.sleep(0.05)
+
+    def restart(self, index: int) -> float:
+        """Stop and start a station that has peers. Return the seconds from the start to the end of its first tick."""
+        station = self._cluster.stations[index]
+        self.stations[index].close()
+        began = time.monotonic()
+        child = self.stations[index] = Child(station.id, self.workdir, "station", station.directory)
+        wait_for(lambda: child.ask("log"), f"{station.id} to restart")
+        return time.monotonic() - began
 
     def usage(self) -> list[Json]:
         """Return each station's resource usage so far."""

@@ -36,6 +36,10 @@ class Plan:
     """Group sizes at which flat and composite clusters are compared."""
     cluster_turns: int = 20
     """Ticks per cluster round. In each tick, one station in twenty sends a message."""
+    absent: int = 10_000
+    """Number of absent hosts, and of the broadcasts that wait for them."""
+    backlogs: tuple[int, ...] = (1_000, 100_000)
+    """Backlog sizes, in messages, at which the first delivery is timed."""
     began: float = field(default_factory=time.monotonic)
 
     def progress(self, text: str) -> None:
@@ -74,4 +78,6 @@ def quick_plan(hosts: tuple[int, ...]) -> Plan:
         topic_stations=(2, 8),
         live_stations=(2,),
         cluster_stations=(9,),
+        absent=1_000,
+        backlogs=(1_000, 10_000),
     )

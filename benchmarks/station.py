@@ -13,8 +13,10 @@ import time
 from typing import Any
 
 from benchmarks.child import Json, percentile, serve_in_background, usage
+from benchmarks.cpu import peak_mib
 from benchmarks.lan_meter import LanMeter
 from benchmarks.split import DECODE_PEER, PeerFrames, Split
+from benchmarks.ticks import TickMeter
 from roamcast.mss_station import Station
 from roamcast.mss_station.net import peers, pubsub
 
@@ -40,6 +42,19 @@ class Meter:
         named = {name: count for name, count in self._metrics.counters.items() if name.startswith("live_")}
         engine = self._station._engine
         return {**(engine.core.live.counts if engine else {}), **named}
+
+    def log(self) -> Json:
+        """Return the numbers of hosts and of log entries in memory and on disk; nothing until the first tick ends."""
+        engine = self._station._engine
+        if engine is None or engine._timer_at == 0:
+            return {}
+        state = engine.core.station
+        return {
+            "hosts": len(state.registry.states),
+            "entries": state.table.rows_total,
+            "backlog": state.queues.entries,
+            "failover": state.settings.failover,
+        }
 
     def commits(self) -> Json:
         """Return percentiles, in milliseconds, of the commits since the last call (at most the last 1,024)."""
@@ -82,6 +97,9 @@ def main(arguments: list[str]) -> None:
             "usage": meter.usage,
             "commits": meter.commits,
             "live": meter.live,
+            "log": meter.log,
+            "ticks": TickMeter().take,
+            "peak": lambda: {"mib": max(peak_mib().values())},
             "split": meter.split,
             "profile": meter.profile,
             "peer_frames": meter.peer_frames,

@@ -134,7 +134,7 @@ def presence(results: list[Json]) -> str:
     ]
     names = ["first", "again", "moved", "away", "back"]
     notes = [
-        "Log entries / bytes sent to each other station, including custody traffic; then CPU us of both stations.",
+        "Log entries except PROGRESS / all bytes but CLAIMS, sent to each other station; then CPU us of both stations.",
         "first: first attach. again: reattach within the grace period. moved: handoff. away: the grace period "
         "expires. back: attach after that.",
     ]

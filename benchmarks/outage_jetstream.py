@@ -1,0 +1,131 @@
+"""Outages of the stream leader among three JetStream nodes. Each node has one client.
+
+The stream and each client's durable pull consumer have three replicas on disk. The clients' timeouts are shorter than
+those of the agent, so that the figures show the servers' recovery.
+"""
+
+from __future__ import annotations
+
+import json
+import signal
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from pathlib import Path
+
+from benchmarks import outage_load
+from benchmarks.child import Json
+from benchmarks.nats_link import NatsLink, request
+from benchmarks.nats_server import Node
+from examples.support.cluster import POLL_S, CommandFailed, wait_for
+
+FAULTS = ("kill", "freeze")
+STREAM = "bench"
+"""The name of the stream and of its only subject."""
+RETRY_S = 0.25
+"""The interval at which an unconfirmed message is sent again, and the lifetime of a pull request."""
+ACK_WAIT_S = 2
+"""The time after which a consumer delivers an unacknowledged message again. JetStream's default is 30 s."""
+NANOSECONDS = 1_000_000_000
+
+
+class JetStreamClient(outage_load.Client):
+    """A client that connects to the next node when its own fails. It keeps its order by sending one at a time."""
+
+    def __init__(self, index: int, ports: Sequence[int]) -> None:
+        super().__init__(index)
+        self._ports = deque(ports)
+        self._ports.rotate(-index)
+        self._outbox: deque[bytes] = deque()
+        self._running = True
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def submit(self, body: bytes) -> None:
+        """See `Client.submit`."""
+        self._outbox.append(body)
+
+    def _run(self) -> None:
+        while self._running:
+            with suppress(OSError), closing(NatsLink(self._ports[0])) as link:
+                self._serve(link)
+            self._ports.rotate(-1)
+            time.sleep(POLL_S)
+
+    def _serve(self, link: NatsLink) -> None:
+        pull = json.dumps({"batch": 256, "expires": int(RETRY_S * NANOSECONDS)}).encode()
+        send_at = pull_at = 0.0
+        while self._running:
+            now = time.monotonic()
+            reply = f"{link.inbox}.{len(self.confirmed)}"
+            if self._outbox and now >= send_at:
+                link.publish(STREAM, self._outbox[0], reply, f"{self.index}-{len(self.confirmed)}")
+                send_at = now + RETRY_S
+            if now >= pull_at:
+                link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{STREAM}.client{self.index}", pull, f"{link.inbox}.pull")
+                pull_at = now + RETRY_S / 2
+            for message in link.read():
+                if message.subject == STREAM:
+                    self.note_received(message.body)
+                    link.publish(message.reply, b"+ACK")
+                elif message.subject == reply and message.body and "error" not in json.loads(message.body):
+                    self._outbox.popleft()
+                    self.note_confirmed()
+                    reply = ""
+                    send_at = 0.0
+
+    def close(self) -> None:
+        """See `Client.close`."""
+        self._running = False
+        self._thread.join()
+
+
+def measure(workdir: Path, fault: str) -> Json:
+    """Run one of `FAULTS` and its repair in a new cluster. Return the result of `outage_load.verdict`."""
+    workdir.mkdir()
+    nodes = [Node(workdir, f"n{number}") for number in (1, 2, 3)]
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.callback(node.kill)
+            node.start(nodes)
+        _create(nodes)
+        ports = [node.port for node in nodes]
+        clients = [stack.enter_context(closing(JetStreamClient(index, ports))) for index in range(len(nodes))]
+        return outage_load.run(clients, _steps(nodes, fault))
+
+
+def _create(nodes: Sequence[Node]) -> None:
+    """Create the stream and the consumers, as soon as the cluster accepts that."""
+    calls: dict[str, Json] = {f"STREAM.CREATE.{STREAM}": {"name": STREAM, "storage": "file", "num_replicas": 3}}
+    for index in range(len(nodes)):
+        config = {"durable_name": f"client{index}", "ack_policy": "explicit", "ack_wait": ACK_WAIT_S * NANOSECONDS}
+        calls[f"CONSUMER.DURABLE.CREATE.{STREAM}.client{index}"] = {"stream_name": STREAM, "config": config}
+    for api, body in calls.items():
+        wait_for(partial(request, nodes[0].port, api, body), f"JetStream to accept {api}")
+    wait_for(partial(_leader, nodes), "the stream's replicas to catch up")
+
+
+def _leader(nodes: Sequence[Node]) -> Node | None:
+    """Return the stream's leader if all replicas are up to date, and otherwise None."""
+    cluster = (request(nodes[0].port, f"STREAM.INFO.{STREAM}") or {}).get("cluster", {})
+    current = [replica for replica in cluster.get("replicas", []) if replica["current"]]
+    leaders = [node for node in nodes if node.name == cluster.get("leader")]
+    return leaders[0] if leaders and len(current) == len(nodes) - 1 else None
+
+
+def _steps(nodes: Sequence[Node], fault: str) -> list[Callable[[], object]]:
+    """Return the steps that cause and repair `fault`."""
+    victim = _leader(nodes)
+    if victim is None:
+        raise CommandFailed("the JetStream stream lost its leader before the fault; try a less busy machine")
+
+    def rejoin(repair: Callable[[], object]) -> None:
+        repair()
+        wait_for(partial(_leader, nodes), f"{victim.name} to catch up")
+
+    if fault == "kill":
+        return [victim.kill, partial(rejoin, partial(victim.start, nodes))]
+    return [partial(victim.signal, signal.SIGSTOP), partial(rejoin, partial(victim.signal, signal.SIGCONT))]
