@@ -13,7 +13,9 @@ from roamcast.middleware.model.host_frames import VERSION_1_3, Hello, Move, NoSe
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
-CHECKS_PER_TIMEOUT = 6
+CHECKS_PER_TIMEOUT = 4
+STATIONS_TO_KNOW = 3
+"""A host that knows fewer of the current stations may find none that can serve it after a failure."""
 
 
 class Failover:
@@ -26,6 +28,7 @@ class Failover:
         self.is_isolated = False
         self.is_stopping = False
         self._check_at = 0
+        """The time of the next check; 0 while there are none."""
         self._started_at = 0
         self._copied = 0
         self._copied_at = 0
@@ -43,6 +46,28 @@ class Failover:
         for record in list(self.station.channels.values()):
             if not record.tokens and record.version >= VERSION_1_3:
                 self._sessions.end(record, NoSession(), "failover has been turned on")
+
+    def stations_changed(self) -> None:
+        """Make the hosts with a token attach again if they know too few stations, because only WELCOME lists them."""
+        current = {slot for _, slot, _, _ in self.station.stations}
+        for record in list(self.station.channels.values()):
+            known = current.intersection(slot for _, slot, _, _ in record.stations)
+            if record.tokens and len(known) < min(STATIONS_TO_KNOW, len(current)):
+                self._sessions.end(record, NoSession(), "the list of stations has changed")
+
+    def begin_tick(self) -> None:
+        """Detect that the process was frozen for so long that its hosts may have moved on without its answer.
+
+        Their unread live messages would then get timestamps after those of their successors, so the live service
+        pauses. The peers' silence meanwhile is no evidence of isolation.
+        """
+        station = self.station
+        is_checking = station.settings.failover and bool(station.fifo.peers) and self._check_at > 0
+        if is_checking and station.now > self._check_at + station.settings.failover_timeout // 2:
+            self._sessions.live.pause()
+            self._check_at = station.now
+            if not self.is_isolated:
+                self.start()
 
     def redirects(self, frame: UpFrame) -> bool:
         """Return whether to answer a host's frame with MOVE."""
@@ -96,10 +121,8 @@ class Failover:
         station = self.station
         if station.now < self._check_at and not self.is_isolated:
             return
-        interval = station.settings.isolation_timeout // CHECKS_PER_TIMEOUT
-        if station.now > self._check_at + station.settings.isolation_timeout:
-            self.start()  # the process was frozen, so the silence is no evidence about the peers
-        self._check_at = station.now + interval
+        is_checking = station.settings.failover and bool(station.fifo.peers)
+        self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if is_checking else 0
         was_isolated, self.is_isolated = self.is_isolated, self._lacks_peers()
         if self.is_isolated and not was_isolated:
             station.notice("warning", "isolated", hosts=sum(record.tokens for record in station.channels.values()))

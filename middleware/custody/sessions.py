@@ -106,6 +106,7 @@ class Sessions:
         record.order = record.join or station.bound_order(record.host_id) or 0
         record.ephemeral = hello.ephemeral
         record.version = hello.version
+        record.stations = station.stations
         record.ping_us = hello.ping_s * SECOND
         record.last_received_at = station.now
         record.channel = channel

@@ -115,7 +115,8 @@ class TokenTracker:
         if self._received is None or last < -1:
             return
         vector = self._vector_at(self._received, last)
-        if len(self._marks) == self._marks_before_frame:
+        extends_last = self.is_valid and bool(self._marks) and self._marks[-1].entry is None
+        if len(self._marks) == self._marks_before_frame and not extends_last:
             self._marks.append(_Mark(last, vector, None))
         else:
             self._marks[-1] = self._marks[-1]._replace(vector=vector)

@@ -83,6 +83,8 @@ class Record:
     """The number of ACKs since the last PING or PROGRESS."""
     version: tuple[int, int] = (0, 0)
     """The host link version that the agent has offered."""
+    stations: tuple[tuple[str, int, str, bytes], ...] = ()
+    """The stations that the session's WELCOME has listed."""
     ping_us: int = 0
     """The host's ping interval, in microseconds."""
     last_received_at: int = 0

@@ -136,6 +136,7 @@ class StationCore:
             for step in steps:
                 step()
         self.live.follow()
+        self.failover.begin_tick()
 
     def _start(self, now: int, wall: int) -> None:
         """Recover in the first tick: mark every host as absent, and finish the work that the store shows as begun."""
@@ -422,6 +423,8 @@ class StationCore:
 
     def set_stations(self, stations: tuple[tuple[str, int, str, bytes], ...]) -> None:
         """Set the stations that WELCOME advertises to hosts, as (id, slot, endpoint, key)."""
+        if stations != self.station.stations and self.station.channels:
+            self.station.next_tick.append(self.failover.stations_changed)
         self.station.stations = stations
 
     def set_linked(self) -> None:

@@ -187,7 +187,7 @@ class Options(RunOptions):
             poll_timeout_max=SECOND,
             copies=self.copies,
             failover=self.failover,
-            failover_timeout=4 * self.wired_delay + self.handoff_retry,
+            failover_timeout=100 * MS + 4 * self.wired_delay,
             isolation_timeout=max(300 * MS, 3 * self.heartbeat // 2),
             lean_bytes=self.lean_bytes,
             send_window=self.send_window,
