@@ -72,7 +72,7 @@ MUTANTS = (
             "middleware/mobile_host/inbox.py",
             "Inbox.drop_buffer",
             "self._dequeued += len(self._buffer)\nself._buffer = deque(kept)",
-            "self._buffer.extendleft(kept)",
+            "self._buffer = deque([*kept, *self._buffer])",
         ),
     ),
     Mutant(

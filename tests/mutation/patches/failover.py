@@ -1,0 +1,338 @@
+"""Mutants of failover: the resume token, admission without the former station, duplicates and collection."""
+
+from __future__ import annotations
+
+from tests.mutation.mutant import Edit, Mutant
+
+MUTANTS = (
+    # The resume token.
+    Mutant(
+        "resume_at_acked",
+        "A session resumes after the last acknowledged message, so the process gets later ones again.",
+        Edit(
+            "middleware/mobile_host/token.py", "TokenTracker.token", "raised(self._given, self._acked)", "self._acked"
+        ),
+    ),
+    Mutant(
+        "taken_is_acked",
+        "The token reports a message as acknowledged once the application has received it.",
+        Edit("middleware/mobile_host/token.py", "TokenTracker.advance", "first.settled", "first.passed"),
+    ),
+    Mutant(
+        "past_not_saved",
+        "The causal past of unacknowledged messages is not saved with the token.",
+        Edit(
+            "middleware/mobile_host/token.py",
+            "TokenTracker.take_unsaved",
+            "(self._acked, self._past, self.acked_sub)",
+            "(self._acked, self._acked, self.acked_sub)",
+        ),
+    ),
+    Mutant(
+        "token_omits_skipped",
+        "The token omits the entries that the host's stream has skipped.",
+        Edit("middleware/delivery/downlink.py", "Downlink._skipped", "", "return ()"),
+    ),
+    Mutant(
+        "live_past_ignored",
+        "The token omits the causal past of live messages.",
+        Edit("middleware/mobile_host/token.py", "TokenTracker.extend_past", "", "return"),
+    ),
+    # Admission.
+    Mutant(
+        "token_past_ignored",
+        "A host is admitted before the causal past in its token is delivered.",
+        Edit("middleware/custody/admission.py", "Admission._past", "_token_past(attempt.hello)", "()"),
+    ),
+    Mutant(
+        "own_not_awaited",
+        "A host is admitted before its own acknowledged messages are delivered.",
+        Edit("middleware/custody/arrival.py", "Arrival.admit", "delivered < attempt.hello.first_unacked - 1", "False"),
+    ),
+    Mutant(
+        "never_alone",
+        "A host with a token always waits for its former station.",
+        Edit(
+            "middleware/custody/admission.py",
+            "Admission.hello",
+            "attempt.alone_at = now if is_down else now + patience",
+            "pass",
+        ),
+    ),
+    Mutant(
+        "handoff_skipped",
+        "A host with a token is admitted without waiting for a former station that is up.",
+        Edit("middleware/custody/admission.py", "Admission.hello", "now if is_down else now + patience", "now"),
+    ),
+    Mutant(
+        "alone_without_failover",
+        "A token suffices although failover is off.",
+        Edit(
+            "middleware/custody/admission.py",
+            "Admission.hello",
+            "frame.token is not None and station.settings.failover",
+            "frame.token is not None",
+        ),
+    ),
+    Mutant(
+        "closed_not_down",
+        "A station whose connection has closed counts as up until it has been silent for long.",
+        Edit("middleware/station/core.py", "StationCore.peer_lost", "", "return"),
+    ),
+    Mutant(
+        "late_answer_kept",
+        "After the deadline, a host still waits for the entries that its former station has named.",
+        Edit("middleware/custody/admission.py", "Admission._run_timer", "attempt.state = None", "pass"),
+    ),
+    Mutant(
+        "wait_omits_deadline",
+        "WAIT does not state how long the former station is still awaited.",
+        Edit(
+            "middleware/custody/admission.py",
+            "Admission._send_wait",
+            "max(0, (attempt.alone_at or 0) - station.now) + station.settings.failover_timeout",
+            "1",
+        ),
+    ),
+    Mutant(
+        "wait_pins_agent",
+        "WAIT keeps a host with a token from trying another station.",
+        Edit(
+            "middleware/custody/admission.py",
+            "Admission._send_wait",
+            "attempt.hello.token is not None and station.settings.failover",
+            "False",
+        ),
+    ),
+    Mutant(
+        "live_not_paused",
+        "Live messages continue at once after an admission without the former station's answer.",
+        Edit("middleware/custody/arrival.py", "Arrival._follow_former", "self.sessions.live.pause()", "pass"),
+    ),
+    # Two copies.
+    Mutant(
+        "ack_uncopied",
+        "A message is acknowledged before a second station has stored it.",
+        Edit(
+            "middleware/custody/uplink.py",
+            "Uplink._data",
+            "station.registry.entered[record.host_id] = frame.number",
+            "...\nself._uack[channel] = record",
+        ),
+        Edit(
+            "middleware/custody/uplink.py",
+            "Uplink.flush",
+            "station.registry.delivered.get(record.host_id, 0)",
+            "station.registry.accepted(record.host_id)",
+        ),
+    ),
+    Mutant(
+        "copy_claim_delayed",
+        "A second copy is confirmed only with the next regular CLAIMS.",
+        Edit("middleware/fifo_broadcast/announcing.py", "Announcing.confirm_copy", "", "return"),
+    ),
+    Mutant(
+        "near_copies_only",
+        "Only a station of the same cluster can hold the second copy.",
+        Edit(
+            "middleware/fifo_broadcast/peer_state.py",
+            "PeerState.copied",
+            "peer in views",
+            "peer in views and peer in self.place.near",
+        ),
+    ),
+    # Duplicates and streams.
+    Mutant(
+        "no_dedup",
+        "A message that two stations have accepted is delivered twice.",
+        Edit("middleware/station/delivery.py", "Delivery._is_duplicate", "", "return False"),
+    ),
+    Mutant(
+        "no_alias",
+        "A vector that covers only a duplicate does not cover the message.",
+        Edit("middleware/state/duplicates.py", "Duplicates.covers_alias", "", "return False"),
+    ),
+    Mutant(
+        "refusal_suppressed",
+        "A refusal is suppressed like any other duplicate.",
+        Edit("middleware/station/delivery.py", "Delivery._is_hidden", "row.kind is not Kind.REFUSED", "True"),
+        Edit("middleware/station/delivery.py", "Delivery._duplicate_placed", "self._downlink.placed(row)", "pass"),
+    ),
+    Mutant(
+        "subs_at_floor",
+        "A stream starts with the subscriptions at the host's floor, without the changes that it has received.",
+        Edit(
+            "middleware/state/stream.py",
+            "subscriptions",
+            "applied(dict(state.subs), (change for change in state.changes if change not in uncovered))",
+            "state.subs",
+        ),
+    ),
+    Mutant(
+        "subs_at_end",
+        "A stream starts with the subscriptions at the end of the log.",
+        Edit(
+            "middleware/state/stream.py",
+            "subscriptions",
+            "(state.subs, later)",
+            "(applied(dict(state.subs), later), later)",
+        ),
+    ),
+    # Timestamps.
+    Mutant(
+        "station_sets_timestamp",
+        "Each station gives its copy of a message its own timestamp.",
+        Edit("middleware/custody/uplink.py", "Uplink._timestamp", "", "return 0"),
+    ),
+    Mutant(
+        "stamp_from_station",
+        "Receivers are given the station's clock instead of the timestamp that orders retained messages.",
+        Edit("middleware/state/station.py", "StationState.write_row", "timestamp or self.hlc", "self.hlc"),
+    ),
+    Mutant(
+        "timestamp_ignores_clock",
+        "An agent's timestamps can be lower than those of the messages that it has received.",
+        Edit("middleware/mobile_host/timestamps.py", "Timestamps.follow", "", "return"),
+    ),
+    # Progress, collection and expiry.
+    Mutant(
+        "progress_unpublished",
+        "A station does not publish what its hosts have acknowledged.",
+        Edit("middleware/custody/progress.py", "Progress._update", "", "return None"),
+    ),
+    Mutant(
+        "floor_overwritten",
+        "A late PROGRESS entry lowers the host's floor.",
+        Edit(
+            "middleware/state/host_rules.py",
+            "after_progress",
+            "raised(state.floor, update.floor)",
+            "update.floor or state.floor",
+        ),
+    ),
+    Mutant(
+        "drop_unsettled",
+        "An entry is deleted although a station has not delivered it.",
+        Edit(
+            "middleware/custody/watermark.py",
+            "Watermark.settle",
+            "minimum(station.fifo.reduce.minima, station.vector())",
+            "station.vector()",
+        ),
+    ),
+    Mutant(
+        "settle_early",
+        "An entry is settled while a concurrent SUB may still be unknown.",
+        Edit(
+            "middleware/custody/watermark.py",
+            "Watermark.announce",
+            "station.fifo.stable[station.own] < last_own",
+            "False",
+        ),
+        Edit(
+            "middleware/custody/watermark.py",
+            "Watermark._adopt_candidate",
+            "self.station.has_delivered(self._candidate[1])",
+            "True",
+        ),
+    ),
+    Mutant(
+        "pending_sub_ignored",
+        "Nothing is kept for a subscription that the host has not acknowledged.",
+        Edit("middleware/state/registry.py", "_topics", "", "return set(state.subs)"),
+    ),
+    Mutant(
+        "backlog_at_home_only",
+        "Only the station of a host's last session keeps its backlog.",
+        Edit(
+            "middleware/custody/needs.py",
+            "Needs._active_state",
+            "state.has_expired",
+            "state.has_expired or state.home != self._station.own",
+        ),
+    ),
+    Mutant(
+        "expired_still_kept",
+        "Messages are still kept for a host that has expired.",
+        Edit("middleware/custody/needs.py", "Needs._active_state", "state.has_expired", "False"),
+    ),
+    # Stations that are cut off or stopping.
+    Mutant(
+        "isolated_keeps_hosts",
+        "A station that is cut off from its peers keeps its hosts.",
+        Edit("middleware/custody/failover.py", "Failover._lacks_peers", "", "return False"),
+    ),
+    Mutant(
+        "uncopied_keeps_hosts",
+        "A station that hears its peers keeps its hosts although no peer stores its entries.",
+        Edit(
+            "middleware/custody/failover.py", "Failover._lacks_peers", "now - self._copied_at >= 2 * timeout", "False"
+        ),
+    ),
+    Mutant(
+        "stop_keeps_hosts",
+        "A stopping station does not send its hosts away.",
+        Edit("middleware/custody/failover.py", "Failover._send_away", "", "if self.is_stopping:\n    return"),
+    ),
+    Mutant(
+        "stop_without_flush",
+        "A stopping station exits before its peers have its entries.",
+        Edit(
+            "middleware/custody/failover.py",
+            "Failover.has_flushed",
+            "all(fifo.copies_at.get(peer, 0) >= stored for peer in live)",
+            "True",
+        ),
+    ),
+    Mutant(
+        "stop_without_answers",
+        "A stopping station exits before it has answered the handoff requests for its hosts.",
+        Edit("middleware/custody/failover.py", "Failover.has_flushed", "station.now < self._answer_until", "False"),
+    ),
+    # Agents without a token.
+    Mutant(
+        "no_replay_list",
+        "Unacknowledged messages are not spooled in a handoff although the log may contain duplicates.",
+        Edit(
+            "middleware/custody/replay.py", "needs_replay", "station.settings.failover or station.duplicates", "False"
+        ),
+    ),
+    Mutant(
+        "replay_list_unbounded",
+        "After a restart, the replay list holds all pending messages instead of a window.",
+        Edit("middleware/custody/replay.py", "spool_in_flight", "room < 0", "False"),
+    ),
+    # Durable writes.
+    Mutant(
+        "save:duplicate",
+        "An alias is not written to disk.",
+        Edit("middleware/station/delivery.py", "Delivery._duplicate_placed", "PutDuplicate(duplicate)", "place"),
+    ),
+    Mutant(
+        "save:timestamp",
+        "An agent does not save the timestamps of its outgoing messages.",
+        Edit(
+            "middleware/mobile_host/session.py", "Session._stamp", "self._effects.save(Stamped(tuple(stamped)))", "pass"
+        ),
+    ),
+    Mutant(
+        "save:renumbering",
+        "The new positions of a replay list are not written to disk.",
+        Edit(
+            "middleware/custody/sessions.py",
+            "Sessions.open",
+            "station.spools.renumber(record)",
+            "station.spools.renumber(record)[:0]",
+        ),
+    ),
+    Mutant(
+        "save:revocation",
+        "The removal of revoked messages from a replay list is not written to disk.",
+        Edit(
+            "middleware/delivery/subscriptions.py",
+            "Subscriptions.drop_revoked",
+            "station.spools.drop(record, is_revoked)",
+            "station.spools.drop(record, is_revoked)[:0]",
+        ),
+    ),
+)

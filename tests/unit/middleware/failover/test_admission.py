@@ -1,0 +1,149 @@
+"""A station admits a host once it has the host's causal past, and asks the former station first."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.model.host_frames import Data
+from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.station_frames import LiveCast
+from tests.unit.middleware.failover.group import PROMISED, entries, nothing
+
+
+@pytest.mark.rules("own_not_awaited", "no_third_party")
+def test_a_host_attaches_at_the_survivor_that_lacks_its_message(net):
+    a, w = net.attach(a=1, w=2)
+    net.lose = entries(of=1, to=2)
+    a.send("first", to="w")
+    assert (a.receipts, w.got) == ({1: "stored"}, [])
+    a.reach = {2}
+    net.kill(1)
+    a.send("second", to="w")
+    assert a.station is None
+    net.lose = nothing
+    net.wait_for(lambda: len(w.got) == 2)
+    net.start(1)
+    net.drain()
+    assert (a.got, w.got) == ([], ["first", "second"])
+
+
+@pytest.mark.rules("wait_pins_agent")
+def test_a_host_leaves_a_station_that_cannot_catch_up(net):
+    a, w = net.attach(a=1, w=3)
+    net.lose = entries(of=1, to=2)
+    a.send("first")
+    a.reach = {2}
+    net.kill(1)
+    a.reach = {2, 3}
+    a.send("second")
+    net.wait_for(lambda: len(w.got) == 2)
+    assert a.hellos[1:] == [2, 3]
+    net.start(1)
+    net.drain()
+    assert a.got == w.got == ["first", "second"]
+
+
+@pytest.mark.rules("past_not_saved", "token_past_ignored", "taken_is_acked")
+def test_a_reply_follows_its_question_after_the_agent_has_died(net):
+    a, observer, w = net.attach(a=1, observer=2, w=3)
+    net.hold = entries(of=3, to=2)
+    a.acknowledges = False
+    w.send("question")
+    w.send("remark")
+    a.misses = (Data,)
+    a.send("reply", to="observer")
+    a.sleep()
+    a.misses = ()
+    net.kill(1)
+    a.reach = {2}
+    a.boot(2)
+    net.run(SECOND)
+    net.start(1)
+    net.drain()
+    assert observer.got == ["question", "remark", "reply"]
+    assert a.got == ["question", "remark"] * 2  # the first process had not acknowledged them
+
+
+@pytest.mark.rules("live_past_ignored")
+def test_a_causal_chain_through_a_live_message_survives_a_failover(net):
+    a, observer, w = net.attach(a=1, observer=2, w=3)
+    net.hold = entries(of=3, to=2)
+    w.send("cause", to="observer")
+    w.send_live("link", to="a")
+    net.wait_for(lambda: a.got == ["link"], within=SECOND)
+    a.reach = {2}
+    net.kill(1)
+    a.send("effect", to="observer")
+    net.run(SECOND)
+    net.start(1)
+    net.drain()
+    assert observer.got == ["cause", "effect"]
+
+
+@pytest.mark.rules("live_not_paused")
+def test_a_live_message_does_not_overtake_one_from_before_the_failover(net):
+    a, observer = net.attach(a=1, observer=3)
+    net.hold = lambda source, target, frame: source == 1 and isinstance(frame, LiveCast)
+    a.send_live("first", to="observer")
+    a.reach = {2}
+    net.kill(1)
+    a.send_live("second", to="observer")
+    net.run(10 * MS)
+    net.release()
+    net.run(2 * SECOND)
+    a.send_live("third", to="observer")
+    net.run(SECOND)
+    assert observer.got in (["first", "third"], ["first", "second", "third"])
+
+
+@pytest.mark.rules("handoff_skipped", "no_sent")
+def test_an_ordinary_move_makes_no_duplicate(net):
+    a, near, far = net.attach(a=1, near=1, far=2)
+    net.hold = entries(of=1)
+    a.send("m")
+    a.move(2)
+    net.run(100 * MS)
+    net.release()
+    assert net.duplicates == 0
+    net.drain()
+    assert a.got == near.got == far.got == ["m"]
+    assert a.deliveries[0].id == near.deliveries[0].id == far.deliveries[0].id
+
+
+@pytest.mark.rules("late_answer_kept")
+def test_a_host_does_not_wait_for_entries_that_only_the_answer_of_a_dead_station_names(net):
+    a, w = net.attach(a=1, w=3)
+    net.lose = entries(of=1)
+    a.send("m", to="w")
+    a.move(2)
+    net.freeze(1)
+    net.wait_for(lambda: w.got, within=2 * SECOND)
+    net.thaw(1)
+    net.drain()
+    assert w.got == ["m"]
+
+
+@pytest.mark.rules("wait_omits_deadline", failover_timeout=2_500 * MS)
+def test_a_host_stays_until_the_former_station_is_given_up(net):
+    (a,) = net.attach(a=1)
+    net.freeze(1)
+    a.move(2)
+    net.wait_for(lambda: a.station)
+    assert a.hellos == [1, 2]
+
+
+@pytest.mark.rules("alone_without_failover")
+def test_a_token_does_not_suffice_once_failover_is_off(net):
+    a, w = net.attach(a=1, w=3)
+    net.settings = replace(net.settings, failover=False)
+    for core in net.cores.values():
+        core.configure(net.settings)
+    net.kill(1)
+    w.send("m", to="a")
+    net.run(PROMISED)
+    assert (a.station, a.got) == (None, [])
+    net.start(1)
+    net.drain()
+    assert a.got == ["m"]
