@@ -20,6 +20,7 @@ from roamcast.middleware.simulator.studies import max_cb, s_records
 
 COMMANDS = {
     "--scenario mixed --seed 5 --count 3": 3,
+    "--scenario failover --seed 5 --count 2": 2,
     "--scenario lan --seed 5 --count 6": 6,
     "--scenario cmd --seed 5 --count 8": 8,
     "--scenario live --seed 5 --count 8": 8,

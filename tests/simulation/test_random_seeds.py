@@ -9,7 +9,16 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
 
 @pytest.mark.parametrize(
     ("scenario", "count"),
-    [("mixed", 3), ("few", 4), ("long", 1), ("group", 3), ("topics", 3), ("mixed-live", 2), ("composite", 1)],
+    [
+        ("mixed", 3),
+        ("few", 4),
+        ("long", 1),
+        ("group", 3),
+        ("topics", 3),
+        ("mixed-live", 2),
+        ("composite", 1),
+        ("failover", 4),
+    ],
 )
 def test_guarantees_hold_under_random_seeds(scenario: str, count: int, seed: int) -> None:
     for run_seed in range(seed, seed + count):

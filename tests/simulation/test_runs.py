@@ -17,6 +17,7 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
 from roamcast.middleware.station.core import StationCore
 from tests.mutation.harness import mutated, use_mutants
 from tests.mutation.patches import MUTANTS
+from tests.mutation.seeds import KILLS
 
 COMMAND = [sys.executable, "-m", "roamcast.middleware.simulator.cli"]
 
@@ -52,25 +53,19 @@ def test_seeds_differ_and_results_come_in_their_order_from_any_number_of_process
     assert len(dict(map(reversed, one))) == 4  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize(
-    ("fault", "scenario", "seed", "rule"),
-    [
-        ("no_lastseq", "few", 1, "twice"),
-        ("late:PutLastSeq", "few", 1, "twice"),
-        ("agent-late:Acked", "mixed", 3, "twice"),
-    ],
-)
-def test_a_mutant_or_disk_fault_is_caught_with_evidence(fault: str, scenario: str, seed: int, rule: str) -> None:
-    """One fault of each kind. tests/mutation/seeds.py pins a seed for all of them."""
-    if fault in MUTANTS:
-        with mutated(fault):
-            result = run(scenario, seed)
+@pytest.mark.parametrize("prefix", ["no_", "late:", "agent-late:"])
+def test_a_mutant_or_disk_fault_is_caught_with_evidence(prefix: str) -> None:
+    """The first pinned fault of each kind. tests/mutation/test_seeds.py runs all of them."""
+    kill = next(kill for kill in KILLS if kill.fault.startswith(prefix))
+    if kill.fault in MUTANTS:
+        with mutated(kill.fault):
+            result = run(kill.scenario, kill.seed, overrides=kill.options)
     else:
-        result = run(scenario, seed, disk_faults=frozenset({fault}))
-    assert result.rule == rule
+        result = run(kill.scenario, kill.seed, disk_faults=frozenset({kill.fault}), overrides=kill.options)
+    assert result.rule == kill.violation
     assert result.witness
     assert len(result.tail) == 40
-    assert run(scenario, seed).rule == ""
+    assert run(kill.scenario, kill.seed, overrides=kill.options).rule == ""
 
 
 def test_an_exception_in_a_core_is_reported_with_its_location(monkeypatch: pytest.MonkeyPatch) -> None:
