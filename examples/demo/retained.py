@@ -3,6 +3,7 @@
 Also checked, for messages on a topic:
 
 - A message has the same timestamp at every host, and a smaller one than any message that happened after it.
+  Only its slot may differ, if the sender may have resent the message at another station.
 - After a retained message, the same session delivers neither that message nor one that happened before it.
 """
 
@@ -36,7 +37,7 @@ class RetainedMessages:
             message = self._case.messages.get(event.uid)
             if event.kind not in ("delivered", "retained") or message is None or not message.topic or not message.clock:
                 continue
-            self._compare_stamp(host, event)
+            self._compare_stamp(host, event, message)
             if message.retain:
                 newest[message.topic] = max(newest.get(message.topic, ((), "")), (event.stamp, message.uid))
             if event.kind == "retained":
@@ -51,16 +52,21 @@ class RetainedMessages:
     def compare(self) -> None:
         """Report hosts that end with an outdated retained message, and timestamps that contradict the causal order."""
         for topic, held in self._held.items():
-            for host, (stamp, uid) in held.items():
+            for host, (_, uid) in held.items():
                 newest = self._newest.get(topic)
-                if newest is not None and newest != (stamp, uid):
+                if newest is not None and newest[1] != uid:
                     self._report(f"{host} ends with {uid} as the retained message of {topic}, others with {newest[1]}")
         for messages in self._case.on_topic.values():
             self._compare_order([message for message in messages if message.uid in self._stamps])
 
-    def _compare_stamp(self, host: str, event: Event) -> None:
-        if self._stamps.setdefault(event.uid, event.stamp) != event.stamp:
-            self._report(f"{host} received {event.uid} with stamp {event.stamp}, others {self._stamps[event.uid]}")
+    def _compare_stamp(self, host: str, event: Event, message: Message) -> None:
+        first = self._stamps.setdefault(event.uid, event.stamp)
+        if first != event.stamp and not (first[0] == event.stamp[0] and self._may_be_resent(message)):
+            self._report(f"{host} received {event.uid} with stamp {event.stamp}, others {first}")
+
+    def _may_be_resent(self, message: Message) -> bool:
+        """Return whether the sender opened a session after it sent `message`."""
+        return any(t > message.t for t in self._attached.get(self._case.hosts[message.sender], ()))
 
     def _compare_order(self, messages: list[Message]) -> None:
         past = [0] * len(self._case.hosts)

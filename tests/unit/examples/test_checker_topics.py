@@ -25,7 +25,7 @@ FIELDS = {
 def run(script: str) -> Verdict:
     """Check the history written as lines of ``HOST EVENT [FIELD ...]``, with the fields of `FIELDS`.
 
-    Lines are in program order, one millisecond apart. The topic '*' stands for all topics.
+    Lines are in program order, one millisecond apart. The topic '*' stands for all topics. A stamp is TIME[/SLOT].
     """
     history = History()
     for t, line in enumerate(filter(None, map(str.strip, script.splitlines()))):
@@ -35,7 +35,8 @@ def run(script: str) -> Verdict:
         if entry.get("topic") == "*":
             entry["topic"] = ""
         if "stamp" in entry:
-            entry["stamp"] = [int(entry["stamp"]), 1]
+            time, _, slot = entry["stamp"].partition("/")
+            entry["stamp"] = [int(time), int(slot or 1)]
         if "epoch" in entry:
             entry["epoch"] = int(entry["epoch"])
         if kind == "presence":
@@ -283,6 +284,14 @@ def test_stamps_are_the_same_everywhere_and_follow_the_order() -> None:
     assert run(script.format(9)).witnesses == [
         "m has a larger stamp than a message on its topic that happened after it"
     ]
+
+
+def test_only_a_resent_message_may_have_stamps_of_two_stations() -> None:
+    script = SUBSCRIBED + "C request road in\nC change road subscribed\nC change_acked road\nA attached 1\n"
+    script += "A sent m road\n{}\nB delivered m road 10/1\nB acked m\nC delivered m road {}\nC acked m\n"
+    assert run(script.format("A attached 2", "10/2")).good
+    assert run(script.format("A attached 2", "11/2")).diverged == 1
+    assert run(script.format("", "10/2")).diverged == 1
 
 
 # ---- presence ----
