@@ -13,6 +13,7 @@ from examples.support.cluster import station_command
 from tests.support.harness import Bench, until
 
 TOPIC = "news"
+SIZE = 1_000
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "sleeper": "s1"}
 AWAKE = ["a", "b", "c"]
 
@@ -43,7 +44,7 @@ def wait_failover(bench: Bench, enabled: bool = True) -> None:
 
 def publish(bench: Bench, host: str, retain: bool = False) -> None:
     """Have `host` send a message on TOPIC."""
-    bench.ask(host, "send", count=1, to=None, size=64, topic=TOPIC, retain=retain)
+    bench.ask(host, "send", count=1, to=None, size=SIZE, topic=TOPIC, retain=retain)
 
 
 def events(bench: Bench, host: str, kind: str) -> list[Event]:
@@ -130,13 +131,23 @@ def test_a_frozen_station_does_not_restore_an_older_retained_message(make_bench:
     bench = begin(make_bench)
     bench.place("a", "s1")
     frozen = bench.station("s1")
+    uplink = bench.host_proxy("a", "s1")
+    inbound = [uplink, bench.station_proxy("s2", "s1"), bench.station_proxy("s3", "s1")]
+    stored = frozen.status()["streams"][0]["stored"]
     frozen.freeze()
-    for _ in range(2):
-        publish(bench, "a", retain=True)
-        bench.wait_stored("a")
+    forwarded = uplink.bytes_up
+    publish(bench, "a", retain=True)
+    until(lambda: uplink.bytes_up > forwarded + SIZE, "the message is in the station's socket")
+    for proxy in inbound:  # the station must read it before it learns that the host has left
+        proxy.blackhole(down=False)
+    publish(bench, "a", retain=True)
     until(lambda: len(events(bench, "b", "delivered")) == 2, "b has both messages")
     newer = events(bench, "a", "sent")[-1].uid
     frozen.thaw()
+    until(lambda: frozen.status()["streams"][0]["stored"] > stored, "s1 has stored the first message")
+    for proxy in inbound:
+        proxy.heal()
+    until(lambda: bench.station("s2").status()["failover"]["duplicates"], "s2 has suppressed the duplicate")
     bench.place("a", "s1")
     drain(bench)
     for host, station in (("a", "s1"), ("b", "s2")):
