@@ -131,12 +131,9 @@ KILLS = (
     Kill("no_taken", "group", 8, "no quiescence", {**LOSSES, "wired_loss": 0.0}),
     Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
     Kill("no_shift", "group", 16, "order", DRAINS),
-    # Views, slot reservations, snapshots and records in handover are durable.
+    # Views, snapshots and records in handover are durable.
     Kill("disk:PutView", "group", 2, "not quiet", WHOLE),
-    Kill("late:PutView", "group", 19, "slot assigned twice", {**WHOLE, "crash_per_effect": 0.02, "one_by_one": True}),
-    Kill("disk:PutReservation", "group", 3, "logs do not drain", JOINS),
     Kill("disk:PutStreams", "group", 5, "logs do not drain", WHOLE),
-    Kill("disk:PutHeld", "group", 14, "state lost", {**DRAINS, "crash_per_effect": 0.03}),
     Kill("disk:DropHeld", "group", 3, "no quiescence", {**DRAINS, "crash_per_effect": 0.02}),
     # Stations in clusters.
     Kill("own_for_all", "composite", 1, "not stable"),

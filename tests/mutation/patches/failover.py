@@ -335,4 +335,29 @@ MUTANTS = (
             "station.spools.drop(record, is_revoked)[:0]",
         ),
     ),
+    Mutant(
+        "save:view",
+        "A new membership view is not written to disk.",
+        Edit("middleware/state/station.py", "StationState.set_view", "self.persist(PutView(view))", "pass"),
+    ),
+    Mutant(
+        "save:reservation",
+        "A slot reservation is granted without being written to disk.",
+        Edit(
+            "middleware/membership/reservation.py",
+            "Reservation._note",
+            "self.station.persist(PutReservation(slot, generation))",
+            "pass",
+        ),
+    ),
+    Mutant(
+        "save:held",
+        "A successor confirms a record without writing it to disk.",
+        Edit(
+            "middleware/membership/drain.py",
+            "Drain._arrived",
+            "station.persist(PutHeld(peer, record.image()), *writes)",
+            "pass",
+        ),
+    ),
 )

@@ -1,4 +1,4 @@
-"""Timestamps, aliases and replay lists are on disk before anything depends on them."""
+"""Timestamps, aliases, replay lists and changes of membership are on disk before anything depends on them."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Reserve, Reserved
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.resending import assert_once_after_a_move, enter_twice
 
@@ -78,3 +79,38 @@ def test_a_revoked_message_stays_out_of_a_replay_list_after_a_restart(net):
     net.start(1)
     net.drain()
     assert a.got == ["+t", "SubscriptionEnded", "mail"]
+
+
+@pytest.mark.rules("save:reservation")
+def test_a_reserved_slot_is_not_granted_again_after_a_restart(net):
+    net.hand(1, 2, Reserve(4, 100))
+    net.restart(2)
+    net.hand(3, 2, Reserve(4, 200))
+    assert [answer.granted for answer in net.frames(Reserved)] == [True, False]
+
+
+@pytest.mark.rules("save:view")
+def test_the_slot_of_a_new_member_is_not_granted_after_a_restart(net):
+    net.tick(2, lambda core: core.add_station(4))
+    net.restart(2)
+    net.hand(3, 2, Reserve(4, 200))
+    assert [answer.granted for answer in net.frames(Reserved)] == [False]
+
+
+@pytest.mark.rules("save:held")
+def test_a_successor_that_restarts_during_a_retirement_still_knows_the_position_of_a_host(net):
+    a, w = net.attach(a=1, w=3, old="a")
+    w.send("first", to="a")
+    a.sleep()
+    w.send("second", to="a")
+    net.tick(1, lambda core: core.retire(2))
+    net.run(10 * SECOND)
+    net.restart(2)
+    net.kill(1)
+    del net.disks[1]
+    for slot in (2, 3):
+        net.tick(slot, lambda core: core.close_station(1, 2))
+    net.run(5 * SECOND)
+    a.move(3)
+    net.drain()
+    assert a.got == ["first", "second"]
