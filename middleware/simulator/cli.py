@@ -18,6 +18,7 @@ from typing import Any
 from roamcast.middleware.simulator.campaign import SCENARIOS, TABLE, campaign, draw
 from roamcast.middleware.simulator.engine.result import Result
 from roamcast.middleware.simulator.studies.clusters import study_clusters
+from roamcast.middleware.simulator.studies.handoff import study_handoff
 from roamcast.middleware.simulator.studies.lan import study_theorems, study_windows
 from roamcast.middleware.simulator.studies.max_cb import study_max_cb
 from roamcast.middleware.simulator.studies.reporting import Finding, Progress, show_progress
@@ -41,6 +42,7 @@ STUDIES = {
     "s-records": Study(study_records, "header sizes of station mail (Manabe et al.) and of other protocols", 3),
     "max-cb": Study(study_max_cb, "waiting time and tag size of live messages by MAX_CB (Yoshimoto et al.)", 3),
     "clusters": Study(study_clusters, "load and latency with clusters and gateways (Takamura et al.)", 3),
+    "handoff": Study(study_handoff, "added delay, buffer size and messages per handoff (Ohori et al.)", 1),
 }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from html import escape
-from math import log
+from math import ceil, floor, log, log10
 
 WIDTH = 760
 HEIGHT = 490
@@ -71,6 +71,24 @@ def line_chart(
         parts.append(_line(left, row - 4, left + 40, row - 4, colour, f'stroke-width="2" stroke-dasharray="{dashes}"'))
         parts.append(_text(left + 50, row, name, "start"))
     return "\n".join([*parts, "</svg>\n"])
+
+
+def stacked(charts: Sequence[str]) -> str:
+    """Return one image with the results of `line_chart` below each other."""
+    height = HEIGHT * len(charts)
+    size = f'viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}"'
+    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" {size}>']
+    parts += [f'<g transform="translate(0 {HEIGHT * row})">\n{chart}</g>' for row, chart in enumerate(charts)]
+    return "\n".join([*parts, "</svg>\n"])
+
+
+def linear_ticks(highest: float) -> list[float]:
+    """Return up to six round ticks from 0 to at least `highest`."""
+    if highest <= 0:
+        return [0, 1]
+    unit = 10.0 ** floor(log10(highest / 5))
+    step = next(unit * factor for factor in (1, 2, 5, 10) if 5 * unit * factor >= highest)
+    return [step * index for index in range(ceil(highest / step) + 1)]
 
 
 def _share(value: float, ticks: Sequence[float], is_logarithmic: bool) -> float:
