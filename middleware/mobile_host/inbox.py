@@ -16,7 +16,7 @@ gap, `late_max` bounds the late acknowledgements. They outlive an incarnation, b
 old messages. Dropping all ids at a gap would be wrong: a record that expired at an earlier station may replay messages
 that the previous station had sent.
 
-**Resume token.** Once the host has a token (`token.py`), the next session starts after the last delivered entry, so
+**Resume token.** Once the host has a token (`resume_token.py`), the next session starts after the last delivered entry, so
 nothing is replayed to the same process, and neither remembered ids nor late acknowledgements are needed.
 
 **Retained messages.** A retained message arrives at the position of its SUB and may be older than earlier ones. It is
@@ -44,9 +44,9 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.live_age import LiveAge
+from roamcast.middleware.mobile_host.resume_token import TokenTracker
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Told
-from roamcast.middleware.mobile_host.token import TokenTracker
 from roamcast.middleware.model.host_frames import Grant
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 

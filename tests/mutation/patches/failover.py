@@ -10,19 +10,19 @@ MUTANTS = (
         "resume_at_acked",
         "A session resumes after the last acknowledged message, so the process gets later ones again.",
         Edit(
-            "middleware/mobile_host/token.py", "TokenTracker.token", "raised(self._given, self._acked)", "self._acked"
+            "middleware/mobile_host/resume_token.py", "TokenTracker.token", "raised(self._given, self._acked)", "self._acked"
         ),
     ),
     Mutant(
         "taken_is_acked",
         "The token reports a message as acknowledged once the application has received it.",
-        Edit("middleware/mobile_host/token.py", "TokenTracker.advance", "first.settled", "first.passed"),
+        Edit("middleware/mobile_host/resume_token.py", "TokenTracker.advance", "first.settled", "first.passed"),
     ),
     Mutant(
         "past_not_saved",
         "The causal past of unacknowledged messages is not saved with the token.",
         Edit(
-            "middleware/mobile_host/token.py",
+            "middleware/mobile_host/resume_token.py",
             "TokenTracker.take_unsaved",
             "(self._acked, self._past, self.acked_sub)",
             "(self._acked, self._acked, self.acked_sub)",
@@ -36,7 +36,7 @@ MUTANTS = (
     Mutant(
         "live_past_ignored",
         "The token omits the causal past of live messages.",
-        Edit("middleware/mobile_host/token.py", "TokenTracker.extend_past", "", "return"),
+        Edit("middleware/mobile_host/resume_token.py", "TokenTracker.extend_past", "", "return"),
     ),
     # Admission.
     Mutant(

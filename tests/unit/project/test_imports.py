@@ -26,9 +26,11 @@ CORE_LIBRARY = {
     "hashlib",
     "heapq",
     "itertools",
+    "json",
     "math",
     "operator",
     "random",
+    "re",
     "struct",
     "typing",
 }
