@@ -49,7 +49,8 @@ class Message(_Acknowledgeable):
         retained: Whether it is the topic's retained message, delivered because this host subscribed. It may be older
             than messages that were already received.
         stamp: On a topic, a hybrid timestamp (microseconds) and a station slot. The message with the largest stamp is
-            the topic's newest, and every host agrees on that.
+            the topic's newest, and every host agrees on that. The slot only breaks ties; it can differ between hosts
+            if the message was resent in a failover.
         key: The message's identity, always the same at every host and in the sender's `Receipt.key`: the sender's name,
             its incarnation (`status["incarnation"]` as a number), and its sequence number for the message.
     """

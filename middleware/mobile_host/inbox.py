@@ -16,8 +16,8 @@ gap, `late_max` bounds the late acknowledgements. They outlive an incarnation, b
 old messages. Dropping all ids at a gap would be wrong: a record that expired at an earlier station may replay messages
 that the previous station had sent.
 
-**Resume token.** Once the host has a token (`resume_token.py`), the next session starts after the last delivered entry, so
-nothing is replayed to the same process, and neither remembered ids nor late acknowledgements are needed.
+**Resume token.** Once the host has a token (`resume_token.py`), the next session starts after the last delivered
+entry, so nothing is replayed to the same process, and remembered ids and late acknowledgements are not needed.
 
 **Retained messages.** A retained message arrives at the position of its SUB and may be older than earlier ones. It is
 outside the order: it is not remembered by id, and does not affect `seen`. Its SUB's entry refers to it, so a replay
