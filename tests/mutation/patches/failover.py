@@ -10,7 +10,10 @@ MUTANTS = (
         "resume_at_acked",
         "A session resumes after the last acknowledged message, so the process gets later ones again.",
         Edit(
-            "middleware/mobile_host/resume_token.py", "TokenTracker.token", "raised(self._given, self._acked)", "self._acked"
+            "middleware/mobile_host/resume_token.py",
+            "TokenTracker.token",
+            "raised(self._given, self._acked)",
+            "self._acked",
         ),
     ),
     Mutant(

@@ -99,7 +99,7 @@ class Device:
         self.reach = {slot}
         self.do(lambda core: core.move(slot))
 
-    def sleep(self) -> None:
+    def suspend(self) -> None:
         self.do(AgentCore.suspend)
 
     def boot(self, slot: int) -> None:

@@ -54,7 +54,7 @@ def test_a_reply_follows_its_question_after_the_agent_has_died(net):
     w.send("remark")
     a.misses = (Data,)
     a.send("reply", to="observer")
-    a.sleep()
+    a.suspend()
     a.misses = ()
     net.kill(1)
     a.reach = {2}

@@ -30,7 +30,7 @@ def test_a_receiver_without_a_token_moves_between_such_stations(net):
 def test_the_replay_list_covers_what_an_earlier_session_has_sent(net):
     sender, receiver = net.attach(sender=1, receiver=1, old="receiver")
     enter_twice(net, sender, receiver)
-    receiver.sleep()
+    receiver.suspend()
     net.choked[net.connections + 1] = -1 << 60  # the next connection takes no MSG
     receiver.move(1)
     net.report_full(receiver)
@@ -44,7 +44,7 @@ def test_a_replay_list_is_bounded_by_the_window_even_after_a_restart(net):
     bodies = [f"{number:0100}" for number in range(40)]
     for body in bodies:
         w.send(body, to="a")
-    a.sleep()
+    a.suspend()
     a.misses = ()
     net.restart(1)
     a.move(2)
@@ -100,7 +100,7 @@ def test_a_late_report_of_progress_does_not_lower_the_floor(net):
     a.move(2)
     w.send("second", to="a")
     net.run(2 * SECOND)
-    a.sleep()
+    a.suspend()
     net.run(COLLECTED)
     net.drain()
     assert a.got == ["first", "second"]
@@ -111,7 +111,7 @@ def test_a_value_replaces_one_that_its_sender_has_received_from_a_fast_clock(net
     a, w, late = net.attach(a=1, w=3, late=2)
     a.subscribe()
     net.skews[3] = 60 * SECOND
-    w.sleep()
+    w.suspend()
     w.move(3)
     w.publish("older", retain=True)
     a.publish("newer", retain=True)

@@ -15,7 +15,7 @@ def leave_a_replay_list(net, host):
     """Start a move from station 1 to 2 whose WELCOME is lost, so that station 1 keeps the host's replay list."""
     host.misses = (Welcome,)
     host.move(2)
-    host.sleep()
+    host.suspend()
     host.misses = ()
     assert any(net.disks[1].spools.values())
 
@@ -101,7 +101,7 @@ def test_the_slot_of_a_new_member_is_not_granted_after_a_restart(net):
 def test_a_successor_that_restarts_during_a_retirement_still_knows_the_position_of_a_host(net):
     a, w = net.attach(a=1, w=3, old="a")
     w.send("first", to="a")
-    a.sleep()
+    a.suspend()
     w.send("second", to="a")
     net.tick(1, lambda core: core.retire(2))
     net.run(10 * SECOND)

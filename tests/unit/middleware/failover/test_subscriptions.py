@@ -61,7 +61,7 @@ def test_a_message_is_kept_for_a_subscription_that_has_not_arrived_yet(net):
     net.lose = entries(of=1)
     a.acknowledges = False
     a.subscribe()
-    a.sleep()
+    a.suspend()
     w.publish("concurrent")
     net.run(COLLECTED)
     net.lose = nothing
