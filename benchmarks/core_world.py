@@ -245,8 +245,8 @@ class CoreWorld:
                 core.learn_host(host.number, host.name)
 
         def subscribe_all(core: StationCore) -> None:
-            if topics:
-                core.persist(*(subscribe(core, host.number, topics) for host in fresh))
+            for host in fresh if topics else ():
+                core.persist(*subscribe(core, (host.number, host.incarnation), topics))
 
         for slot, station in self.stations.items():
             station.tick(enrol if slot == home_slot else learn, subscribe_all)

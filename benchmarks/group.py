@@ -94,7 +94,12 @@ class StationGroup:
                 node.put(host_key(card.name), host_value(card))
                 core.enrol(card.number, card.name)
             topics = self._add_topics(node, subscribed)
-            states = [subscribe(core, card.number, topics[card.name]) for card in cards if card.name in topics]
+            states = [
+                write
+                for card in cards
+                if card.name in topics
+                for write in subscribe(core, (card.number, self._incarnation(card.name)), topics[card.name])
+            ]
             result = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
             opened.store.commit([*rows, *states, *result])
@@ -113,6 +118,9 @@ class StationGroup:
             for host in hosts:
                 subs.setdefault(host, []).append(number)
         return subs
+
+    def _incarnation(self, name: str) -> int:
+        return random.Random(f"{self.workdir.name} {name}").getrandbits(64) | 1 << 63
 
     def _write_credential(self, name: str) -> str:
         addresses = tuple(
@@ -136,14 +144,13 @@ class StationGroup:
     def fleet(self, module: str = "fleet", only: str = "") -> Child:
         """Start the load generator `module` with the hosts whose names start with `only`. They are not attached yet."""
         cards = [read_station(station.directory).info for station in self._cluster.stations]
-        rng = random.Random(self.workdir.name)
         places = [
             {
                 **_place(
                     placement, cards[placement.station].hosts, cards[placement.station].key, self._keys[placement.name]
                 ),
                 "slot": cards[0].slot,
-                "incarnation": rng.getrandbits(64) | 1 << 63,
+                "incarnation": self._incarnation(placement.name),
             }
             for placement in self._light
             if placement.name.startswith(only)

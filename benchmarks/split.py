@@ -8,6 +8,8 @@ from types import ModuleType
 from typing import Any
 
 from benchmarks.child import Json
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.net import hosts, peers
 from roamcast.mss_station.net.hosts import HostPort
@@ -29,6 +31,8 @@ POLL = "poll"
 """The time that no timer covers: the event loop, the poller and the clock."""
 
 ENCODE_PEER, DECODE_PEER = "encode_peer", "decode_peer"
+PROGRESS_FRAMES = "Progress"
+"""The type under which DATA frames with a PROGRESS entry are counted. Their size depends on the active hosts."""
 
 PARTS: list[tuple[Any, str, str]] = [
     (Engine, "_advance", LOOP),
@@ -118,7 +122,8 @@ class PeerFrames:
         def counted(given: Any) -> Any:
             made = original(given)
             frame, data = (made, given) if isinstance(given, bytes) else (given, made)
-            entry = self._counted.setdefault(type(frame).__name__, [0, 0])
+            has_progress = isinstance(frame, DataBatch) and any(row.kind is Kind.PROGRESS for row in frame.rows)
+            entry = self._counted.setdefault(PROGRESS_FRAMES if has_progress else type(frame).__name__, [0, 0])
             entry[0] += 1
             entry[1] += len(data)
             return made

@@ -153,6 +153,7 @@ def headers(results: list[Json], fans: list[Json]) -> str:
     verdict = "equal" if headers_are_equal(results) else "NOT EQUAL: the header depends on the number of hosts"
     notes = [
         "Bytes beyond the body and the sender's name, with one message per frame. Messages of a tick share a frame.",
+        "Not included: PROGRESS entries, which carry each active host's acknowledgement to all stations every 5 s.",
         f"One CLAIMS frame is sent per 20 ms of traffic. Host link and DATA sizes across host counts: {verdict}.",
     ]
     for entry in fans:

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 from types import MappingProxyType
 
 import pytest
 
 from benchmarks import mail_rate, topic_costs, topic_tables
+from benchmarks.core_world import CoreWorld
+from benchmarks.group import StationGroup, place_hosts
 from benchmarks.plan import quick_plan
 from benchmarks.topic_fan import Case, cases
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.topics import Topics
 
 PLAN = quick_plan((2,))
 
@@ -35,6 +40,26 @@ def test_a_subscription_is_one_log_entry_with_or_without_a_retained_message(tmp_
     assert [cost["rows"] for cost in costs] == [1, 1]
     assert costs[0]["bytes"] == costs[1]["bytes"] > 50
     assert "3 existing, retained message" in topic_tables.subscribing(costs)
+
+
+def test_prepared_subscriptions_hold_at_every_core(tmp_path: Path) -> None:
+    (topic,) = topic_costs.topics_of(1)
+    with CoreWorld(tmp_path / "world", 2) as world:
+        world.set_topics(Topics([topic]))
+        hosts = [*world.enrol(["here", "there"], 1, [topic.number]), *world.enrol(["other"], 1)]
+        world.attach(hosts, lambda i: 1 + i % 2)
+        hosts[2].publish(Kind.TOPIC, topic.name, b"body")
+        world.settle()
+        assert [host.delivered for host in hosts] == [1, 1, 0]
+
+
+def test_prepared_subscriptions_hold_at_every_process(tmp_path: Path) -> None:
+    hosts = place_hosts(3, 2)
+    group = StationGroup(tmp_path / "group", 2, hosts, subscribed={"news": [host.name for host in hosts[:2]]})
+    with closing(group), closing(group.fleet()) as fleet:
+        fleet.ask("attach")
+        result = fleet.ask("round", seconds=60, body_bytes=16, rate=0, in_flight=1, count=3, audiences=[("news", 2)])
+    assert result["deliveries"] == 6
 
 
 def test_attaching_and_revoking(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
