@@ -5,7 +5,6 @@ from __future__ import annotations
 import getpass
 import ipaddress
 import os
-import shutil
 import socket
 import subprocess
 import time
@@ -19,6 +18,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from benchmarks.debian_packages import find_server, unpacked
 from examples.support.cluster import READY_S_MAX, CommandFailed
 from examples.support.relay import free_port
 from roamcast.middleware.model.settings import Settings
@@ -27,9 +27,6 @@ HOST = "127.0.0.1"
 WINDOW = Settings().window_entries
 """Unacknowledged messages, as in Roamcast. MQTT's default of 20 would handicap it on long links."""
 
-UNPACKED = Path(__file__).resolve().parents[1] / ".venv" / "mosquitto"
-"""Where dev.py unpacks the Debian package if the system has no mosquitto."""
-
 MISSING = (
     "mosquitto was not found, and the link benchmark compares Roamcast with it. Install it "
     "(Debian and Ubuntu: apt install mosquitto; macOS: brew install mosquitto) and put it on PATH."
@@ -37,8 +34,7 @@ MISSING = (
 
 
 def find() -> str | None:
-    folders = (os.environ.get("PATH", ""), "/usr/sbin", str(UNPACKED / "usr/sbin"))
-    return shutil.which("mosquitto", path=os.pathsep.join(folders))
+    return find_server("mosquitto")
 
 
 def version() -> str:
@@ -88,9 +84,9 @@ def _program() -> str:
 
 
 def _environment() -> dict[str, str]:
-    if not Path(_program()).is_relative_to(UNPACKED):
+    if not Path(_program()).is_relative_to(unpacked("mosquitto")):
         return dict(os.environ)
-    libraries = {str(library.parent) for library in UNPACKED.rglob("*.so*")}
+    libraries = {str(library.parent) for library in unpacked("mosquitto").rglob("*.so*")}
     return {**os.environ, "LD_LIBRARY_PATH": os.pathsep.join(sorted(libraries))}
 
 

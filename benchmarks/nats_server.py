@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from benchmarks.debian_packages import find_server
 from benchmarks.nats_link import HOST
 from examples.support.cluster import CommandFailed
 from examples.support.relay import free_port
-
-UNPACKED = Path(__file__).resolve().parents[1] / ".venv" / "nats-server"
-"""Where dev.py unpacks the Debian package if the system has no nats-server."""
 
 MISSING = (
     "nats-server was not found, so JetStream was not measured. Install it "
@@ -23,8 +19,7 @@ MISSING = (
 
 def find() -> str | None:
     """Return the path of nats-server, or None."""
-    folders = (os.environ.get("PATH", ""), "/usr/sbin", str(UNPACKED / "usr/sbin"))
-    return shutil.which("nats-server", path=os.pathsep.join(folders))
+    return find_server("nats-server")
 
 
 def version() -> str:
