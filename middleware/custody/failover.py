@@ -37,6 +37,11 @@ class Failover:
         """The records of the sessions that `stop` has ended."""
         self._answer_until = 0
 
+    @property
+    def _is_on(self) -> bool:
+        """Whether failover is enabled and there is another station to send hosts to."""
+        return self.station.settings.failover and bool(self.station.fifo.peers)
+
     def start(self) -> None:
         """Start the timeouts, in the first tick."""
         self._started_at = self._copied_at = self.station.now
@@ -62,7 +67,7 @@ class Failover:
         pauses. The peers' silence meanwhile is no evidence of isolation.
         """
         station = self.station
-        is_checking = station.settings.failover and bool(station.fifo.peers) and self._check_at > 0
+        is_checking = self._is_on and self._check_at > 0
         if is_checking and station.now > self._check_at + station.settings.failover_timeout // 2:
             self._sessions.live.pause()
             self._check_at = station.now
@@ -78,7 +83,7 @@ class Failover:
     def stop(self) -> None:
         """Send all hosts away, and accept no more frames from hosts."""
         station = self.station
-        if station.settings.failover and station.fifo.peers and not self.is_stopping:
+        if self._is_on and not self.is_stopping:
             self.is_stopping = True
             self._sent_away = list(station.channels.values())
             self._answer_until = station.now + station.settings.failover_timeout // 2
@@ -114,15 +119,14 @@ class Failover:
         """Return the monotonic time at which `run_timers` must run, or None."""
         if self.is_stopping and self.station.now < self._answer_until:
             return self._answer_until
-        return self._check_at if self.station.settings.failover and self.station.fifo.peers else None
+        return self._check_at if self._is_on else None
 
     def run_timers(self) -> None:
         """Check whether the station is isolated: periodically, and in every tick while it is."""
         station = self.station
         if station.now < self._check_at and not self.is_isolated:
             return
-        is_checking = station.settings.failover and bool(station.fifo.peers)
-        self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if is_checking else 0
+        self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if self._is_on else 0
         was_isolated, self.is_isolated = self.is_isolated, self._lacks_peers()
         if self.is_isolated and not was_isolated:
             station.notice("warning", "isolated", hosts=sum(record.tokens for record in station.channels.values()))
@@ -139,7 +143,7 @@ class Failover:
         if copied > self._copied or copied >= station.table.origins[station.own].stored or is_transferring:
             self._copied_at = now
         self._copied = copied
-        if not station.settings.failover or fifo.copies < 2 or not fifo.peers:
+        if not self._is_on or fifo.copies < 2:
             return False
         heard_at = max(self._started_at, *(fifo.last_heard.get(peer, 0) for peer in fifo.peers))
         timeout = station.settings.isolation_timeout + max(map(fifo.timing.allowance, fifo.peers))
