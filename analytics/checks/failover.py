@@ -26,12 +26,20 @@ def resent(history: History, names: Sequence[str]) -> list[dict[str, Any]]:
         count = len(np.unique(numbers))
         ids = " and ".join(map(history.name, sorted(mine[numbers == numbers[0]].tolist())))
         more = f", and {count - 1} more" if count > 1 else ""
-        findings.append({
-            "kind": "resent", "severity": UNDECIDED, "client": client, "host": names[client], "count": count,
-            "slot": history.slot[first], "n": history.n[first], "wall": history.wall[mine].max(),
-            "witness": f"host {names[client]} resent its message {numbers[0]} ({ids}) after a failover{more}; the "
-            "audit does not check the deliveries of resent messages",
-        })  # fmt: skip
+        findings.append(
+            {
+                "kind": "resent",
+                "severity": UNDECIDED,
+                "client": client,
+                "host": names[client],
+                "count": count,
+                "slot": history.slot[first],
+                "n": history.n[first],
+                "wall": history.wall[mine].max(),
+                "witness": f"host {names[client]} resent its message {numbers[0]} ({ids}) after a failover{more}; the "
+                "audit does not check the deliveries of resent messages",
+            }
+        )
     return findings
 
 

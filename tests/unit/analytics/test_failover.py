@@ -17,10 +17,21 @@ from tests.unit.analytics.sampling import sample_size
 from tests.unit.analytics.test_nights import DAYS, nights
 
 NO_STATION_FAULTS: dict[str, Any] = {
-    "outage": "", "crashes_count": 0, "crash_per_effect": 0.0, "freezes_count": 0, "partitions_count": 0,
-    "stops_count": 0, "full_per_write": 0.0, "wired_loss": 0.0, "wired_slow": 0.0, "lost_count": 0, "retired_count": 0,
-    "added_count": 0, "gateways_count": 0, "layouts_count": 0,
-}  # fmt: skip
+    "outage": "",
+    "crashes_count": 0,
+    "crash_per_effect": 0.0,
+    "freezes_count": 0,
+    "partitions_count": 0,
+    "stops_count": 0,
+    "full_per_write": 0.0,
+    "wired_loss": 0.0,
+    "wired_slow": 0.0,
+    "lost_count": 0,
+    "retired_count": 0,
+    "added_count": 0,
+    "gateways_count": 0,
+    "layouts_count": 0,
+}
 
 
 def kinds(report: Report, severity: str) -> set[object]:

@@ -224,9 +224,16 @@ HOPS: dict[str, Any] = {
 """Much moves, nothing else happens, and live frames are slow."""
 
 SMALL = HOPS | {
-    "stations": 3, "hosts": 3, "late_hosts": 0, "added_count": 0, "retired_count": 0, "lost_count": 0,
-    "claims_tick": 20_000, "away": 0.0, "messages": 50,
-}  # fmt: skip
+    "stations": 3,
+    "hosts": 3,
+    "late_hosts": 0,
+    "added_count": 0,
+    "retired_count": 0,
+    "lost_count": 0,
+    "claims_tick": 20_000,
+    "away": 0.0,
+    "messages": 50,
+}
 STILL = SMALL | {"hops_count": 0}
 
 MUTANTS = [

@@ -1,4 +1,4 @@
-"""What a station keeps for a host: skipped entries, its backlog, and the spool of entries in flight at a handoff."""
+"""Test skipped entries, the backlog of a host, and the spool of entries in flight at a handoff."""
 
 from __future__ import annotations
 

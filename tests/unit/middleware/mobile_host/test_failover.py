@@ -1,4 +1,4 @@
-"""How soon a host with a resume token leaves a failed station, and where it goes."""
+"""Test when a host with a resume token leaves a failed station, and which station it chooses."""
 
 from dataclasses import replace
 
