@@ -303,7 +303,6 @@ SURVIVORS = (
     Survivor("no_older_answer", "The comparison of digests finds the difference.", "lan", LAN_SEEDS, PURGES),
     # Writes that can be derived again after a restart.
     Survivor("disk:PutBody", "The body is pulled again.", "few", FEW_SEEDS),
-    Survivor("disk:DropSpoolItems", "Every start deletes unreferenced payloads.", "failover", range(1, 3), REPLAYS),
     Survivor("split:DropRows", "All stations have passed the dropped entries.", "few", FEW_SEEDS),
     Survivor("agent-disk:OutboxTrimmed", "The next WELCOME repeats the sequence number.", "few", FEW_SEEDS),
     Survivor("agent-disk:Told", "The notice is delivered again.", "few", FEW_SEEDS),
@@ -340,7 +339,8 @@ SURVIVORS = (
         SMALL_SEEDS,
         {**MAIL_CRASHES, "story": "lost"},
     ),
-    # Rules that random schedules do not need. Directed tests kill these mutants.
+    # Rules that random schedules do not need. Directed tests kill these faults.
+    Survivor("disk:DropSpoolItems", "Every start deletes unreferenced payloads.", "failover", range(1, 3), REPLAYS),
     Survivor("no_relay", "Recovery and replies alone spread the update.", SINGLE_ITEM, SMALL_SEEDS),
     Survivor("sender_told", "It costs one needless send.", SINGLE_ITEM, SMALL_SEEDS),
     Survivor("source_left_out", "No store is rolled back in this scenario.", SINGLE_ITEM, SMALL_SEEDS),
