@@ -14,7 +14,7 @@ from typing import Final
 
 from roamcast.middleware.model.settings import MIB
 from roamcast.mss_station.errors import StoreNotCommitted
-from roamcast.mss_station.store import Store
+from roamcast.mss_station.store import RESERVE_BYTES, Store
 from roamcast.mss_station.system.datadir import FREE_SHARE
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.limits import INT64_MAX
@@ -74,4 +74,6 @@ class DiskGuard:
         if log_bytes + backlog_bytes < SMALL_STORE_BYTES:
             kept_free = min(kept_free, SMALL_STORE_FREE_BYTES)
         room = usage.free + self._store.unused_bytes() - kept_free - MOVE_COPIES * log_bytes
+        if not self._store.has_reserve():
+            room -= RESERVE_BYTES  # the store accepts no messages until it has taken this space back
         return room, 1 if self.reason is None else min(usage.total // RESUME_SHARE, RESUME_BYTES_MAX)

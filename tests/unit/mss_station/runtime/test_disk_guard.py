@@ -12,6 +12,7 @@ import pytest
 from roamcast.middleware.model.settings import MIB
 from roamcast.mss_station.runtime.disk_guard import DISK_LOW, MOVE_COPIES, SMALL_STORE_BYTES, DiskGuard
 from roamcast.mss_station.store import StationIdentity, Store
+from roamcast.mss_station.store.reserve import RESERVE_BYTES, Reserve
 from roamcast.mss_station.system.metrics import Metrics
 
 
@@ -51,6 +52,20 @@ def test_intake_stops_at_a_tenth_and_resumes_with_a_margin(
         reasons.append(guard.reason)
     assert reasons == [None, DISK_LOW, DISK_LOW, None]
     assert [record.getMessage().partition(":")[0] for record in caplog.records] == ["disk_low", "disk_has_room"]
+
+
+def test_the_space_of_a_released_reserve_does_not_resume_intake(
+    tmp_path: Path, guard: DiskGuard, disk: SimpleNamespace, caplog: pytest.LogCaptureFixture
+) -> None:
+    disk.free = 0
+    guard.measure(0, 60 * MIB)
+    assert Reserve(tmp_path).release()
+    disk.free += RESERVE_BYTES
+    guard.measure(0, 60 * MIB)
+    assert guard.reason == DISK_LOW and "disk_has_room" not in caplog.text
+    disk.free += 12 * MIB
+    guard.measure(0, 60 * MIB)
+    assert guard.reason is None
 
 
 def test_a_small_store_works_on_a_large_disk_that_other_files_have_filled(
