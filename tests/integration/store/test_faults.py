@@ -41,14 +41,14 @@ print("free", flush=True)
 """
 
 
-@pytest.mark.parametrize("child", ["full_disk.py", "full_backlog.py"])
+@pytest.mark.parametrize("child", ["full_disk", "full_backlog", "full_station"])
 def test_disk_full_on_a_small_volume(tmp_path: Path, child: str) -> None:
     mount = f'mount -t tmpfs -o size=24m none "{tmp_path}"'
     enter = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
     if not shutil.which("unshare") or subprocess.run([*enter, mount], capture_output=True).returncode:
         pytest.skip("no volume of one's own can be mounted here")
-    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, str(CHILDREN / child), str(tmp_path)]
-    run = subprocess.run(script, capture_output=True, text=True, timeout=120)
+    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, "-m", f"{__package__}.{child}", str(tmp_path)]
+    run = subprocess.run(script, cwd=CHILDREN.parents[2], capture_output=True, text=True, timeout=120)
     assert run.stdout == "fine\n", run.stderr
 
 

@@ -1,0 +1,83 @@
+"""A script that fills a real station on a private 24 MiB volume with a backlog. It prints "fine" if all checks pass."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from examples.support.cluster import Cluster, station_command, wait_for
+from roamcast.mh_agent import Agent, Message
+from roamcast.middleware.model.settings import MIB
+from roamcast.mss_station.runtime.disk_guard import DISK_LOW
+
+BODIES = [bytes([number]) * 100_000 for number in range(90)]
+"""More than the volume has room for."""
+
+QUICK_STATION = """
+import functools, sys
+from roamcast.mss_station import cli
+from roamcast.mss_station.config import settings
+from roamcast.mss_station.store import space, store
+settings.Settings = functools.partial(settings.Settings, collect_interval=100_000)
+space.SAMPLE_INTERVAL = store.SAMPLE_INTERVAL = 100_000
+sys.exit(cli.main(sys.argv[1:]))
+"""
+"""``mss-station`` with shorter intervals for garbage collection and shrinking."""
+
+
+def launch(command: list[str], **options: Any) -> subprocess.Popen[bytes]:
+    return subprocess.Popen([sys.executable, "-c", QUICK_STATION, *command[1:]], **options)
+
+
+def is_full() -> bool:
+    status = station.status()
+    return status["backlog"]["bytes"] > 4 * MIB and status["uplinks"] == DISK_LOW
+
+
+def store_bytes() -> int:
+    return sum(file.stat().st_size for file in station.directory.glob("station.db*"))
+
+
+def assert_no_commit_failed() -> None:
+    status = station.status()
+    assert status["store"]["state"] == "open" and "commits_failed" not in status["counters"], status
+
+
+volume = Path(sys.argv[1])
+with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
+    cluster = stack.enter_context(Cluster(Path(home), 1, launch=launch))
+    (station,) = cluster.stations
+    station.directory.symlink_to(shutil.move(station.directory, volume))
+    station_command("config", "set", station.directory, "settings/spool-grace", "1ms")
+    cluster.enrol(["ada", "bob"])
+    cluster.start()
+
+    ada = stack.enter_context(Agent(cluster.credentials["ada"]))
+    receipts = [ada.send("bob", body) for body in BODIES]
+    wait_for(is_full, "intake to stop")
+    wait_for(lambda: (ada.status["waiting"] or {}).get("reason") == DISK_LOW, "the sender to learn the reason")
+    wait_for(lambda: "disk_low" in station.output(), "the warning")
+    assert DISK_LOW in station.output()
+    assert_no_commit_failed()
+
+    station.kill()
+    cluster.start()
+    wait_for(lambda: is_full() and DISK_LOW in station_command("status", station.directory), "intake to stop again")
+    assert store_bytes() > 4 * MIB and receipts[-1].wait(0) == "pending"
+
+    # The last messages arrive only if intake resumes.
+    bob = stack.enter_context(Agent(cluster.credentials["bob"]))
+    ada.send("bob", b"end")
+    for number, body in enumerate([*BODIES, b"end"]):
+        event = bob.receive(60)
+        assert isinstance(event, Message) and event.body == body, f"message {number}\n{station.output()}"
+    bob.close()
+    wait_for(lambda: store_bytes() < 2 * MIB, "the store to shrink")
+    assert "disk_has_room" in station.output()
+    assert_no_commit_failed()
+print("fine")
