@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import chain, islice, zip_longest
+from itertools import islice, zip_longest
 
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
 from roamcast.middleware.model.host_state import HostState, Stage
-from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, Row, Vector, entry
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, Row, Vector, entry
 from roamcast.middleware.state.station import StationState
 
 HOSTS_PER_STEP = 1_000
@@ -27,8 +27,8 @@ class Needs:
         """The entries that no member of each audience needs."""
         self._any_topic = settled
         """The limit of all topics, which the hosts with unknown subscriptions lower."""
-        self._last_in_need: int | None = None
-        """The host that needed the last entry with an alias. It probably needs the next one too."""
+        self._released: set[MessageId] = set()
+        """The entries that `check_aliases` has found to be unneeded."""
 
     def compute(self) -> Iterator[int]:
         """Compute the limits of broadcasts and topics, yielding the number of hosts visited in each step."""
@@ -58,16 +58,15 @@ class Needs:
         return None if state is None or state.has_expired or self._station.has_left(host) else state
 
     def is_needed(self, row: Row, audience: int) -> bool:
-        """Return whether the delivered entry `row`, which belongs to `audience`, must be kept."""
-        if audience >= NOBODY:
-            limit = self._limits.get(audience, self._any_topic)
-            if row.n <= entry(limit, row.slot):
-                return False
-            if row.n > entry(self._settled, row.slot) or not self._station.duplicates.has_alias(row):
-                return True
-            return not self._station.duplicates.covers(limit, row) and self._is_needed_under_any_id(row, audience)
+        """Return whether the delivered entry `row`, which belongs to `audience`, must be kept.
+
+        For a broadcast or topic message with an alias, the answer may be a needless True until `check_aliases`.
+        """
         if row.n > entry(self._settled, row.slot):
             return True
+        if audience >= NOBODY:
+            limit = self._limits.get(audience, self._any_topic)
+            return not self._station.duplicates.covers(limit, row) and row.id not in self._released
         state = self._active_state(-audience)
         if state is None:
             return False
@@ -75,19 +74,24 @@ class Needs:
             return any(change.position == row.position for change in state.changes)
         return not self._station.duplicates.covers(state.floor, row)
 
-    def _is_needed_under_any_id(self, row: Row, audience: int) -> bool:
-        """Check each host, because some floors may cover only the entry and the others only its alias."""
+    def check_aliases(self, row: Row, audience: int) -> Iterator[int]:
+        """Release `row` if some floors cover it and all others cover an alias, which no common limit can show.
+
+        Yield the number of hosts visited in each step.
+        """
         station = self._station
-        if audience != EVERYBODY and not station.duplicates.covers(self._any_topic, row):
-            return True
+        duplicates = station.duplicates
+        if audience < EVERYBODY or row.n > entry(self._settled, row.slot) or not duplicates.has_alias(row):
+            return
+        if audience != EVERYBODY and not duplicates.covers(self._any_topic, row):
+            return
         hosts = station.registry.states if audience == EVERYBODY else station.registry.subscribers.get(audience, ())
-        suspects = [self._last_in_need] if self._last_in_need is not None and self._last_in_need in hosts else []
-        for host in chain(suspects, hosts):
-            state = self._active_state(host)
-            if state is not None and not station.duplicates.covers(state.floor, row):
-                self._last_in_need = host
-                return True
-        return False
+        for states in self._steps(hosts):
+            is_covered = all(duplicates.covers(state.floor, row) for state in states)
+            yield len(states)
+            if not is_covered:
+                return
+        self._released.add(row.id)
 
 
 def _lowest(limit: Vector, states: list[HostState]) -> Vector:

@@ -34,7 +34,9 @@ IDLE_ROUNDS = 12
 TICK_BUDGET = 4_000
 """The work of one tick, in visits of a host's state. One takes about a microsecond."""
 ENTRY_COST = 4
-"""The cost of moving or deleting a log entry."""
+"""The cost of deleting a log entry."""
+ARCHIVE_COST = 12
+"""The cost of writing an entry to the backlog."""
 WRITE_COST = 25
 """The cost of a query or of saving a host's state."""
 BYTES_PER_COST = 512
@@ -141,7 +143,7 @@ class Retention:
             cost += ENTRY_COST
             if is_needed:
                 archived.append((position, audience, tuple(cut), row))
-                cost += row.held // BYTES_PER_COST
+                cost += ARCHIVE_COST + row.held // BYTES_PER_COST
             if row.kind not in STATION_KINDS:
                 senders[row.host, row.incarnation] = None
         if not evicted:
@@ -174,20 +176,29 @@ class Retention:
 
     def _trim(self, needs: Needs) -> Iterator[int]:
         """Delete the entries at the head of each queue that are not needed."""
-        station = self.station
-        queues = station.queues
-        for audience in list(queues.queues):
-            while audience in queues.queues and not needs.is_needed(queues.queues[audience].head.row, audience):
-                head = None
-                cost = WRITE_COST
-                for backlog_entry in queues.read(audience, queues.queues[audience].head.position - 1):
-                    if cost >= TICK_BUDGET or needs.is_needed(backlog_entry.row, audience):
-                        head = backlog_entry
-                        break
-                    cost += 2 * ENTRY_COST + backlog_entry.row.held // BYTES_PER_COST
-                station.persist(queues.trim(audience, head))
-                yield cost
+        queues = self.station.queues.queues
+        for audience in list(queues):
+            while audience in queues:
+                first = queues[audience].head.row
+                if needs.is_needed(first, audience):
+                    yield from needs.check_aliases(first, audience)
+                if needs.is_needed(first, audience):
+                    break
+                yield self._trim_head(needs, audience)
             yield 1
+
+    def _trim_head(self, needs: Needs, audience: int) -> int:
+        """Delete a queue's entries up to the first needed one, within one tick's budget. Return the cost."""
+        queues = self.station.queues
+        head = None
+        cost = WRITE_COST
+        for backlog_entry in queues.read(audience, queues.queues[audience].head.position - 1):
+            if cost >= TICK_BUDGET or needs.is_needed(backlog_entry.row, audience):
+                head = backlog_entry
+                break
+            cost += 2 * ENTRY_COST + backlog_entry.row.held // BYTES_PER_COST
+        self.station.persist(queues.trim(audience, head))
+        return cost
 
     def _forget_duplicates(self) -> Iterator[int]:
         """Forget the duplicates that have left the table and whose first entry has been deleted."""

@@ -259,6 +259,11 @@ MUTANTS = (
         "Messages are still kept for a host that has expired.",
         Edit("middleware/custody/needs.py", "Needs._active_state", "state.has_expired", "False"),
     ),
+    Mutant(
+        "aliases_not_checked",
+        "A resent broadcast is kept until all floors cover it under the same id.",
+        Edit("middleware/custody/needs.py", "Needs.check_aliases", "self._released.add(row.id)", "pass"),
+    ),
     # Stations that are cut off or stopping.
     Mutant(
         "isolated_keeps_hosts",

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from roamcast.middleware.custody.progress import HOSTS_PER_ENTRY
-from roamcast.middleware.custody.retention import ENTRY_COST, TICK_BUDGET
+from roamcast.middleware.custody.retention import ARCHIVE_COST, TICK_BUDGET
 from roamcast.middleware.delivery.downlink import BACKLOG_ENTRIES_PER_TICK
 from roamcast.middleware.model.backlog import MemoryBacklog, PutBacklog
 from roamcast.middleware.model.effects import Deliver, Notice, Persist
@@ -335,5 +335,5 @@ def test_a_long_log_moves_to_the_backlog_over_several_ticks(make_net):
     ticks = record_ticks(net)
     net.run(30 * SECOND)
     moved = [sum(len(write.entries) for write in writes(effects, PutBacklog)) for effects in ticks]
-    assert max(moved) <= TICK_BUDGET // ENTRY_COST < len(bodies)
+    assert max(moved) <= TICK_BUDGET // ARCHIVE_COST < len(bodies)
     assert archived(net, 1) == bodies and not net.rows

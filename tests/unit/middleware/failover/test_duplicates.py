@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Msg, Rejected
+from roamcast.middleware.model.host_frames import Msg, Rejected, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import SpoolPart
 from tests.unit.middleware.custody.on_topics import configure
@@ -118,3 +118,20 @@ def test_a_value_replaces_one_that_its_sender_has_received_from_a_fast_clock(net
     late.subscribe()
     net.drain()
     assert (a.got, late.got) == (["+t", "older", "newer"], ["+t", "=newer"])
+
+
+@pytest.mark.rules("aliases_not_checked", copies=1)
+def test_a_broadcast_is_deleted_when_each_absent_host_has_acknowledged_it_under_one_of_its_ids(net):
+    sender, first, second = net.attach(sender=1, first=1, second=2)
+    net.hold = lambda source, target, frame: 1 in (source, target)
+    sender.misses = (Uack, Msg)
+    sender.send("m")
+    sender.misses = ()
+    sender.move(2)
+    net.wait_for(lambda: sender.receipts == {1: "stored"})
+    net.run(SECOND)
+    for host in (first, second):
+        host.suspend()
+    net.release()
+    assert (first.got, second.got, net.duplicates) == (["m"], ["m"], 3)
+    net.drain()
