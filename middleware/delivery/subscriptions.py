@@ -26,8 +26,10 @@ from roamcast.middleware.state.station import StationState
 
 ALL_SUBS: MessageId = (0, 0)
 """In place of the id of a SUB: all subscriptions of the host."""
-ENDS_PER_ENTRY = 200
-"""The number of hosts whose subscriptions one tick ends."""
+HOST_WEIGHT = 50
+"""The work of ending subscriptions of one host, in addition to one unit for each subscription that it has."""
+WEIGHT_PER_ENTRY = 10_000
+"""The work beyond which a PROGRESS entry ends no further subscriptions. It bounds the tick that delivers the entry."""
 
 
 class Subscriptions:
@@ -145,30 +147,37 @@ class Subscriptions:
             station.persist(*writes)
         subscribers = station.registry.subscribers
         candidates = subscribers if changed is None else subscribers.keys() & changed
-        denied = {host for topic in candidates for host in subscribers[topic] if not topics.may_receive(topic, host)}
+        denied: dict[int, list[int]] = {}
+        for topic in sorted(candidates):
+            for host in subscribers[topic]:
+                if not topics.may_receive(topic, host):
+                    denied.setdefault(host, []).append(topic)
         for host in sorted(denied):
-            self.revoke_denied(host)
+            self.revoke_denied(host, denied[host])
         for record in station.channels.values():
             if record.spool and (writes := self.drop_revoked(record)):
                 station.persist(*writes)
 
-    def denied(self, host: int) -> dict[int, EndedSub]:
-        """Return an end for each of the host's subscriptions that is not permitted, by topic."""
+    def denied(self, host: int, among: Collection[int] | None = None) -> dict[int, EndedSub]:
+        """Return an end for each of the host's subscriptions that is not permitted, by topic.
+
+        `among` limits the check to these topics.
+        """
         station = self.station
         state = station.registry.state(host)
         if not station.configured or state.stage is Stage.PROVISIONAL:
             return {}
         return {
             topic: EndedSub(topic, sub.number, sub.slot, sub.n, station.topic_name(topic))
-            for topic, sub in subs_ever(state)
+            for topic, sub in subs_ever(state, among)
             if not station.topics.may_receive(topic, host)
         }
 
-    def revoke_denied(self, host: int) -> None:
+    def revoke_denied(self, host: int, among: Collection[int] | None = None) -> None:
         """If the host's last session was here, stop its stream and schedule the end of its denied subscriptions."""
         station = self.station
         records = [r for r in station.records_of(host) if r.moved_to is None and station.is_current(r.host_id)]
-        if not records or not (ends := self.denied(host)):
+        if not records or not (ends := self.denied(host, among)):
             return
         self._to_end.setdefault(records[0].host_id, {}).update(ends)
         for record in records:
@@ -186,7 +195,11 @@ class Subscriptions:
         """Publish some of the scheduled ends in one PROGRESS entry."""
         station = self.station
         updates = []
-        for host_id in list(self._to_end)[:ENDS_PER_ENTRY]:
+        weight = 0
+        while self._to_end and weight < WEIGHT_PER_ENTRY:
+            host_id = next(iter(self._to_end))
+            state = station.registry.state(host_id[0])
+            weight += HOST_WEIGHT + len(state.subs) + len(state.changes)
             ends = tuple(self._to_end.pop(host_id).values())
             updates.append(HostProgress(*host_id, ended=ends))
             self.report_to_operator(host_id[0], ends)

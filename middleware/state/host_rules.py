@@ -6,7 +6,7 @@ subscriptions by the host's own sequence numbers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Stage, Sub
@@ -52,10 +52,14 @@ def after_duplicate_change(state: HostState, row: Row, name: Callable[[int], str
     return state
 
 
-def subs_ever(state: HostState) -> list[tuple[int, Sub]]:
-    """Return (topic, SUB) of every subscription that is in force at the floor or begins later, oldest first."""
-    later = ((change.topic, Sub(change.slot, change.n, change.number)) for change in state.changes if change.subscribes)
-    return [*state.subs.items(), *later]
+def subs_ever(state: HostState, among: Collection[int] | None = None) -> list[tuple[int, Sub]]:
+    """Return (topic, SUB) of the subscriptions that are in force at the floor, followed by those that begin later.
+
+    `among` limits the result to these topics.
+    """
+    in_force = state.subs.items() if among is None else [(t, state.subs[t]) for t in among if t in state.subs]
+    later = (change for change in state.changes if change.subscribes and (among is None or change.topic in among))
+    return [*in_force, *((change.topic, Sub(change.slot, change.n, change.number)) for change in later)]
 
 
 def after_new_incarnation(state: HostState, row: Row) -> HostState:

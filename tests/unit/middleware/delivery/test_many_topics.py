@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from roamcast.middleware.delivery import subscriptions
 from roamcast.middleware.model.host_frames import TopicData
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
@@ -106,6 +107,23 @@ def test_scanning_by_message_and_by_topic_give_the_same_stream(busy):
 
 def _is_row(holder):
     return not hasattr(holder, "topic")
+
+
+def test_hosts_with_many_subscriptions_lose_a_removed_topic_over_several_ticks(make_net, monkeypatch):
+    monkeypatch.setattr(subscriptions, "WEIGHT_PER_ENTRY", 2 * (subscriptions.HOST_WEIGHT + 100))
+    net = make_net(1)
+    topics = [Topic(i, f"t{i}") for i in range(1, 101)]
+    net.tick(1, lambda core: core.set_topics(Topics(topics)))
+    hosts = [net.enrol(f"h{i}") for i in range(5)]
+    for host in hosts:
+        host.arrive(1)
+        frames = [TopicData(host.last_epoch, t.number, host.received_to, SUB, t.name, b"") for t in topics]
+        net.tick(1, *(lambda core, h=host, f=frame: core.receive_host(h.channel, h.number, f) for frame in frames))
+    core = net.cores[1]
+    net.tick(1, lambda core: core.set_topics(Topics(topics[1:])))
+    assert core.subscriber_count(1) == len(hosts) - 2
+    net.run(SECOND)
+    assert (core.subscriber_count(1), core.subscriber_count(2)) == (0, len(hosts))
 
 
 def test_the_topics_that_a_configuration_change_affects():
