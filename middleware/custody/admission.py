@@ -44,7 +44,6 @@ class Admission:
         self.station = station
         self.sessions = sessions
         self._handoff = handoff
-        handoff.on_request = self._overtake
         self._backpressure = backpressure
         self._takeovers = takeovers
         self._arrival = Arrival(station, sessions)
@@ -150,7 +149,7 @@ class Admission:
         del self.attempts[attempt.host_id], self._by_channel[attempt.channel]
         self._answered.pop(attempt, None)
 
-    def _overtake(self, host_id: HostId, epoch: int) -> None:
+    def overtake(self, host_id: HostId, epoch: int) -> None:
         """Cancel the host's attempt here if it is older than its attempt `epoch` at another station."""
         attempt = self.attempts.get(host_id)
         if attempt is not None and attempt.hello.epoch < epoch:

@@ -14,7 +14,7 @@ station's side.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from roamcast.middleware.custody.migration import Migration
 from roamcast.middleware.custody.replay import needs_replay, spool_in_flight
@@ -22,7 +22,7 @@ from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import ACK, HANDOFF
 from roamcast.middleware.model.effects import Reject, SendPeer
-from roamcast.middleware.model.rows import HostId, Kind, SpoolItem, merged, raised
+from roamcast.middleware.model.rows import Kind, SpoolItem, merged, raised
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
 from roamcast.middleware.state.record import Record, SpoolEntry
@@ -53,27 +53,26 @@ class Handoff:
         self.sessions = sessions
         self._migration = migration
         self._takeovers = takeovers
-        self.on_request: Callable[[HostId, int], None]
-        """The callback for the host and epoch of a peer's request, set by `Admission`."""
 
-    def receive(self, peer: int, request: HandoffReq) -> None:
-        """Answer a peer's HANDOFF_REQ, with a bounded number of the spool parts that it lacks."""
+    def receive(self, peer: int, request: HandoffReq) -> bool:
+        """Answer a peer's HANDOFF_REQ, with a bounded number of the spool parts that it lacks.
+
+        Return whether the answer was the host's position.
+        """
         station = self.station
         host = request.host_id[0]
         if self._takeovers.suspended(host) or station.has_left(host):
-            return  # the peer repeats its request, or learns from the log that the host has left
+            return False  # the peer repeats its request, or learns from the log that the host has left
         answer = self.answer(peer, request)
-        if answer is None:
-            return
-        station.send_to_peer(peer, answer)
-        if isinstance(answer, State):
-            self.on_request(request.host_id, request.epoch)
+        if answer is not None:
+            station.send_to_peer(peer, answer)
         if isinstance(answer, State) and answer.parts:
             parts = self._parts(station.find(request.host_id, request.last_epoch))
             missing = [index for index in range(len(parts)) if index not in request.parts]
             for index in missing[: station.settings.spool_parts_per_answer]:
                 part = SpoolPart(request.host_id, request.epoch, index, len(parts), parts[index])
                 station.out.append(SendPeer(peer, part))
+        return isinstance(answer, State)
 
     def _parts(self, record: Record | None) -> list[tuple[SpoolItem, ...]]:
         parts = spool_parts(() if record is None else record.spool, self.station.settings.spool_part_bytes)

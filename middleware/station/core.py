@@ -281,8 +281,9 @@ class StationCore:
                 return  # a late duplicate: the snapshot is complete
             case sf.HandoffReq():
                 # The successor of a retiring station answers, once that station has ended.
-                if not self.station.view.handing_over and not self.drain.holds(frame.host_id):
-                    self.handoff.receive(slot, frame)
+                may_answer = not self.station.view.handing_over and not self.drain.holds(frame.host_id)
+                if may_answer and self.handoff.receive(slot, frame):
+                    self.admission.overtake(frame.host_id, frame.epoch)
             case _:
                 self.admission.receive(slot, frame)
         self._delivery.run(self.station.own)
