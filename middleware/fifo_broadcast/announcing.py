@@ -101,18 +101,22 @@ class Announcing:
         return [
             i
             for i in state.peers
-            if state.is_live(i, now) and (not state.view_exchange.agrees(i) or self._lags(i, stored))
+            if (self._lags(i, stored) or not state.view_exchange.agrees(i)) and state.is_live(i, now)
         ]
 
     def _lags(self, peer: int, stored: list[int]) -> bool:
         """Return whether the peer's acknowledgements are behind `stored`, so that a frame may have been lost."""
         state = self._state
         if peer in state.place.far:
-            return not state.view_exchange.views[peer].serving
-        if any(state.accepted.claims[peer][k] < stored[k] for k in state.origins):
+            view = state.view_exchange.views.get(peer)
+            return view is None or not view.serving
+        if self._is_behind(state.accepted.claims[peer], stored):
             return True
         minima = state.accepted.beyond.get(peer)
-        return minima is not None and not state.down.get(peer) and any(minima[k] < stored[k] for k in state.origins)
+        return minima is not None and not state.down.get(peer) and self._is_behind(minima, stored)
+
+    def _is_behind(self, claimed: list[int], stored: list[int]) -> bool:
+        return claimed != stored and any(claimed[k] < stored[k] for k in self._state.origins)
 
     def _poll(self, now: int) -> tuple[int, ...]:
         """Return the peers to ask for full CLAIMS, and double the timeout if a poll is due."""
@@ -139,7 +143,7 @@ class Announcing:
         due = [self.full_due]
         if state.dirty or self.full_pending or self._want_all or self._far_requests:
             due.append(self._claims_at + state.settings.claims_tick)
-        if lagging := self._lagging(now):
+        if state.progress + state.patience < min(due) and (lagging := self._lagging(now)):
             due.append(self._poll_due(lagging))
         return min(due)
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.view import Closing, GroupView, View
 
+Slots = tuple[int, ...]
+
 
 class ViewExchange:
     """The views of one station and its peers. `membership.group` makes the decisions that follow from them."""
@@ -14,12 +16,14 @@ class ViewExchange:
         """This station's view."""
         self.views: dict[int, GroupView] = {}
         """The last view that each current peer has reported to this process."""
+        self._summary = _summarize(view)
         self._own = own
         self._table = table
 
     def follow(self, view: View) -> None:
         """Apply a new view of this station, and forget the reports of removed peers."""
         self.view = view
+        self._summary = _summarize(view)
         for slot in view.closed:
             self.views.pop(slot, None)
 
@@ -27,10 +31,7 @@ class ViewExchange:
         """Return the view for CLAIMS. It includes a `Closing` until every peer reports that removal as final."""
         view = self.view
         return GroupView(
-            view.members,
-            tuple(sorted(view.closed)),
-            tuple(sorted(view.final)),
-            tuple(sorted(view.released)),
+            *self._summary,
             view.serving,
             tuple(self._closing(slot, end) for slot, end in view.closed.items() if not self._final_everywhere(slot)),
         )
@@ -45,12 +46,10 @@ class ViewExchange:
 
     def agrees(self, peer: int) -> bool:
         """Return whether the last view that `peer` reported matches this station's."""
-        peer_view = self.views.get(peer)
-        view = self.view
-        return (
-            peer_view is not None
-            and peer_view.members == view.members
-            and set(peer_view.closed) == view.closed.keys()
-            and set(peer_view.final) == view.final.keys()
-            and set(peer_view.released) == view.released
-        )
+        view = self.views.get(peer)
+        return view is not None and (view.members, view.closed, view.final, view.released) == self._summary
+
+
+def _summarize(view: View) -> tuple[Slots, Slots, Slots, Slots]:
+    """Return the members and the closed, final and released stations, as `GroupView` lists them."""
+    return view.members, tuple(sorted(view.closed)), tuple(sorted(view.final)), tuple(sorted(view.released))
