@@ -17,6 +17,7 @@ from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     JOINED_AT,
     VERSION_1_2,
+    VERSION_1_3,
     Ack,
     Data,
     Detach,
@@ -209,6 +210,9 @@ class Uplink:
         if record.spool and record.spool[-1].position <= cursor:
             record.base_cursor = cursor
             station.save(record, *station.spools.trim(record, cursor))
+            if station.settings.failover and not record.tokens and record.version >= VERSION_1_3:
+                self.sessions.end(record, NoSession(), "the inherited spool has been read, so a token can be granted")
+                return False
         self.downlink.window_opened(record)
         return True
 
