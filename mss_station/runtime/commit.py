@@ -30,7 +30,10 @@ CLOSED: Final = "closed"
 
 PROBE_INTERVAL: Final = SECOND
 LOG_INTERVAL: Final = 10 * SECOND
-NO_ROOM: Final = "the disk of the station's store is almost full: it has no room for the reserve file"
+NO_ROOM: Final = (
+    "the disk of the station's store is almost full: it has no room for the reserve file; free space on the volume, "
+    "enlarge it, or retire the station"
+)
 WAITING_CHANNELS_MAX: Final = 65_536
 
 _log = logging.getLogger("roamcast.station")
