@@ -32,6 +32,7 @@ class Transfer:
     """What one transfer cost on the links that lead to its receiver."""
 
     payload_bytes: int
+    """The payload that the receiver lacked when the transfer began."""
     wire_bytes: int = 0
     seconds: float = 0.0
     connections: int = 0
@@ -63,12 +64,14 @@ class Group:
         until(lambda: agent.status["state"] == "open", f"{name} attached")
         return agent
 
-    def spool_for_bob(self, bodies: list[bytes]) -> Agent:
-        """Leave `bodies` in bob's backlog on disk, and return its suspended agent."""
+    def leave_backlog_for_bob(self, bodies: list[bytes]) -> Agent:
+        """Leave `bodies` in bob's backlog on the disk of every station, and return its suspended agent."""
         bob = self.agent("bob")
         bob.suspend()
         send(self.agent("ada"), "bob", bodies)
-        time.sleep(22)  # the spool's grace time and two collections
+        size = sum(map(len, bodies))
+        for station in self.cluster.stations:
+            until(lambda station=station: station.status()["backlog"]["bytes"] >= size, f"backlog at {station.id}")
         return bob
 
     @contextmanager
@@ -139,10 +142,11 @@ def catch_up(group: Group, count: int, size: int) -> Transfer:
 
 
 def handoff(group: Group) -> Transfer:
+    """Move a host from s2 to s1, and measure until it has received the backlog that was waiting for it."""
     bodies = random_bodies(10, LARGEST)
-    bob = group.spool_for_bob(bodies)
+    bob = group.leave_backlog_for_bob(bodies)
     group.slow_down()
-    with group.measure(group.s1, len(bodies) * LARGEST) as transfer:
+    with group.measure(group.s1, 0) as transfer:
         bob.move("s1")
         bob.resume()
         expect(bob, bodies)
@@ -151,10 +155,11 @@ def handoff(group: Group) -> Transfer:
 
 
 def retirement(group: Group) -> Transfer:
+    """Retire the station of an absent host whose backlog is waiting, and measure until that station has exited."""
     bodies = random_bodies(10, LARGEST)
-    bob = group.spool_for_bob(bodies)
+    bob = group.leave_backlog_for_bob(bodies)
     group.slow_down()
-    with group.measure(group.s1, len(bodies) * LARGEST) as transfer:
+    with group.measure(group.s1, 0) as transfer:
         station_command("stations", "retire", group.s1.directory, "s2")
         assert group.s2.wait_end(TIMEOUT_S) == 0
     bob.resume()
@@ -215,7 +220,7 @@ def key_rotation(group: Group) -> Transfer:
 SCENARIOS: dict[str, tuple[int, Callable[[Group], Transfer]]] = {
     "message": (2, lambda group: stream(group, 1, LARGEST)),
     "both-ways": (3, lambda group: stream(group, 10, LARGEST, both_ways=True)),
-    "backlog": (3, lambda group: stream(group, 5_000, 200)),
+    "small-messages": (3, lambda group: stream(group, 5_000, 200)),
     "catch-up-large": (3, lambda group: catch_up(group, 10, LARGEST)),
     "catch-up-small": (3, lambda group: catch_up(group, 5_000, 200)),
     "handoff": (2, handoff),
@@ -236,7 +241,8 @@ def main() -> None:
         line_s = transfer.wire_bytes / BYTES_PER_S
         print(
             f"{name}: payload {transfer.payload_bytes:,} bytes, wire {transfer.wire_bytes:,} bytes, "
-            f"line time {line_s:.1f} s, took {transfer.seconds:.1f} s, new connections {transfer.connections}"
+            f"line time {line_s:.1f} s, took {transfer.seconds:.1f} s, new connections {transfer.connections}",
+            flush=True,
         )
 
 
