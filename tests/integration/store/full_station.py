@@ -17,6 +17,8 @@ from roamcast.mss_station.runtime.disk_guard import DISK_LOW
 
 BODIES = [bytes([number]) * 100_000 for number in range(90)]
 """More than the volume has room for."""
+DRAINED_BYTES = 5 * MIB // 2
+"""An empty store, 1 MiB of free pages that it keeps, a partial step of shrinking, and one before its checkpoint."""
 
 QUICK_STATION = """
 import functools, sys
@@ -39,8 +41,9 @@ def is_full() -> bool:
     return status["backlog"]["bytes"] > 4 * MIB and status["uplinks"] == DISK_LOW
 
 
-def store_bytes() -> int:
-    return sum(file.stat().st_size for file in station.directory.glob("station.db*"))
+def database_bytes() -> int:
+    """Return the file's size without the write-ahead log, which depends on the commits since the last checkpoint."""
+    return (station.directory / "station.db").stat().st_size
 
 
 def assert_no_commit_failed() -> None:
@@ -68,7 +71,7 @@ with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
     station.kill()
     cluster.start()
     wait_for(lambda: is_full() and DISK_LOW in station_command("status", station.directory), "intake to stop again")
-    assert store_bytes() > 4 * MIB and receipts[-1].wait(0) == "pending"
+    assert database_bytes() > 4 * MIB and receipts[-1].wait(0) == "pending"
 
     # The last messages arrive only if intake resumes.
     bob = stack.enter_context(Agent(cluster.credentials["bob"]))
@@ -77,7 +80,7 @@ with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
         event = bob.receive(60)
         assert isinstance(event, Message) and event.body == body, f"message {number}\n{station.output()}"
     bob.close()
-    wait_for(lambda: store_bytes() < 2 * MIB, "the store to shrink")
+    wait_for(lambda: database_bytes() < DRAINED_BYTES, "the store to shrink")
     assert "disk_has_room" in station.output()
     assert_no_commit_failed()
 print("fine")
