@@ -112,9 +112,15 @@ class Liveness:
         self._data_since = self._uplink_since = now if outstanding else NEVER
         self._ponged_since_progress = False
 
-    def fragment_passed(self, now: int, uplink: bool) -> None:
-        """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station."""
-        if self._silent_since != NEVER:
+    def fragment_passed(self, now: int, uplink: bool, continues: bool = False) -> None:
+        """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station.
+
+        The gap before it is measured only if the link was not idle: the fragment `continues` the frame of the previous
+        one, or an answer was outstanding.
+        """
+        if continues:
+            self.delay.add_gap(now - self.received_at)
+        elif self._silent_since != NEVER:
             self.delay.add_gap(now - max(self._silent_since, self.received_at))
         self._transferring = True
         if uplink and self._uplink_since != NEVER:

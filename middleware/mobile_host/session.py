@@ -213,7 +213,7 @@ class Session:
                     return "frame lost"
                 self.idle_pongs = 0 if self.inbox.unacknowledged else self.idle_pongs + 1
             case Fragment():
-                self.liveness.fragment_passed(self.now, uplink=False)
+                self.liveness.fragment_passed(self.now, uplink=False, continues=frame.offset > 0)
                 self._live_uplink.download_advanced(self.now)
             case Progress():
                 self.liveness.fragment_passed(self.now, uplink=True)

@@ -125,6 +125,14 @@ def test_a_slow_transfer_may_stall_for_longer_than_a_fast_one(rig, gap, timeout)
     assert silence(rig) == timeout + gap
 
 
+def test_the_pace_of_a_download_counts_before_the_first_ping(rig):
+    attach(rig)
+    rig.receive(Fragment(0, 9_000, b"x"), after=SECOND)
+    rig.receive(Fragment(1, 9_000, b"x"), after=500 * MS)
+    next_timer(rig)
+    assert rig.sent(Ping) and silence(rig) == 3 * SECOND + (8 + 1) * 500 * MS
+
+
 def test_a_wait_suspends_the_shorter_timeout(rig):
     attach(rig)
     rig.submit()
