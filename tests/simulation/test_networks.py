@@ -1,7 +1,8 @@
-"""The scenario `networks` passes with the default timers, and fails with the fixed timeouts of host link 1.1."""
+"""The scenario `networks` passes with the default timers, with and without failover, and fails with wrong ones."""
 
 import pytest
 
+from roamcast.middleware.mobile_host import liveness
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.scenarios.networks.run import run_networks
@@ -15,13 +16,16 @@ FAST = {
     "large_bytes": 200_000,
     "backlog": 60,
     "small_bytes": 1_000,
+    "failover": False,
 }
 WORST = {"round_trip": 3 * SECOND, "jitter": 200 * MS, "up_rate": 10_000, "down_rate": 10_000, "stall": 6 * SECOND}
+FAILOVER = FAST | {"failover": True, "large_bytes": 30_000, "stall_every": 15 * SECOND}
+NARROW = {"up_rate": 10_000, "down_rate": 10_000, "small_bytes": 20}
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
-def test_default_timers_work_on_random_links(seed):
-    result = run_networks(seed)
+@pytest.mark.parametrize(("seed", "failover"), [*((seed, False) for seed in range(1, 5)), (28, True), (42, True)])
+def test_default_timers_work_on_random_links(seed, failover):
+    result = run_networks(seed, {"failover": failover})
     assert not result.rule, result.witness
     assert result.counts["deliveries"] == result.counts["messages"] > 180
 
@@ -41,6 +45,45 @@ def test_default_timers_work_on_random_links(seed):
 def test_fixed_timeouts_work_on_fast_links_only(link, violation):
     assert run_networks(1, FAST | link | {"fixed_timeouts": True}).rule == violation
     assert run_networks(1, FAST | link).rule == ""
+
+
+@pytest.mark.parametrize(
+    ("link", "reconnects"),
+    [
+        ({}, False),
+        ({"stall": 2_900 * MS}, False),
+        ({"stall": 6 * SECOND}, True),
+        ({"stall": 6 * SECOND, "round_trip": 500 * MS}, False),
+        (NARROW, False),
+        (WORST | NARROW, False),
+    ],
+    ids=["fast", "short-stalls", "long-stalls", "delayed-long-stalls", "narrow", "worst"],
+)
+def test_with_failover_only_a_stall_beyond_the_timeout_costs_a_reconnect(link, reconnects):
+    result = run_networks(1, FAILOVER | link)
+    assert not result.rule, result.witness
+    assert bool(result.counts["reconnects"]) == reconnects
+    assert result.counts["deliveries"] == result.counts["messages"] > 180
+
+
+@pytest.mark.parametrize(
+    ("constant", "value", "link", "violation"),
+    [
+        ("FAILOVER_TIMEOUT", 2 * SECOND, {"stall": 2_900 * MS}, "working link dropped"),
+        ("FAILOVER_TIMEOUT", 4 * SECOND, {}, "dead link not noticed"),
+        ("FAILOVER_ROUND_TRIPS", 0, {"stall": 6 * SECOND, "round_trip": 500 * MS}, "working link dropped"),
+        (
+            "FAILOVER_GAPS",
+            0,
+            {"stall": 6 * SECOND, "down_rate": 64_000, "large_bytes": 200_000},
+            "working link dropped",
+        ),
+    ],
+)
+def test_a_wrong_failover_timeout_is_detected(monkeypatch, constant, value, link, violation):
+    assert run_networks(1, FAILOVER | link).rule == ""
+    monkeypatch.setattr(liveness, constant, value)
+    assert run_networks(1, FAILOVER | link).rule == violation
 
 
 def test_a_seed_gives_the_same_trace_again():

@@ -1,15 +1,24 @@
-"""A simulated host whose driver runs several handshakes at once and offers host link 1.2, as the real agent does."""
+"""A simulated host whose driver runs several handshakes at once and offers host link 1.3, as the real agent does."""
 
 from __future__ import annotations
 
 from collections.abc import Container
-from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect
-from roamcast.middleware.model.host_frames import VERSION_1_2, Hello, UpFrame
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import Data, DownFrame, Ping, Pong, Progress, UpFrame
 from roamcast.middleware.simulator.engine.links import Connection
 from roamcast.middleware.simulator.nodes.host import HostNode
+
+
+class Silence(NamedTuple):
+    """A period in which a host has waited for an answer and received nothing."""
+
+    since: int
+    until: int
+    transfer: str
+    """The direction, "up" or "down", if the last two frames showed the progress of a large message; otherwise empty."""
 
 
 class RacingHost(HostNode):
@@ -17,7 +26,12 @@ class RacingHost(HostNode):
 
     def __init__(self, *arguments: Any, extended: bool) -> None:
         super().__init__(*arguments)
-        self._extended = extended
+        self._extended = self.offers_token = extended
+        self.silences: list[Silence] = []
+        """The silence before each time that the agent gave up a connection."""
+        self._waiting_since: int | None = None
+        self._awaits_pong = False
+        self._last_frames: tuple[type, ...] = ()
         self._connections: dict[int, Connection] = {}
         self._established: set[Connection] = set()
         self._queued: list[UpFrame] = []
@@ -27,16 +41,38 @@ class RacingHost(HostNode):
         super().kill()
         self._close_except(())
 
+    def receive(self, connection: Connection, frame: DownFrame) -> None:
+        """Pass a frame to the core. It ends the silence, and begins another if an answer is still outstanding."""
+        if connection is not self.connection or self.core is None:
+            return
+        self._awaits_pong = self._awaits_pong and not isinstance(frame, Pong)
+        self._last_frames = (*self._last_frames[-1:], type(frame))
+        self._waiting_since = None
+        super().receive(connection, frame)
+        if self._awaits_pong or self.disk.state.outbox:
+            self._waiting_since = self._world.now
+
+    def _end_silence(self) -> None:
+        now = self._world.now
+        transfers: dict[tuple[type, ...], str] = {(Progress, Progress): "up", (Fragment, Fragment): "down"}
+        if self.connection is not None:
+            self.silences.append(Silence(self._waiting_since or now, now, transfers.get(self._last_frames, "")))
+        self._waiting_since = None
+        self._awaits_pong = False
+        self._last_frames = ()
+
     def _connect(self, effect: Connect) -> None:
         self._close_except((effect.connection, *effect.keep))
         if effect.connection not in self._connections:
             self._connections[effect.connection] = self._radio.connect(self, self._stations[effect.slot])
             self._trace.note("connect", self.name, effect.slot, self._connections[effect.connection].number)
         if self.connection is not self._connections[effect.connection]:
+            self._end_silence()
             self.connection = self._connections[effect.connection]
             self._queued.clear()
 
     def _disconnect(self, effect: Disconnect) -> None:
+        self._end_silence()
         self._close_except(effect.keep)
         self.connection = None
 
@@ -46,8 +82,9 @@ class RacingHost(HostNode):
                 self._radio.close(self._connections.pop(number))
 
     def _send(self, frame: UpFrame) -> None:
-        if isinstance(frame, Hello) and self._extended:
-            frame = replace(frame, version=VERSION_1_2)
+        if isinstance(frame, Data | Ping):
+            self._waiting_since = self._waiting_since or self._world.now
+            self._awaits_pong = self._awaits_pong or isinstance(frame, Ping)
         if self.connection in self._established:
             super()._send(frame)
         else:

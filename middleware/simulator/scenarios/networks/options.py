@@ -23,6 +23,8 @@ class NetworkOptions(LinkShape):
     """Body size of each of them."""
     fixed_timeouts: bool
     """The host behaves as under host link 1.1: one handshake at a time, no fragments, no allowance for delay."""
+    failover: bool
+    """Whether the stations grant resume tokens, with which the host gives up on a silent station sooner."""
 
 
 def draw_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> NetworkOptions:
@@ -40,6 +42,7 @@ def draw_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> Netw
         "backlog": (60, 60, 200, 700),
         "small_bytes": (20, 1_000, 5_000),
         "fixed_timeouts": (False,),
+        "failover": (False, True),
     }
     draw = Draw(NetworkOptions, seed, overrides)
     drawn = {name: type(values[0])(draw.pick(name, *values)) for name, values in choices.items()}

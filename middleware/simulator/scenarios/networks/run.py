@@ -2,6 +2,9 @@
 
 A phone on a shaped link exchanges messages with a server on a fast one. Besides exactly-once and causal order, the run
 checks time: to attach, to transfer, to notice a dead link and to skip a dead station. It ends with random faults.
+
+A working link must never be dropped. With failover, the exception is a stall that outlasts the shorter timeout of a
+host with a token.
 """
 
 from __future__ import annotations
@@ -12,12 +15,12 @@ from typing import Any
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.settings import MS, SECOND, Settings
+from roamcast.middleware.model.settings import AUTO_COPIES, MS, SECOND, Settings
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.engine.disk import Disk, apply_writes, copy_state
 from roamcast.middleware.simulator.engine.links import WiredNet
-from roamcast.middleware.simulator.engine.radio import FRAMING_BYTES, ITEM_BYTES, ShapedRadio
+from roamcast.middleware.simulator.engine.radio import FRAMING_BYTES, HANDSHAKE_BYTES, ITEM_BYTES, ShapedRadio
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.application import Behaviour, apply_facts, copy_image
@@ -25,6 +28,7 @@ from roamcast.middleware.simulator.nodes.slow_link_host import RacingHost
 from roamcast.middleware.simulator.nodes.station import StationNode
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
 from roamcast.middleware.simulator.scenarios.networks.options import NetworkOptions, draw_networks
+from roamcast.middleware.simulator.scenarios.networks.silence import needless, token_timeout
 from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 SLOTS = (1, 2, 3)
@@ -34,13 +38,15 @@ ATTACH_BYTES = 1_200
 """Handshake, HELLO and WELCOME, in both directions together."""
 SKIP_DEAD_STATION = 2_500 * MS
 NOTICE_DEAD_LINK = 31 * SECOND
+IDLE_TIME = 20 * SECOND
+"""The time after each transfer for which the session must also last."""
 FAULTS = 12
 FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_bytes_per_s=1 << 60)
 """2 s to attach and 10 s for an answer, whatever the delay and whatever arrives meanwhile."""
 
 
 class NetworkSimulation(Run[NetworkOptions]):
-    """Three stations and two hosts, all with default settings."""
+    """Three stations and two hosts, all with default settings apart from failover."""
 
     EVENTS_MAX = 1_500_000
 
@@ -51,6 +57,8 @@ class NetworkSimulation(Run[NetworkOptions]):
         self.radio = ShapedRadio(self.world, self.trace, stream(seed, "radio"), "phone", options)
         self.stations: dict[int, StationNode] = {}
         self._seed = seed
+        self._reconnects = 0
+        settings = Settings(failover=options.failover, copies=AUTO_COPIES)
         wired = WiredNet(self.world, self.radio.model, stream(seed, "wired"), self.stations)
         for slot in SLOTS:
             rng = stream(seed, f"station {slot}")
@@ -62,7 +70,7 @@ class NetworkSimulation(Run[NetworkOptions]):
                 wired,
                 slot,
                 SLOTS,
-                Settings(),
+                settings,
                 disk,
                 StationFaults(),
                 rng,
@@ -95,6 +103,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         return {
             "messages": len(self.checker.messages),
             "deliveries": self.checker.deliveries,
+            "reconnects": self._reconnects,
             "wire_bytes": self.radio.wire_bytes,
             "virtual_s": self.world.now // SECOND,
         }
@@ -129,7 +138,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         self.radio.close(connection)
         self.radio.mute.add(connection.station.slot)
         self._send(self.phone, self.server, 1, 20)
-        self._expect("dead link not noticed", NOTICE_DEAD_LINK, lambda: self._status()["state"] != "open")
+        self._expect("dead link not noticed", self._time_to_notice(), lambda: self._status()["state"] != "open")
         self._expect_attached(SKIP_DEAD_STATION)
         self._expect_transfer(1, 20, self.options.up_rate)
         self.radio.mute.clear()
@@ -162,36 +171,69 @@ class NetworkSimulation(Run[NetworkOptions]):
 
     # ---- expectations ----
 
-    def _expect_attached(self, extra: int = 0) -> None:
+    def _time_to_notice(self) -> int:
+        """Return the time in which the phone must give up a dead link. Stalls raise its allowance unpredictably."""
+        options = self.options
+        if not options.failover or options.fixed_timeouts or options.stall:
+            return NOTICE_DEAD_LINK
+        round_trip = self._round_trip + 8 * ATTACH_BYTES * SECOND // self._slower_rate // len(HANDSHAKE_BYTES)
+        return token_timeout(round_trip, 0) + 2 * round_trip
+
+    def _time_to_attach(self) -> int:
         limit = 6 * self._round_trip + 8 * ATTACH_BYTES * SECOND // self._slower_rate
         if self.options.stall:  # a stall between HELLO and WELCOME may cost a second attempt
             limit = 2 * limit + 4 * SECOND
-        self._expect("no attachment", limit + extra, lambda: self._status()["state"] == "open")
+        return limit
+
+    def _expect_attached(self, extra: int = 0) -> None:
+        self._expect("no attachment", self._time_to_attach() + extra, lambda: self._status()["state"] == "open")
 
     def _expect_transfer(self, count: int, size: int, rate: int) -> None:
-        """Expect delivery within 1.3 times the line time and a round trip per window, all in one session."""
+        """Expect delivery within 1.3 times the line time and a round trip per window.
+
+        An excused reconnect adds the time to attach and to transfer again, but only once.
+        """
         settings = Settings()
         epoch = self._status()["epoch"]
+        reconnects = self._reconnects
+        self.phone.silences.clear()
         wire_bytes = count * (size + ITEM_BYTES + FRAMING_BYTES)
         windows = 1 + max(count // settings.window_entries, wire_bytes // settings.window_bytes)
 
-        def same_session() -> bool:
-            if self._status()["epoch"] != epoch:
-                raise Violation("working link dropped", [f"while {count} x {size} bytes travelled at {rate} bit/s"])
+        def is_attached() -> bool:
+            nonlocal epoch
+            if (status := self._status())["epoch"] != epoch or status["state"] != "open":
+                self._expect_excused_reconnect(f"while {count} x {size} bytes travelled at {rate} bit/s")
+                epoch = self._status()["epoch"]
             return True
+
+        def extra_time() -> int:
+            return self._time_to_attach() + limit if self._reconnects > reconnects else 0
 
         limit = int(LINE_TIME_FACTOR * 8 * wire_bytes * SECOND / rate) + windows * self._round_trip
         limit += (windows - 1) * 8 * 4 * FRAMING_BYTES * SECOND // self.options.up_rate  # four ACKs in each round trip
-        self._expect("slow transfer", limit, lambda: same_session() and self._delivered())
-        self._expect("no receipt", 600 * SECOND, lambda: same_session() and not self._status()["outbox"])
-        self.advance_by(20 * SECOND)
-        same_session()
+        self._expect("slow transfer", limit, lambda: is_attached() and self._delivered(), extra_time)
+        self._expect("no receipt", 600 * SECOND, lambda: is_attached() and not self._status()["outbox"])
+        for _ in range(IDLE_TIME // SECOND):
+            self.advance_by(SECOND)
+            is_attached()
 
-    def _expect(self, rule: str, limit: int, condition: Callable[[], bool]) -> None:
-        """Advance until `condition` holds. Time in stalls does not count towards `limit`."""
+    def _expect_excused_reconnect(self, situation: str) -> None:
+        """Check why the phone has left its session, and wait for the next one."""
+        silences = self.phone.silences
+        if not self.options.failover or not silences:
+            raise Violation("working link dropped", [situation])
+        if (reason := needless(silences[0], self.options, self.radio)) is not None:
+            raise Violation("working link dropped", [situation, reason])
+        self._reconnects += 1
+        self._expect_attached()
+        silences.clear()
+
+    def _expect(self, rule: str, limit: int, condition: Callable[[], bool], extra: Callable[[], int] = int) -> None:
+        """Advance until `condition` holds, for `limit` plus `extra()`. Time in stalls does not count."""
         end = self.radio.working_time(self.world.now) + limit + 4 * STEP
         while not condition():
-            if self.radio.working_time(self.world.now) > end:
+            if self.radio.working_time(self.world.now) > end + extra():
                 raise Violation(rule, [f"not within {limit / SECOND:.1f} s", f"the phone's status: {self._status()}"])
             self.advance_by(max(STEP, limit // 1_000))
 
