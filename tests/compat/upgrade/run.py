@@ -1,6 +1,6 @@
 """One simulated upgrade. The simulator's checkers judge the whole history, before, during and after the switch.
 
-1. Released stations and agents run under the faults of the scenario `failover`. Some hosts leave coverage and stay away.
+1. Released stations and agents run under the faults of the scenario `failover`. Some hosts leave coverage.
 2. At a random moment, once no join or retirement is under way, the stations are upgraded in a random order. The others
    and the agents keep running meanwhile. Some stations crash again in their first ticks.
 3. A second fault phase follows, in which failover may be turned on, and then the simulator's final phases.
@@ -11,8 +11,8 @@ Each agent is upgraded at a random moment of the fault phases, or never.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
@@ -171,15 +171,21 @@ def draw_upgrade(seed: int, overrides: Mapping[str, Any]) -> Options:
     return draw("failover", seed, {**fixed, **chosen, **overrides})
 
 
-def run_upgrade(seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
-    """Run and check one seed. Raises ValueError for an unknown option."""
-    options = draw_upgrade(seed, overrides or {})
+@contextmanager
+def simulated(seed: int, overrides: Mapping[str, Any]) -> Iterator[Upgrade]:
+    """Yield a simulation that has not started. Its stores are deleted at the end."""
+    options = draw_upgrade(seed, overrides)
+    nodes = {"ClusterStationNode": UpgradableStation, "LiveHost": UpgradableHost, "WiredNet": VersionedNet}
     with (
-        patch.multiple(
-            deployment, ClusterStationNode=UpgradableStation, LiveHost=UpgradableHost, WiredNet=VersionedNet
-        ),
+        patch.multiple(deployment, **nodes),
         patch.multiple(run, Deployment=ReleasedDeployment, Operators=PatientOperators),
     ):
         upgrade = Upgrade(seed, options)
         with upgrade.deployment.cleanup:
-            return play("upgrade", seed, upgrade)
+            yield upgrade
+
+
+def run_upgrade(seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
+    """Run and check one seed. Raises ValueError for an unknown option."""
+    with simulated(seed, overrides or {}) as upgrade:
+        return play("upgrade", seed, upgrade)
