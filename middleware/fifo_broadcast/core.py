@@ -97,7 +97,7 @@ class FifoEntity(PeerState):
             self._early[slot].clear()
             claims = (row[slot] for i, row in self.accepted.claims.items() if i not in view.closed)
             self.known[slot] = view.final[slot].cut if slot in view.final else max(claims)
-            self._repair.update(slot, self.progress, False)
+            self._repair.update(slot, self.progress)
 
     @property
     def sent(self) -> int:
@@ -169,7 +169,7 @@ class FifoEntity(PeerState):
             self._stored(origin, now)
             if origin == sender and self.copies > 1:
                 self._announcing.confirm_copy(origin)
-        self._repair.update(origin, now, bool(accepted))
+        self._repair.update(origin, now, sender if accepted else None)
         if undecodable:
             self._repair.hurry(origin, now)
         return accepted, faults
@@ -220,7 +220,7 @@ class FifoEntity(PeerState):
             if claims.full:  # the sender has probably restarted and forgotten the base of the deltas
                 self.stamps.reset_sent()
         for slot in self.origins:
-            self._repair.update(slot, now, False)
+            self._repair.update(slot, now)
         return []
 
     def _merge(self, sender: int, claims: Claims, now: int) -> None:

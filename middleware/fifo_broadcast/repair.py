@@ -1,7 +1,10 @@
 """Request missing log entries with NACK, and answer such requests from the message table or the backlog.
 
 A request first goes to the origin, or to the gateway that forwards its stream. After two unanswered requests, it goes
-in turn to every live station that has the entries.
+in turn to every live station that has the entries. A station that answers gets the next request too.
+
+A station that catches up fetches each stream only a bounded distance ahead of delivery, because undelivered entries
+stay in memory.
 """
 
 from __future__ import annotations
@@ -14,6 +17,9 @@ from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.model.effects import Effect, Reject, SendPeer
 from roamcast.middleware.model.station_frames import Nack
 
+BUFFERS_AHEAD = 4
+"""The number of undelivered entries at which requests for a stream pause, in units of `out_of_order_max`."""
+
 
 @dataclass(slots=True)
 class _Request:
@@ -25,6 +31,8 @@ class _Request:
     """The last number in the previous request."""
     target: int | None = None
     """The station that the previous request went to."""
+    source: int | None = None
+    """The station other than the origin that has just supplied entries on request."""
 
 
 class Repair:
@@ -40,8 +48,8 @@ class Repair:
         """Return whether `station` is the last third party that was asked for entries of `origin`."""
         return self._asked_third.get(origin) == station
 
-    def update(self, origin: int, now: int, progress: bool) -> None:
-        """Start, reschedule or cancel the request for a stream. `progress` is True if entries were just stored."""
+    def update(self, origin: int, now: int, supplier: int | None = None) -> None:
+        """Start, reschedule or cancel the request for a stream. `supplier` sent the entries just stored, if any."""
         state = self._state
         stored = state.table.origins[origin].stored
         if origin == state.own or stored >= state.known[origin]:
@@ -51,9 +59,10 @@ class Repair:
         request = self._requests.get(origin)
         if request is None:
             self._requests[origin] = _Request(now + state.settings.nack_timeout)
-        elif progress:
+        elif supplier is not None:
             answered = request.tries > 0 and stored >= request.asked_to
-            self._requests[origin] = _Request(now if answered else now + state.settings.nack_timeout)
+            source = supplier if self.was_asked(supplier, origin) else None
+            self._requests[origin] = _Request(now if answered else now + state.settings.nack_timeout, source=source)
 
     def hurry(self, origin: int, now: int) -> None:
         """Make the first request due at once, because the missing entries are known not to be in transit."""
@@ -79,9 +88,31 @@ class Repair:
         due = [item for item in sorted(self._requests.items()) if item[1].due <= now]
         return [effect for origin, request in due for effect in self._ask(origin, request, early[origin], now)]
 
+    def _is_ahead(self, origin: int) -> bool:
+        stream = self._state.table.origins[origin]
+        return stream.stored - stream.delivered >= BUFFERS_AHEAD * self._state.settings.out_of_order_max
+
+    def _is_paused(self, origin: int) -> bool:
+        """Return whether the requests for a stream wait until delivery has caught up with it.
+
+        This cannot block delivery: the causally first missing entry belongs to a stream without undelivered entries,
+        which is not ahead. Two kinds of stream never pause: that of a removed station, whose cut must be stored here,
+        and one whose origin still waits for this station in its send window.
+        """
+        state = self._state
+        return (
+            self._is_ahead(origin)
+            and origin not in state.view_exchange.view.closed
+            and state.known[origin] - state.table.origins[origin].stored > state.settings.send_window
+            and not all(map(self._is_ahead, self._requests))
+        )
+
     def _ask(self, origin: int, request: _Request, early: Collection[int], now: int) -> list[Effect]:
         state = self._state
         settings = state.settings
+        if self._is_paused(origin):
+            request.due = now + settings.nack_timeout
+            return []
         first = state.table.origins[origin].stored + 1
         missing_to = state.known[origin]
         if early:
@@ -89,6 +120,8 @@ class Repair:
         last = min(missing_to, first + settings.nack_rows_max - 1)
         if request.target is not None and self._is_answering(request.target, origin, first, now):
             target = request.target
+        elif request.source is not None and self._may_have(request.source, origin, first):
+            target = request.source
         else:
             target = self._target(origin, request, first, now)
         if target != origin:
@@ -112,6 +145,11 @@ class Repair:
             return False
         claims = state.accepted.claims.get(station)
         return station == origin or (claims is not None and claims[origin] >= first)
+
+    def _may_have(self, station: int, origin: int, first: int) -> bool:
+        """Return whether `station` is a peer that has acknowledged the entry `first`, or is too far to do so."""
+        claims = self._state.accepted.claims.get(station)
+        return station in self._state.peers and (claims is None or claims[origin] >= first)
 
     def _target(self, origin: int, request: _Request, first: int, now: int) -> int:
         """Return the station to ask; this station's own slot if there is none at present."""

@@ -9,6 +9,7 @@ import pytest
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, Nack
+from roamcast.middleware.model.view import View
 
 
 def test_a_last_entry_lost_by_all_is_found_by_the_poll(make_group):
@@ -254,3 +255,59 @@ def test_a_nack_for_collected_entries_is_not_answered(make_group):
 def test_a_malformed_nack_is_refused(group, nack):
     group.deliver_frame(2, 1, nack)
     assert [effect.code for _, effect in group.faults] == ["bad-nack"]
+
+
+def test_a_dead_origin_is_asked_only_until_another_station_answers(make_group):
+    group = make_group(1, 2, 3, nack_rows_max=4)
+    group.stop(3)
+    group.submit(1, 40)
+    group.run(SECOND)
+    group.stop(1)
+    group.start(3)
+    group.run(10 * SECOND)
+    asked = [target for _, target, frame in group.sent if isinstance(frame, Nack)]
+    assert group.stored(3, 1) == 40
+    assert asked == [1] * asked.index(2) + [2] * 10
+
+
+def returning_station(make_group, entries: int):
+    """Return a group in which station 3 lacks `entries` of stream 1, and one of stream 2 that it cannot get yet."""
+    group = make_group(1, 2, 3, nack_rows_max=4, out_of_order_max=4, send_window=8)
+    group.stop(3)
+    group.submit(1, entries)
+    group.submit(2)
+    group.run(SECOND)
+    group.lose = lambda source, target, frame: isinstance(frame, DataBatch) and frame.origin == 2
+    group.start(3)
+    group.run(SECOND)
+    return group
+
+
+def test_a_stream_is_fetched_only_a_bounded_distance_ahead_of_delivery(make_group):
+    group = returning_station(make_group, 60)
+    assert group.stored(3, 1) == 16
+    table = group.up[3].table
+    for entry in table.rows(1, 1, 8):
+        table.place(entry)
+    group.run(SECOND)
+    assert group.stored(3, 1) == 24
+    group.lose = lambda source, target, frame: False
+    group.run(5 * SECOND)
+    assert (group.stored(3, 1), group.stored(3, 2)) == (60, 1)
+
+
+def test_a_paused_stream_does_not_close_the_send_window_of_its_origin(make_group):
+    group = returning_station(make_group, 20)
+    group.submit(1, 30)
+    group.run(SECOND)
+    assert group.stored(2, 1) == 50
+
+
+def test_the_stream_of_a_lost_station_is_never_paused(make_group):
+    """Its cut needs all entries stored, and delivery may wait for the cut."""
+    group = returning_station(make_group, 60)
+    group.stop(1)
+    for entity in group.up.values():
+        entity.follow(View(group.slots, closed={1: 2}))
+    group.run(5 * SECOND)
+    assert group.stored(3, 1) == 60
