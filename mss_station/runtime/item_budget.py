@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
-from roamcast.middleware.model.rows import Row
+from roamcast.middleware.model.rows import CONTROL_KINDS, Row
 from roamcast.middleware.model.settings import MIB
 from roamcast.middleware.model.writes import PutBody, PutRow
 
@@ -18,7 +18,8 @@ ROW_BYTES: Final = 600
 class ItemBudget:
     """Committed entries in commit order. Beyond `bytes_max`, the oldest lose their `item` but keep their `size`.
 
-    The dispatcher reads an evicted payload back from the store when it is needed.
+    The dispatcher reads an evicted payload back from the store when it is needed. Control entries are exempt, because
+    the core itself decodes their payloads at delivery, which may be long after the commit.
     """
 
     def __init__(self, bytes_max: int = ITEM_BYTES_MAX) -> None:
@@ -34,6 +35,8 @@ class ItemBudget:
 
     def hold(self, row: Row) -> None:
         """Account for an entry whose payload is both in memory and in the store, and evict the excess."""
+        if row.kind in CONTROL_KINDS:
+            return
         self._rows.append(row)
         self.bytes_held += row.size + ROW_BYTES
         while self.bytes_held > self._bytes_max:

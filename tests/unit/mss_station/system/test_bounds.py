@@ -7,7 +7,7 @@ import logging
 import pytest
 
 from roamcast.middleware.model.effects import Reject
-from roamcast.middleware.model.rows import Kind, Row
+from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row
 from roamcast.middleware.model.writes import PutRow, PutStart
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.runtime.item_budget import ROW_BYTES, ItemBudget
@@ -30,9 +30,17 @@ def test_the_oldest_committed_items_give_up_their_bytes() -> None:
 
 def test_an_item_without_bytes_is_kept() -> None:
     budget = ItemBudget(bytes_max=10)
-    empty = row(1, 0, Kind.LEAVE)
+    empty = row(1, 0)
     budget.committed([PutRow(empty), PutRow(row(2, 10)), PutRow(row(3, 10))])
     assert empty.item == b""
+
+
+@pytest.mark.parametrize("kind", sorted(CONTROL_KINDS))
+def test_a_control_entry_keeps_the_payload_that_its_delivery_needs(kind: Kind) -> None:
+    budget = ItemBudget(bytes_max=10)
+    control, message = row(1, 10, kind), row(2, 10)
+    budget.committed([PutRow(control), PutRow(message)])
+    assert (control.item, message.item) == (b"x" * 10, None)
 
 
 def test_a_row_too_large_for_the_budget_is_dropped_at_once() -> None:
