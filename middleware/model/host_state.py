@@ -18,7 +18,7 @@ from roamcast.middleware.model.rows import MessageId, Vector
 
 
 class Stage(IntEnum):
-    """The part of a host's backlog and subscriptions that is replicated. It never decreases."""
+    """The part of a host's backlog and subscriptions that is replicated. It never decreases within an incarnation."""
 
     PROVISIONAL = 0  # migrated from store format 4: only a custody record has the host's position and subscriptions
     SPOOLED = 1  # everything but a spool from format 4, which one station holds

@@ -65,9 +65,11 @@ def subs_ever(state: HostState, among: Collection[int] | None = None) -> list[tu
 def after_new_incarnation(state: HostState, row: Row) -> HostState:
     """Return the state after a BIND or JOIN entry has made its incarnation the newest. It inherits only the floor."""
     epoch, cursor = row.sender_cursor
+    # A JOIN from store format 4 has no epoch. Only its record has the position of the new incarnation.
+    without_epoch = Stage.PROVISIONAL if row.kind is Kind.JOIN else state.stage
     return replace(
         without_subscriptions(state),
-        stage=Stage.COMPLETE if epoch else state.stage,
+        stage=Stage.COMPLETE if epoch else without_epoch,
         epoch=epoch,
         cursor=cursor,
         home=row.slot,

@@ -9,6 +9,7 @@ from functools import partial
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.watermark import Watermark
+from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
 from roamcast.middleware.model.rows import Kind, Row
@@ -42,6 +43,7 @@ class ControlEntries:
                 self.station.persist(place)
 
     def _updates(self, row: Row) -> list[HostProgress]:
+        ensure(row.item is not None or not row.size, f"the payload of control entry {row.id} is not in memory")
         try:
             return unpack_progress(row.item) if row.item else []
         except ValueError as error:
@@ -80,6 +82,8 @@ class ControlEntries:
         station.raise_join_order(row.number)
         self._expiry.end_replaced(row.host)
         for record in station.records_of(row.host):
+            if record.legacy is not None:
+                station.touched[record] = None  # it may have to be published now
             is_bound_elsewhere = record.host_id == host_id and record.session_epoch < row.sender_cursor[0]
             is_overtaken = record.join and record.channel is None and record.join < row.number
             if is_bound_elsewhere or is_overtaken:
