@@ -160,9 +160,16 @@ class Arrival:
         # SEEN does not show where the host's subscriptions began, and a lost message may have changed them.
         ends_all = start.skips or bool(lost) or attempt.seen is not None
         has_topics = bool(station.topics or station.topics.presence or state.subs or state.changes)
-        if ends_all and has_topics and state.all_ended_in < attempt.hello.epoch:
-            return update._replace(all_ended=(attempt.hello.epoch, station.registry.accepted(attempt.host_id)))
-        return update._replace(ended=tuple(self.sessions.subscriptions.denied(state.number).values()))
+        hello = attempt.hello
+        if ends_all and has_topics and state.all_ended_in < hello.epoch:
+            last = station.registry.accepted(attempt.host_id) if hello.token is None else hello.first_unacked - 1
+            return update._replace(all_ended=(hello.epoch, last))
+        # A host with a token may have given up this attempt, and resent a SUB from its outbox in a later session. Such
+        # subscriptions are ended one by one, because that is reported to the host wherever it is.
+        subscriptions = self.sessions.subscriptions
+        ends_rest = hello.token is not None and state.all_ended_in == hello.epoch
+        ends = subscriptions.ends(state.number) if ends_rest else subscriptions.denied(state.number)
+        return update._replace(ended=tuple(ends.values()))
 
     def _open(self, attempt: Attempt, start: _Start, order: int) -> None:
         station = self.station

@@ -37,6 +37,7 @@ class Expiry:
         """The entries that existed at the last sweep, if all peers were live then."""
         self._view = station.view
         """The view at that sweep."""
+        self._swept_at = 0
         self._orphaned_at: dict[int, int] = {}
         """The monotonic time since which this station has been in charge of each host for which it has no record."""
 
@@ -49,14 +50,20 @@ class Expiry:
         all_live = all(fifo.is_live(peer, station.now) for peer in fifo.peers)
         known = self._known if station.view is self._view else tuple(fifo.known)  # a removal moves many hosts at once
         is_informed = not fifo.peers or (all_live and known is not None and station.has_delivered(known))
+        previous_at, self._swept_at = self._swept_at, station.now
         self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
         for host in list(station.registry.states):
             state = station.registry.states[host]
-            cause = self._cause(state, is_informed)
+            cause = self._cause(state, is_informed and not self._was_frozen_since(previous_at))
             if cause is not None and station.may_write:
                 self.expire(state, cause)
             yield HOST_COST if cause is None else EXPIRY_COST
+
+    def _was_frozen_since(self, time: int) -> bool:
+        """Return whether a freeze may have outdated what the station knew at `time`. Queued frames also look recent."""
+        station = self.station
+        return station.thawed_at is not None and time < station.thawed_at + station.settings.down_after
 
     def _cause(self, state: HostState, is_informed: bool) -> str | None:
         """Return why this station must expire the host, or None.

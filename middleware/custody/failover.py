@@ -69,6 +69,7 @@ class Failover:
         station = self.station
         is_checking = self._is_on and self._check_at > 0
         if is_checking and station.now > self._check_at + station.settings.failover_timeout // 2:
+            station.thawed_at = station.now
             self._sessions.live.pause()
             self._check_at = station.now
             if not self.is_isolated:

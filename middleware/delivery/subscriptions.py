@@ -158,20 +158,22 @@ class Subscriptions:
             if record.spool and (writes := self.drop_revoked(record)):
                 station.persist(*writes)
 
-    def denied(self, host: int, among: Collection[int] | None = None) -> dict[int, EndedSub]:
-        """Return an end for each of the host's subscriptions that is not permitted, by topic.
+    def ends(self, host: int, among: Collection[int] | None = None) -> dict[int, EndedSub]:
+        """Return an end for each of the host's subscriptions, or for those to the topics `among`, by topic."""
+        station = self.station
+        return {
+            topic: EndedSub(topic, sub.number, sub.slot, sub.n, station.topic_name(topic))
+            for topic, sub in subs_ever(station.registry.state(host), among)
+        }
 
-        `among` limits the check to these topics.
-        """
+    def denied(self, host: int, among: Collection[int] | None = None) -> dict[int, EndedSub]:
+        """Return the `ends` of the subscriptions that are not permitted."""
         station = self.station
         state = station.registry.state(host)
         if not station.configured or state.stage is Stage.PROVISIONAL:
             return {}
-        return {
-            topic: EndedSub(topic, sub.number, sub.slot, sub.n, station.topic_name(topic))
-            for topic, sub in subs_ever(state, among)
-            if not station.topics.may_receive(topic, host)
-        }
+        topics = [topic for topic, _ in subs_ever(state, among) if not station.topics.may_receive(topic, host)]
+        return self.ends(host, dict.fromkeys(topics)) if topics else {}
 
     def revoke_denied(self, host: int, among: Collection[int] | None = None) -> None:
         """If the host's last session was here, stop its stream and schedule the end of its denied subscriptions."""

@@ -102,6 +102,8 @@ class StationState:
         """The UTC time of the current tick; 0 before the first tick."""
         self.clock_jumped_at = 0
         """The monotonic time of the last wall clock jump of more than 5 minutes, or of the first tick."""
+        self.thawed_at: int | None = None
+        """The monotonic time at which the process last continued after a freeze. It is detected with failover only."""
         self.out: list[Effect] = []
         """The effects of the current tick, in order."""
         self.hlc = image.hlc if image.hlc < HLC_LIMIT else 0

@@ -12,10 +12,11 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from itertools import chain, takewhile
 from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
-from roamcast.middleware.model.backlog import EVERYBODY
+from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry
 from roamcast.middleware.model.host_state import Change, Sub
-from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, HostId, Row, SpoolItem, Vector, entry, raised
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, HostId, Row, SpoolItem, Vector, covers, entry, raised
 from roamcast.middleware.state.host_rules import applied
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -96,21 +97,42 @@ def _on_subscription(row: Row, sub: Sub) -> SpoolItem:
     return SpoolItem(row.slot, row.n, row.item, row.size, row.addressee, (sub.slot, sub.n))
 
 
-def _audiences(station: StationState, host: int, subs: Subs, changes: Sequence[Change]) -> list[int]:
-    """Return the audiences with a backlog to which the host belongs at some point after its base."""
+class _Span(NamedTuple):
+    """The log positions (after, upto] in which a host belongs to an audience. `upto` is None if it still does."""
+
+    audience: int
+    after: int = 0
+    upto: int | None = None
+
+
+def _spans(station: StationState, host: int, subs: Subs, changes: Sequence[Change]) -> list[_Span]:
+    """Return the parts of the backlog's queues that are meant for a host with these subscriptions and changes."""
     queues = station.queues.queues
-    topics = {*subs, *(change.topic for change in changes if change.subscribes)}
-    return [audience for audience in (EVERYBODY, -host, *sorted(topics)) if audience in queues]
+    since = {audience: 0 for audience in (EVERYBODY, -host, *subs) if audience in queues}
+    spans = []
+    for change in changes:
+        if change.subscribes and change.topic in queues:
+            since.setdefault(change.topic, change.position)
+        elif change.topic in since:
+            spans.append(_Span(change.topic, since.pop(change.topic), change.position))
+    return spans + [_Span(audience, after) for audience, after in since.items()]
+
+
+def _read(station: StationState, span: _Span, after: int) -> Iterator[BacklogEntry]:
+    """Yield the backlog entries of `span` after position `after`."""
+    for backlog_entry in station.queues.read(span.audience, max(after, span.after)):
+        if span.upto is not None and backlog_entry.position > span.upto:
+            return
+        yield backlog_entry
 
 
 def _from_backlog(
     station: StationState, host: int, base: Vector, subs: Subs, changes: Sequence[Change], after: int
 ) -> Iterator[PendingEntry]:
     boundary = station.table.first_logged - 1
-    readers = [station.queues.read(audience, after) for audience in _audiences(station, host, subs, changes)]
+    readers = [_read(station, span, after) for span in _spans(station, host, subs, changes)]
     ahead = deque(change for change in changes if change.position <= boundary)
     current = dict(subs)
-    covers = station.duplicates.covers
     for position, row, audience, *_ in merge(*readers, key=attrgetter("position")):
         if position > boundary:
             break
@@ -119,7 +141,7 @@ def _from_backlog(
             applied(current, (change,))
             if change.position > after:
                 yield _change_entry(station, change)
-        if row.kind in SUBSCRIPTION_KINDS or covers(base, row):
+        if row.kind in SUBSCRIPTION_KINDS or station.duplicates.covers(base, row):
             continue
         if audience <= EVERYBODY:
             yield position, row
@@ -202,21 +224,29 @@ def in_flight(station: StationState, record: Record, after: int, upto: int) -> t
 
 
 def backlog_size(station: StationState, record: Record) -> tuple[int, int]:
-    """Return the number and the total size of the host's unacknowledged messages in the backlog and its spool.
-
-    A topic counts in full if the host is subscribed to it at any point after its base.
-    """
+    """Return the number and the total size of the host's unacknowledged messages in the backlog and its spool."""
+    record = _from_acknowledged(station, record)
+    queues = station.queues
     entries, size = len(record.spool), record.spool_bytes
     base = base_of(station, record)
-    for audience in _audiences(station, record.host_id[0], *subscriptions(station, record)):
-        head = station.queues.queues[audience].head.row
-        after = record.acked_cursor
+    for span in _spans(station, record.host_id[0], *subscriptions(station, record)):
+        head = queues.queues[span.audience].head.row
+        after = max(span.after, record.acked_cursor)
         if head.n <= entry(base, head.slot):
             after = max(after, _skip_to(station, record, base))
-        more_entries, more_size = station.queues.size_after(audience, after)
-        entries += more_entries
-        size += more_size
+        later_entries, later_size = queues.size_after(span.audience, after)
+        beyond = (0, 0) if span.upto is None else queues.size_after(span.audience, max(after, span.upto))
+        entries += later_entries - beyond[0]
+        size += later_size - beyond[1]
     return entries, size
+
+
+def _from_acknowledged(station: StationState, record: Record) -> Record:
+    """Return a record whose stream includes what earlier sessions have delivered but the host has not acknowledged."""
+    if not record.tokens or record.gap or record.acked_cursor > 0:
+        return record
+    acked = raised(station.registry.state(record.host_id[0]).floor, record.acked)
+    return record if covers(acked, record.base) else Record(record.host_id, record.arrival_epoch, base=acked)
 
 
 def first_pending(station: StationState, record: Record) -> int:

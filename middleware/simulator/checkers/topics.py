@@ -53,6 +53,8 @@ class Seen:
     retained: dict[str, list[Sent]] = field(default_factory=dict)
     ended_upto: int = 0
     """SUBs up to this index among the identity's own messages are void."""
+    may_end: set[str | None] = field(default_factory=set)
+    """The topics of the SUBs sent before the end of all subscriptions. Those in the outbox may end one by one."""
     before_ends: list[tuple[dict[str, Interval], list[tuple[str, str, Interval | None]], int]] = field(
         default_factory=list
     )
@@ -180,8 +182,11 @@ class TopicChecker:
             seen.subs.clear()
             seen.changes.clear()
             seen.ended_upto = identity.past.get(identity.number, 0)
+            sent = (self._by_label[label] for what, label in identity.log if what == "sent")
+            seen.may_end = {message.topic for message in sent if message.kind == "sub"}
             return
-        if self.permissions is not None and (identity.host, topic) not in self.permissions.ever_denied:
+        is_denied = self.permissions is None or (identity.host, topic) in self.permissions.ever_denied
+        if not is_denied and topic not in seen.may_end:
             self._fail(
                 "ended without cause", f"{identity.host} was notified that its subscription to {topic} has ended"
             )

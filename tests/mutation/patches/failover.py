@@ -264,6 +264,31 @@ MUTANTS = (
         "A resent broadcast is kept until all floors cover it under the same id.",
         Edit("middleware/custody/needs.py", "Needs.check_aliases", "self._released.add(row.id)", "pass"),
     ),
+    Mutant(
+        "outbox_subs_ended_silently",
+        "A return from expiry ends the subscriptions in the host's outbox together with all others.",
+        Edit("middleware/custody/arrival.py", "Arrival._preparation", "hello.token is None", "True"),
+    ),
+    Mutant(
+        "topic_counted_in_full",
+        "A topic's backlog is read and counted from before the host's SUB.",
+        Edit(
+            "middleware/state/stream.py",
+            "_spans",
+            "since.setdefault(change.topic, change.position)",
+            "since.setdefault(change.topic, 0)",
+        ),
+    ),
+    Mutant(
+        "given_counts_as_acknowledged",
+        "The backlog limit ignores what earlier sessions have delivered.",
+        Edit("middleware/state/stream.py", "_from_acknowledged", "", "return record"),
+    ),
+    Mutant(
+        "expiry_after_freeze",
+        "A station that was frozen expires hosts before it has caught up.",
+        Edit("middleware/custody/expiry.py", "Expiry._was_frozen_since", "", "return False"),
+    ),
     # Stations that are cut off or stopping.
     Mutant(
         "isolated_keeps_hosts",

@@ -69,7 +69,7 @@ MUTANTS = (
         Edit(
             "middleware/custody/arrival.py",
             "Arrival._preparation",
-            "self.sessions.subscriptions.denied(state.number).values()",
+            "ends.values()",
             "()",
         ),
     ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Msg, Uack
+from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
 from tests.unit.middleware.failover.group import COLLECTED, either, entries, nothing
 
 
@@ -70,3 +70,19 @@ def test_a_message_is_kept_for_a_subscription_that_has_not_arrived_yet(net):
     a.move(2)
     finish(net, w)
     assert a.got == ["+t", "concurrent", "later"]
+
+
+@pytest.mark.rules("outbox_subs_ended_silently", copies=1)
+def test_an_abandoned_return_from_expiry_does_not_silently_end_a_subscription_made_elsewhere(net):
+    (a,) = net.attach(a=1)
+    net.hold = entries(of=1)
+    a.misses = (Uack, Msg, Welcome)
+    a.subscribe()
+    net.tick(3, lambda core: core.expiry.expire(core.station.registry.state(a.number), "a test"))
+    net.wait_for(lambda: net.cores[1].station.registry.state(a.number).all_ended_in)
+    a.misses = ()
+    a.move(2)
+    net.wait_for(lambda: "+t" in a.got)
+    net.drain()
+    assert a.got[a.got.index("+t") :] == ["+t", "SubscriptionEnded"]
+    assert not any(core.station.registry.state(a.number).subs for core in net.cores.values())
