@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from roamcast.middleware.model.host_frames import NoSession, Wait
+from roamcast.middleware.model.host_frames import Hello, Move, NoSession, UpFrame, Wait
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutStart
 from roamcast.mss_station.errors import StoreFull, StoreNotCommitted
@@ -43,13 +43,14 @@ class Committer:
     """The writer of each tick's transaction, and the tracker of the store's state. `now` is monotonic microseconds.
 
     Args:
-        starts: The current start count. Writing it again is a harmless probe of the store.
+        starts: The current start count. A probe of the store raises it by one and then restores it, because SQLite
+            commits an unchanged row without any write. Skipping a count is harmless.
         wall: The UTC clock, in microseconds.
     """
 
     def __init__(self, store: Store, starts: int, metrics: Metrics, kill: KillPoint, wall: Callable[[], int]) -> None:
         self._store = store
-        self._probe_write = (PutStart(starts),)
+        self._probe_writes = (PutStart(starts + 1), PutStart(starts))
         self._metrics = metrics
         self._kill = kill
         self._wall = wall
@@ -93,7 +94,7 @@ class Committer:
         self._log_failure(now)
 
     def probe(self, now: int) -> bool:
-        """Test a failed store with a small commit, if a probe is due. Return whether `state` has improved."""
+        """Test a failed store with small commits, if a probe is due. Return whether `state` has improved."""
         if self.state == OPEN or now < self._probe_at:
             return False
         self._probe_at = now + PROBE_INTERVAL
@@ -101,7 +102,8 @@ class Committer:
             self._log_failure(now)
         before = self.state
         try:
-            self._store.commit(self._probe_write)
+            for write in self._probe_writes:
+                self._store.commit((write,))
         except StoreNotCommitted as error:
             self.reason = str(error)
             return False
@@ -121,6 +123,8 @@ class Committer:
 class WaitingHosts:
     """The hosts that sent a frame while the store was closed. Each gets WAIT frames until the store recovers.
 
+    With failover on, a host with a resume token is sent to another station instead.
+
     Times are monotonic microseconds.
 
     Args:
@@ -132,6 +136,22 @@ class WaitingHosts:
         self._committer = committer
         self._slot = slot
         self._notified_at: dict[bytes, int] = {}
+
+    def redirect(self, channel: bytes, frame: UpFrame, move: Move) -> bool:
+        """Answer a discarded frame so that a host with a token fails over. Return False if the host must wait.
+
+        Only HELLO shows whether a host has a token, so a host that assumes a session is made to attach again.
+        """
+        if isinstance(frame, Hello):
+            if frame.token is None:
+                return False
+            self._notified_at.pop(channel, None)
+            self._hosts.send(channel, move)
+        elif channel in self._notified_at:
+            return False
+        else:
+            self._hosts.send(channel, NoSession())
+        return True
 
     def add(self, channel: bytes, now: int, interval: int) -> None:
         """Answer a discarded frame with WAIT, at most once per `interval` and channel."""

@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Effect, Persist, Renew
-from roamcast.middleware.model.host_frames import NoSession, UpFrame
+from roamcast.middleware.model.host_frames import Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
@@ -116,6 +116,8 @@ class Engine:
         self._participants: tuple[Participant, ...] = (replicator, *participants)
         self._receivers = {kind: each for each in self._participants for kind in each.frame_types}
         self._waiting_hosts = WaitingHosts(hosts, committer, current.slot)
+        self._move = Move(())
+        """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
         self._budget = ItemBudget()
         self._on_first_tick: list[Callback] = []
         self._on_reload: list[Callable[[DurableState], None]] = []
@@ -282,7 +284,7 @@ class Engine:
         if self._stop_requested:
             self._continue_stopping(now)
         if self.committer.state == CLOSED:
-            self.hosts.feed_live(now, self._ask_to_wait)
+            self.hosts.feed_live(now, self._turn_away)
             self._waiting_hosts.repeat(now, self.settings.wait_interval)
             return False
         self._handle_links(now)
@@ -322,7 +324,7 @@ class Engine:
 
     def _read_hosts(self) -> None:
         now = self.clock.now()
-        feed = self._ask_to_wait if self.committer.state == CLOSED else self._feed_host
+        feed = self._turn_away if self.committer.state == CLOSED else self._feed_host
         for _ in range(INPUTS_MAX // HOST_CHUNK):
             count = self.hosts.drain(HOST_CHUNK, now, feed)
             self._inputs += count
@@ -338,8 +340,10 @@ class Engine:
             self._disk.stop_intake()
             self._update_backpressure()
 
-    def _ask_to_wait(self, channel: bytes, number: int, frame: UpFrame) -> None:
-        self._waiting_hosts.add(channel, self.clock.now(), self.settings.wait_interval)
+    def _turn_away(self, channel: bytes, number: int, frame: UpFrame) -> None:
+        may_move = self.settings.failover and any(slot != self._current.slot for _, slot, _, _ in self._move.stations)
+        if not (may_move and self._waiting_hosts.redirect(channel, frame, self._move)):
+            self._waiting_hosts.add(channel, self.clock.now(), self.settings.wait_interval)
 
     def feed_peer(self, slot: int, frame: PeerInput) -> None:
         """Route input from the linked peer `slot` to the core or a participant."""
@@ -466,6 +470,7 @@ class Engine:
         if rolled_back:
             for channel in self.core.attached_channels:
                 self.hosts.send(cast(bytes, channel), NoSession())
+        self._move = Move(self.core.advertised_stations or self._move.stations)
         image = self._store.load()
         for participant in self._participants:  # first, because the new core reads the registry
             participant.reload(image, rolled_back=rolled_back)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import VERSION_1_3, Ack, Move, Uack, Welcome
+from roamcast.middleware.model.host_frames import VERSION_1_3, Ack, Move, NoSession, ResumeToken, Uack, Wait, Welcome
 from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.cli import main
@@ -129,3 +131,27 @@ def test_a_closed_connection_counts_at_once_and_a_returning_peer_is_redialled(
     until(lambda: first.status()["uplinks"] == "open")
     group.start("s3")
     until(lambda: first.link("s3")["linked"])
+
+
+def test_a_station_with_a_closed_store_sends_hosts_with_a_token_to_a_peer(make_group: MakeGroup, until: Until) -> None:
+    group, ann = failover_group(make_group, until, 2)
+    host, welcome = attach(group, ann)
+    host.broadcast(1, b"stored")
+    assert host.receive(Uack).last_number == 1
+    first, second = group.running["s1"], group.running["s2"]
+    until(lambda: second.status()["streams"][0]["stored"] == first.status()["streams"][0]["stored"])
+    token = ResumeToken(welcome.grant.base, welcome.grant.base, welcome.grant.past)
+    again = {"last_epoch": 1, "c": welcome.at, "version": VERSION_1_3}
+    with closing(sqlite3.connect(group.path("s1") / "station.db", isolation_level=None)) as other:
+        other.execute("BEGIN IMMEDIATE")
+        host.broadcast(2, b"not stored")
+        assert host.receive(NoSession)
+        host.broadcast(2, b"not stored")
+        assert host.receive(NoSession), "a host that has missed the end of its session is not held"
+        without_token = group.host(ann, 1)
+        without_token.hello(2, **again)
+        assert "lock" in without_token.receive(Wait).reason
+        host.hello(2, token=token, **again)
+        assert "s2" in [name for name, *_ in host.receive(Move).stations]
+        assert group.host(ann, 2).attach(3, token=token, **again).last_number == 1
+        assert first.status()["store"]["state"] == "closed"

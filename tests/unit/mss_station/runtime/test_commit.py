@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import resource
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path
@@ -90,3 +91,17 @@ def test_another_writer_closes_the_store_which_is_logged_every_ten_seconds(
         assert committer.probe(11 * SECOND)
         assert "works_again" in caplog.text
     assert committer.commit([row(1)], 12 * SECOND)
+
+
+def test_an_unwritable_store_stays_closed_until_it_can_be_written(store: Store) -> None:
+    committer = committer_of(store)
+    assert committer.commit([PutStart(3)], 0)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
+    try:
+        outcomes = [committer.commit([row(1)], 0), committer.probe(SECOND), committer.probe(2 * SECOND)]
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert not any(outcomes) and committer.state == "closed"
+    assert committer.probe(3 * SECOND) and committer.state == "open"
+    assert store.load().starts == 3
