@@ -14,6 +14,8 @@ from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import backlog_size
 
+ISOLATED = "this station is isolated: no peer stores a second copy of its messages"
+
 
 def core_status(
     station: StationState,
@@ -33,9 +35,14 @@ def core_status(
         "slot": station.own,
         "position": table.last_position,
         "hlc": station.hlc,
-        "uplinks": backpressure_reason or "open",
+        "uplinks": backpressure_reason or (ISOLATED if failover.is_isolated else "open"),
         "attached": [station.name_of(record.host_id[0]) for record in records if record.channel is not None],
         "records": [_record(station, downlink, record) for record in records],
+        "expired_hosts": sorted(
+            station.name_of(number)
+            for number, state in station.registry.states.items()
+            if state.has_expired and not station.has_left(number)
+        ),
         "pending": [
             {"host": station.name_of(number), "epoch": each.hello.epoch, "former": each.hello.last, "since": each.since}
             for (number, _), each in sorted(admission.attempts.items())
@@ -70,6 +77,7 @@ def _record(station: StationState, downlink: Downlink, record: Record) -> dict[s
         "epoch": record.highest_epoch,
         "arrived": record.arrival_epoch,
         "attached": record.channel is not None,
+        "token": record.tokens,
         "confirmed": record.confirmed,
         "link": False,  # released name
         "ready": True,  # released name

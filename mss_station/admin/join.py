@@ -113,6 +113,12 @@ def join(
         parse(token_text, wall)
     if isinstance(station, NewStation):
         directory.mkdir(parents=True, exist_ok=True)
+    elif not (directory / STATION_FILE).exists():
+        error = KeyFileError if directory.is_dir() else JoinError  # exit codes 2 and 3
+        raise error(
+            f"{directory} has no {STATION_FILE}, so there is no station to rejoin; join without --rejoin, with a new "
+            "--id and with --hosts and --stations, which may be the lost station's addresses"
+        )
     with DirectoryLock(directory):
         finished = finish(directory)
         if finished is not None:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
+from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, StationRecord
@@ -47,10 +49,11 @@ class Retirement:
             successor = self._default_successor(id)
         elif successor not in candidates:
             raise UsageError(f"{successor!r} cannot be the successor of {id}; choose one of: {', '.join(candidates)}")
+        copies = self._copies(record)
         self._write(replace(record, state=RETIRING, heir=successor))
         linked = self._is_reachable(record)
         parts = self._is_last_gateway(record.slot)
-        return {"id": id, "state": RETIRING, "heir": successor, "linked": linked, "parts": parts}
+        return {"id": id, "state": RETIRING, "heir": successor, "linked": linked, "parts": parts, **copies}
 
     def _default_successor(self, id: str) -> str:
         for name, slot, _, _ in self._engine.core.advertised_stations:
@@ -79,9 +82,19 @@ class Retirement:
                 f"{id} is still running and linked: retire it without --lost, or stop it first; "
                 "--force declares it lost anyway"
             )
+        copies = self._copies(record)
         self._write(replace(record, state=LOST, heir=None, released=release or None))
         parts = self._is_last_gateway(record.slot)
-        return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts}
+        return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts, **copies}
+
+    def _copies(self, leaving: StationRecord) -> Json:
+        """Return the copies in force before and after a removal. The first is None for a station that is lost."""
+        core = self._engine.core
+        after = self._registry.settings().copies
+        if after == AUTO_COPIES:
+            remaining = [slot for slot in core.view.living if slot != leaving.slot]
+            after = 2 if len(remaining) >= STATIONS_FOR_TWO_COPIES else 1
+        return {"copies_before": None if leaving.state == LOST else core.copies, "copies_after": after}
 
     def _is_last_gateway(self, slot: int) -> bool:
         """Return whether removing the station in `slot` leaves two clusters without a gateway."""

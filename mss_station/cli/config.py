@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -33,6 +34,11 @@ CELL_CHARS: Final = 72
 """Longest value shown in a table. `config get` shows the whole value."""
 
 NEGATIVE: Final = re.compile(r"-\d")
+
+ONE_COPY: Final = (
+    "warning: with failover on and settings/copies 1, a host may have to wait for a station that is down, and losing "
+    "that station can lose acknowledged messages"
+)
 
 
 class _Parser(argparse.ArgumentParser):
@@ -239,6 +245,10 @@ def put(options: argparse.Namespace) -> str:
         lambda station: {"version": list(station.updates.set(options.key, options.value))},
         _if_unanswered(options),
     )
+    if options.key in (f"{schema.SETTINGS}copies", f"{schema.SETTINGS}failover"):
+        settings = read_configuration(options.dir)[2].settings()
+        if settings.failover and settings.copies == 1:
+            sys.stderr.write(f"{ONE_COPY}\n")
     return _report(options, Version(*answer["version"]))
 
 

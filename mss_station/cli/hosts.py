@@ -1,4 +1,4 @@
-"""`mss-station hosts`: enrol, list and revoke hosts. A change made at one station is replicated to all."""
+"""`mss-station hosts`: enrol, list and revoke hosts, and refresh their credentials."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.client import OutcomeUnknown, apply_change
+from roamcast.mss_station.admin.credentials import refresh_credential, station_addresses
 from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import format_table
-from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.schema import ACTIVE, HostRecord
+from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.config.updates import check_host
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.files import StationInfo, write_credential, write_credential_without_secret
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
+from roamcast.transport.identity.credential import Credential, read_keys
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import SLOT_MAX
@@ -33,7 +33,7 @@ KEY_OPTION: Final = "--public-key"
 
 def add_parsers(commands: Commands) -> None:
     """Add the `hosts` commands."""
-    group = add_group(commands, "hosts", "Enrol, list and revoke hosts.")
+    group = add_group(commands, "hosts", "Enrol, list and revoke hosts, and refresh their credentials.")
 
     parser = add_command(
         group,
@@ -58,6 +58,18 @@ def add_parsers(commands: Commands) -> None:
         help="CURVE public key (40 Z85 characters) of a key pair that the host generated itself. The host then appends "
         "its secret key to the credential.",
     )
+
+    parser = add_command(
+        group,
+        "refresh",
+        refresh,
+        "Write the current stations into an existing credential file.",
+        "Use this for a host that can reach none of the stations that it knows. The host keeps its name, key and "
+        "messages, and the file keeps its mode and owner, but not its comments. The agent reads the file "
+        "when it starts.",
+        example="/var/lib/s2 ann.toml",
+    )
+    parser.add_argument("file", type=Path, metavar="FILE", help="Credential file, with or without its secret key.")
 
     add_command(
         group, "list", list_hosts, "List the hosts of the group, including revoked ones.", example="/var/lib/s1"
@@ -137,13 +149,7 @@ def _request_enrolment(options: argparse.Namespace, key: str, repeated: bool) ->
 def _create_credential(options: argparse.Namespace, own: StationInfo, registry: ConfigRegistry) -> str:
     """Write the credential and return the host's public key."""
     check_host(options.name, options.public_key)
-    addresses = [StationAddress(own.id, own.slot, own.hosts, read_host_keys(options.dir).public)]
-    addresses += [
-        StationAddress(peer.id, peer.slot, peer.hosts, peer.key_for_hosts)
-        for peer in registry.members()
-        if peer.state == ACTIVE and peer.id != own.id
-    ]
-    stations = tuple(sorted(addresses, key=lambda address: address.slot))
+    stations = station_addresses(options.dir, own, registry)
     if options.public_key is None:
         keys = generate()
         write_credential(options.out, Credential(own.group, options.name, keys, own.slot, stations))
@@ -170,6 +176,15 @@ def _key_of_earlier_run(options: argparse.Namespace, own: StationInfo) -> str:
             f"belongs to host {name} of group {group}, enrolled at slot {slot}); choose another file"
         )
     return key
+
+
+def refresh(options: argparse.Namespace) -> str:
+    """Replace the stations in a credential."""
+    name, stations = refresh_credential(options.dir, options.file)
+    ids = [station.id for station in stations]
+    if options.json:
+        return json.dumps({"name": name, "credential": str(options.file), "stations": ids})
+    return f"{options.file} lists the stations {', '.join(ids)}; restart the agent of host {name} with this file"
 
 
 def list_hosts(options: argparse.Namespace) -> str:

@@ -113,7 +113,7 @@ def add_parsers(commands: Commands) -> None:
         "--hosts",
         action="store_true",
         help="Replace the key that the station presents to hosts instead, with immediate effect. A host that knows "
-        "only this station then needs a new credential.",
+        "only this station then needs a new credential (`hosts refresh`).",
     )
 
 
@@ -227,7 +227,10 @@ def rotate(options: argparse.Namespace) -> str:
     if options.json:
         return json.dumps({"waits_for": waits_for})
     if options.hosts:
-        return "replaced the key for hosts; a host that knows only the old key needs a new credential to attach here"
+        return (
+            "replaced the key for hosts; a host that knows only the old key needs a new credential to attach here: "
+            f"mss-station hosts refresh {path} FILE"
+        )
     waiting = f"; waiting for {', '.join(waits_for)}" if waits_for else ""
     return f"created new keys; they take effect when every station accepts them{waiting}"
 

@@ -28,8 +28,17 @@ mss-station stations retire {dir} {id} --lost"""
 LOST: Final = """\
 {id} is declared lost. Slot {slot} is never reused.
 Its hosts resume at other stations and receive each remaining message once. A host with a resume token
-(settings/failover on) keeps its backlog and its subscriptions; any other host must subscribe again.
-Messages stored only on {id} are lost: senders get a `lost` receipt, and recipients a `Discontinuity`."""
+(settings/failover on) keeps its backlog and its subscriptions; any other host must subscribe again."""
+
+# By the number of copies that were in force.
+LOST_MESSAGES: Final = {
+    1: "Messages stored only on {id} are lost: senders get a `lost` receipt, and recipients a `Discontinuity`.",
+    2: "Every message that was acknowledged with two copies in force is also stored on another station.",
+}
+
+FEWER_COPIES: Final = """\
+Warning: without {id}, fewer than three stations remain, so settings/copies auto means 1 instead of 2. Losing another
+station can then lose acknowledged messages. Add a station promptly: mss-station invite, then mss-station join."""
 
 BACKLOG_KEPT: Final = """\
 The backlog of a host that has not attached elsewhere is kept for settings/away-max. To discard it sooner:
@@ -177,10 +186,14 @@ def retire(options: argparse.Namespace) -> str:
         raise Error(f"{error}; run this command at a running station of the group") from None
     if options.json:
         return json.dumps(done)
+    copies = done.get("copies_before", 1)  # a station of release 0.1.0 does not report it
     if options.lost:
-        templates = [LOST, BACKLOG_RELEASED if done["released"] else BACKLOG_KEPT]
+        templates = [LOST] if copies is None else [LOST, LOST_MESSAGES[copies]]
+        templates.append(BACKLOG_RELEASED if done["released"] else BACKLOG_KEPT)
     else:
         templates = [RETIRING] if done["linked"] else [RETIRING, NOT_LINKED]
     if done["parts"]:
         templates.append(LAST_GATEWAY)
+    if copies == 2 and done["copies_after"] == 1:
+        templates.append(FEWER_COPIES)
     return "\n".join(templates).format(**done, dir=options.dir)

@@ -17,6 +17,9 @@ from roamcast.transport.plain_text import printable
 ROWS_SHOWN: Final = 40
 """The most rows of a table, or lines of a list, in the text form. `--json` is complete."""
 
+NAMES_SHOWN: Final = 10
+"""The most names in one line of the text form."""
+
 _PUBSUB_DIRECTIONS: Final = {(True, True): "both ways", (True, False): "out", (False, True): "in", (False, False): ""}
 _STREAM_KEYS: Final = ("stored", "delivered", "waiting", "stable", "known", "floor")
 
@@ -59,6 +62,7 @@ def format_status(status: Json) -> str:
     summary = [
         *_station_lines(status),
         *_failover_lines(status),
+        *_expired_lines(status.get("expired_hosts", [])),
         *_message_log_lines(status, names),
         *_delivery_log_lines(status["log"]),
         *_configuration_lines(status["configuration"]),
@@ -104,10 +108,19 @@ def _failover_lines(status: Json) -> Iterator[str]:
         return
     copies = counted(failover["copies"], "copy", "copies")
     yield f"failover {'on' if failover['enabled'] else 'off'}, {copies} of a message before it is acknowledged"
+    tokens = [record.get("token", False) for record in status["records"] if record["state"] == "open"]
+    if failover["enabled"] and tokens:
+        yield f"hosts of this station with a resume token: {sum(tokens)} of {len(tokens)}"
     if failover["isolated"]:
         yield "isolated: no peer stores this station's messages, so hosts with a resume token are sent elsewhere"
     if (advice := failover_advice(1 + len(status["links"]), failover["enabled"])) is not None:
         yield advice
+
+
+def _expired_lines(hosts: list[str]) -> Iterator[str]:
+    if hosts:
+        more = f" and {len(hosts) - NAMES_SHOWN} more (see --json)" if len(hosts) > NAMES_SHOWN else ""
+        yield f"expired hosts, whose messages are discarded until they return: {', '.join(hosts[:NAMES_SHOWN])}{more}"
 
 
 def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
@@ -324,10 +337,11 @@ def _hosts_table(records: list[Json]) -> str:
             _position(record["sent"], record),
             f"{record['spooled']} ({_bytes(record['spool_bytes'])})" if record["spooled"] else "",
             format_time(record["away_since"]),
+            "yes" if record.get("token") else "no",
         ]
         for record in records
     ]
-    headings = ["host", "custody", "attached", "acknowledged", "sent", "backlog", "away since (UTC)"]
+    headings = ["host", "custody", "attached", "acknowledged", "sent", "backlog", "away since (UTC)", "token"]
     return format_table(headings, rows, ROWS_SHOWN)
 
 

@@ -179,14 +179,15 @@ SETTINGS: Final = {
         _core(
             "spool-bytes-max",
             Kind.BYTES,
-            "Maximum size of the backlog of one host, attached or absent. Beyond it, the host's messages are discarded "
-            "and it gets a Discontinuity.",
+            "Maximum size of the backlog of one host, attached or absent. It is checked at each collection, and counts "
+            "messages older than spool-grace. Beyond it, the host expires as after away-max.",
             KIB,
         ),
         _core(
             "away-max",
             Kind.DURATION,
-            "Time that a host may be absent before its messages are discarded and it gets a Discontinuity.",
+            "Time that a host may be absent before it expires: its subscriptions end, and its waiting and later "
+            "messages are discarded until it returns and gets a Discontinuity.",
             SECOND,
             YEAR,
         ),

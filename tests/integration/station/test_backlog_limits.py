@@ -92,6 +92,24 @@ def test_a_discarded_backlog_is_logged_with_its_host(
     assert warning.levelname == "WARNING" and "host=bob" in warning.getMessage()
 
 
+def test_status_lists_an_expired_host_until_it_returns_or_is_revoked(
+    fleet: Fleet, until: Until, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path = str(fleet.running.path)
+    fleet.group.enrol("eve")
+    assert fleet.running.status()["expired_hosts"] == []
+    fleet.ann.send(Data(1, 2, 0, "eve", BODY))
+    fleet.configure(spool_bytes_max=len(BODY) // 2)
+    until(lambda: {"bob", "eve"} <= set(fleet.running.status()["expired_hosts"]))
+    assert main(["status", path]) == 0
+    assert "discarded until they return: bob, eve\n" in capsys.readouterr().out
+    bob = fleet.group.host(fleet.bob, 1)
+    bob.send(Ack(1, bob.attach().at))
+    until(lambda: fleet.running.status()["expired_hosts"] == ["eve"])
+    assert main(["hosts", "revoke", path, "eve"]) == 0
+    until(lambda: fleet.running.status()["expired_hosts"] == [])
+
+
 def test_a_failed_read_of_the_backlog_discards_the_tick(
     fleet: Fleet, until: Until, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -321,3 +321,17 @@ def test_retire_lost_explains_that_the_backlog_is_kept_until_it_is_released(fake
     assert main(["stations", "retire", str(fake_station.path), "s2", "--lost"]) == 0
     out = capsys.readouterr().out
     assert "is kept for settings/away-max" in out and "s2 --lost --release" in out
+    assert "Messages stored only on s2 are lost" in out and "Warning" not in out
+
+
+def test_one_copy_with_failover_gets_a_warning(operator: Operator) -> None:
+    for key, value, warns in [
+        ("copies", "1", False),
+        ("failover", "on", True),
+        ("away-max", "2d", False),
+        ("copies", "auto", False),
+        ("copies", "1", True),
+    ]:
+        code, _, error = operator.run("config set", f"settings/{key}", value)
+        assert code == 0 and len(error.splitlines()) == warns, (key, value)
+        assert ("can lose acknowledged messages" in error) == warns

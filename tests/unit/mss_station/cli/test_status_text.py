@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.mss_station.cli.status import _collection_holder, _hosts_table
+from roamcast.mss_station.cli.status import _collection_holder, _expired_lines, _hosts_table
 
 
 @pytest.mark.parametrize(
@@ -29,3 +29,9 @@ def test_the_host_table_has_no_negative_position_and_no_empty_attached_cell(posi
 def test_the_party_that_garbage_collection_waits_for(slot: int, text: str) -> None:
     status = {"collection_held_by": slot, "station": {"slot": 1}, "group": {"ended": [{"slot": 3, "guarded": True}]}}
     assert _collection_holder(status, {1: "north", 2: "south", 3: "east"}) == text
+
+
+def test_many_expired_hosts_take_one_short_line() -> None:
+    (line,) = _expired_lines([f"h{number}" for number in range(10_000)])
+    assert line.endswith(", h8, h9 and 9990 more (see --json)")
+    assert not list(_expired_lines([]))
