@@ -108,14 +108,14 @@ class _Span(NamedTuple):
 def _spans(station: StationState, host: int, subs: Subs, changes: Sequence[Change]) -> list[_Span]:
     """Return the parts of the backlog's queues that are meant for a host with these subscriptions and changes."""
     queues = station.queues.queues
-    since = {audience: 0 for audience in (EVERYBODY, -host, *subs) if audience in queues}
-    spans = []
+    spans = [_Span(audience) for audience in (EVERYBODY, -host) if audience in queues]
+    since = {topic: 0 for topic in subs if topic in queues}
     for change in changes:
         if change.subscribes and change.topic in queues:
             since.setdefault(change.topic, change.position)
         elif change.topic in since:
             spans.append(_Span(change.topic, since.pop(change.topic), change.position))
-    return spans + [_Span(audience, after) for audience, after in since.items()]
+    return spans + [_Span(topic, after) for topic, after in since.items()]
 
 
 def _read(station: StationState, span: _Span, after: int) -> Iterator[BacklogEntry]:

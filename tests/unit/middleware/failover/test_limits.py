@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import Msg
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.state.stream import backlog_size
 from tests.unit.middleware.failover.group import COLLECTED
@@ -56,6 +57,18 @@ def test_only_the_messages_of_a_subscription_are_read_and_counted(net, monkeypat
     net.run(SECOND)
     assert a.got == ["+t", "subscribed", "-t"]
     assert sum(map(len, read)) < 30
+
+
+def test_a_refused_subscription_to_an_unknown_topic_does_not_end_the_broadcasts_in_the_backlog(net):
+    w, a = net.attach(w=1, a=2)
+    a.misses = (Msg,)
+    a.do(lambda core: core.submit(b"", "unknown", Kind.SUB))
+    w.send("broadcast")
+    net.run(COLLECTED)
+    a.misses = ()
+    a.move(1)
+    net.drain()
+    assert a.got == ["-unknown", "broadcast"]
 
 
 @pytest.mark.rules("given_counts_as_acknowledged", spool_bytes_max=10_000)
