@@ -134,7 +134,9 @@ class Live:
         if (refusal := self.skew.refusal()) is not None:
             return refusal[1]
         left = self.core.quiet_until - self.core.read(wall)
-        return f"paused for another {left // MS + 1} ms after a start or a change of live-delta" if left >= 0 else None
+        if left < 0:
+            return None
+        return f"paused for another {left // MS + 1} ms after a start, a failover or a change of live-delta"
 
     # ---- from a host ----
 
