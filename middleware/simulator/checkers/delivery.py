@@ -155,6 +155,8 @@ class DeliveryChecker:
     def _ended(self, time: int, host: str, topic: str) -> None:
         identity = self.current[host]
         lost = self.losses is not None and self.losses.may_have_gap(host)
+        disputed = filter(self._is_disputed, self.topics.subs_sent(identity))
+        self.topics.of(identity).may_end |= {sub.topic for sub in disputed}
         self.topics.ended(identity, topic, self._gaps_allowed or lost or not identity.first or host in self.gone)
 
     def _permission_changed(self, time: int, host: str, topic: str, what: str) -> None:
@@ -197,7 +199,7 @@ class DeliveryChecker:
         if label not in self.by_label:
             raise Violation("never sent", [f"{host} received {label}, which nobody has sent"])
         identity = self.current[host]
-        if label in identity.delivered:
+        if label in identity.delivered and not self._was_resent_after_loss(label):
             how = "acknowledged" if identity.delivered[label] else "not acknowledged"
             first = f"{host} had received {label} at {identity.delivered_at[label]} us (since {how})"
             raise Violation("twice", [first, f"{host} received it again at {time} us"])
@@ -242,6 +244,12 @@ class DeliveryChecker:
         if self.resends is not None and self.resends.survives(message.label):
             return message.label in self.losses.bodies
         return unreported or self.losses.gone(message.label)
+
+    def _was_resent_after_loss(self, label: str) -> bool:
+        """Return whether the message was resent and its first entry is lost, so that no station knows of both."""
+        if self.resends is None or self.losses is None or not self.losses.may_lose_delivered:
+            return False
+        return self.resends.was_resent(label) and self.losses.gone(label)
 
     def _is_disputed(self, message: Sent) -> bool:
         return self.resends is not None and self.resends.is_disputed(message.label)

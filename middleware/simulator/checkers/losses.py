@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from roamcast.middleware.model.rows import STATION_KINDS, SUBSCRIPTION_KINDS, MessageId, Row
+from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.simulator.engine.disk import stored_rows
 from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.simulator.engine.result import Violation
@@ -22,6 +23,13 @@ class Losses:
     def copied(self) -> bool:
         """Whether every acknowledged message must survive: it was at two stations, and only one station is lost."""
         return self._copies > 1 and len(self._group.lost) == 1
+
+    @property
+    def may_lose_delivered(self) -> bool:
+        """Whether a delivered message may have had its only copy at a lost station."""
+        group = self._group
+        has_shrunk = self._copies == AUTO_COPIES and len(group.ended) > 1
+        return self._copies == 1 or len(group.lost) > 1 or has_shrunk
 
     def _cut(self, slot: int) -> int | None:
         """Return the last surviving number of a lost station's stream, or None if no station has settled it yet."""

@@ -13,12 +13,17 @@ class Resends:
     def __init__(self, group: Group) -> None:
         self._group = group
         self._entries: dict[str, dict[MessageId, Kind]] = {}
+        self._retained_on: dict[str, int] = {}
+        """The topic number of each message that sets or clears a retained message."""
 
     def stored(self, row: Row) -> None:
         """Note an entry that has become durable at some station."""
         if row.kind not in STATION_KINDS and row.item is not None:
             item = decode_item(row.item)
-            self._entries.setdefault(self._group.named[item.sender].label_of(item), {})[row.id] = row.kind
+            label = self._group.named[item.sender].label_of(item)
+            self._entries.setdefault(label, {})[row.id] = row.kind
+            if row.kind in (Kind.RETAINED, Kind.CLEAR):
+                self._retained_on[label] = row.addressee
 
     def was_resent(self, label: str) -> bool:
         """Return whether several stations have accepted or refused the message."""
@@ -27,6 +32,10 @@ class Resends:
     def is_disputed(self, label: str) -> bool:
         """Return whether one station has accepted the message and another has refused it. Any host may then lack it."""
         return len({kind in (Kind.REFUSED, Kind.NOSUB) for kind in self._entries.get(label, {}).values()}) > 1
+
+    def disputed_topics(self) -> set[int]:
+        """Return the topics with a disputed retained message, on which the stations may disagree."""
+        return {topic for label, topic in self._retained_on.items() if self.is_disputed(label)}
 
     def survives(self, label: str) -> bool:
         """Return whether the message was resent and one of its entries is not beyond the cut of a lost station."""

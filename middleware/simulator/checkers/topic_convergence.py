@@ -13,14 +13,17 @@ from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.nodes.group import Group
 
 
-def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
-    """Return the retained message of each topic, and a description of the differences between stations."""
+def _values(group: Group, checker: DeliveryChecker) -> tuple[dict[int, LastValue], list[str]]:
+    """Return the retained message of each undisputed topic, and a description of the differences between stations."""
+    disputed = set() if checker.resends is None else checker.resends.disputed_topics()
     found: dict[int, tuple[int, LastValue]] = {}
     left = []
     serving = [slot for slot in group.slots if group.stations[slot].serves()]
     for slot in serving:
         group.stations[slot].disk.sync()
         for topic, value in group.stations[slot].disk.state.last.items():
+            if topic in disputed:
+                continue
             other, known = found.setdefault(topic, (slot, value))
             is_resent = known.order[0] == value.order[0] and topic < PRESENCE and group.may_fail_over
             if known.order != value.order and not is_resent:
@@ -34,7 +37,7 @@ def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
 
 def values_differ(group: Group, checker: DeliveryChecker, names: Sequence[str], topics: Mapping[str, int]) -> list[str]:
     """Describe disagreements on retained messages among stations and the hosts `names`. `topics`: name -> number."""
-    values, left = _values(group)
+    values, left = _values(group, checker)
     if not topics or left:
         return left
     reported = {
@@ -64,9 +67,9 @@ def subscriptions_differ(group: Group, checker: DeliveryChecker, names: Sequence
     return left
 
 
-def presence_differs(group: Group) -> list[str]:
+def presence_differs(group: Group, checker: DeliveryChecker) -> list[str]:
     """Describe the hosts whose published presence differs from their true state."""
-    values, left = _values(group)
+    values, left = _values(group, checker)
     for host in group.hosts:
         value = values.get(PRESENCE | host.number)
         attached = host.connection is not None and host.radio_on and not host.left

@@ -54,7 +54,7 @@ class Seen:
     ended_upto: int = 0
     """SUBs up to this index among the identity's own messages are void."""
     may_end: set[str | None] = field(default_factory=set)
-    """The topics of the SUBs sent before the end of all subscriptions. Those in the outbox may end one by one."""
+    """Topics that may end without a revocation: a SUB was disputed, or sent before the end of all subscriptions."""
     before_ends: list[tuple[dict[str, Interval], list[tuple[str, str, Interval | None]], int]] = field(
         default_factory=list
     )
@@ -182,8 +182,7 @@ class TopicChecker:
             seen.subs.clear()
             seen.changes.clear()
             seen.ended_upto = identity.past.get(identity.number, 0)
-            sent = (self._by_label[label] for what, label in identity.log if what == "sent")
-            seen.may_end = {message.topic for message in sent if message.kind == "sub"}
+            seen.may_end |= {sub.topic for sub in self.subs_sent(identity)}
             return
         is_denied = self.permissions is None or (identity.host, topic) in self.permissions.ever_denied
         if not is_denied and topic not in seen.may_end:
@@ -192,6 +191,11 @@ class TopicChecker:
             )
         seen.subs.pop(topic, None)
         seen.changes = [change for change in seen.changes if change[1] != topic]
+
+    def subs_sent(self, identity: Identity) -> list[Sent]:
+        """Return the SUBs that the identity has sent so far."""
+        sent = (self._by_label[label] for what, label in identity.log if what == "sent")
+        return [message for message in sent if message.kind == "sub"]
 
     def not_ended(self, identity: Identity) -> None:
         """Undo the last `ended`, because the process was killed before the agent had saved it."""

@@ -254,7 +254,7 @@ class Simulation(Run[Options]):
         return undrained(self.group) + self.operators.unfinished() + unsettled(self.group, living)
 
     def _presence(self) -> list[str]:
-        return presence_differs(self.group) if self.options.presence else []
+        return presence_differs(self.group, self.checker) if self.options.presence else []
 
     def _topic_differences(self, names: list[str]) -> list[str]:
         topics = {name: self.permissions.number(name) for name in self.permissions.names}
