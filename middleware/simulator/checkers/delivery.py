@@ -392,6 +392,9 @@ class DeliveryChecker:
         return None
 
     def _out_of_order(self, identity: Identity, first: Sent, second: Sent) -> None:
+        """Raise the violation that `second` came before `first`, unless the entry that it depended on is lost."""
+        if self._was_resent_after_loss(first.label):
+            return
         steps = chain(self.identities, self.by_label, first, second)
         if first.label in identity.delivered:
             time = identity.delivered_at[first.label]
