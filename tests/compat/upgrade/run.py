@@ -119,11 +119,7 @@ class Upgrade(run.Simulation):
         self.advance_to(end)
         adversary.begin_again()
         self.advance_by(options.duration)
-        self._heal()
-        if options.outage and options.failover:
-            self._outage(adversary)
-        self._away()
-        self._return()
+        self._finish(adversary)
 
     def _upgrade_stations(self) -> None:
         rng = self._rng

@@ -86,8 +86,12 @@ class Simulation(Run[Options]):
             host.behaviour.kill_per_effect = options.kill_per_effect
         adversary.begin()
         self.advance_by(options.duration)
+        self._finish(adversary)
+
+    def _finish(self, adversary: Adversary) -> None:
+        """Run the phases that follow the fault phase."""
         self._heal()
-        if options.outage and options.failover:
+        if self.options.outage and self.options.failover:
             self._outage(adversary)
         self._away()
         self._return()
