@@ -1,4 +1,4 @@
-"""What the commands report and repair in a group with failover: tokens, isolation, copies and stranded hosts."""
+"""Test the commands that report tokens, isolation and copies, and that refresh the credential of a stranded host."""
 
 from __future__ import annotations
 
