@@ -7,19 +7,25 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import signal
 import sys
+import tempfile
 from collections.abc import Sequence
-from contextlib import ExitStack, closing
-from datetime import UTC, datetime, timedelta
+from contextlib import AbstractContextManager, closing
 from importlib.metadata import version
 from pathlib import Path
 from types import FrameType
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
-from roamcast.analytics.model.days import WHOLE, today
+from roamcast.analytics.model.days import parse_day, today
+from roamcast.analytics.storage.locations import Location, UnsupportedLocation, check_apart
 from roamcast.transport.url_secrets import shown
 
+if TYPE_CHECKING:
+    from roamcast.analytics.engines.interface import Engine, Say
+
+USAGE_ERROR = 2
 COULD_NOT_RUN = 3
 
 DESCRIPTION = """\
@@ -32,7 +38,7 @@ EPILOG = """\
 exit codes:
   0  clean
   1  a delivery guarantee was violated
-  2  usage error
+  2  usage error, or no installed package serves a URL
   3  the audit could not run
   4  undecided: evidence is missing or cannot be trusted
 
@@ -40,7 +46,8 @@ examples:
   roamcast-audit --logs /mnt/logs --out /var/lib/audit
   roamcast-audit --logs /mnt/logs --out /var/lib/audit --engine local --date all
   spark-submit --master spark://HOST:7077 PATH/roamcast/analytics/cli.py \\
-      --logs s3a://bucket/logs --out /mnt/audit
+      --logs s3://bucket/logs --out s3://bucket/audit
+  roamcast-audit --out /var/lib/audit --date 2024-03-05 --message 2:651
 """
 
 
@@ -53,41 +60,123 @@ def parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = result.add_argument
-    add("--logs", required=True, metavar="DIR", help="directory to which the stations upload logs; on Spark also a URL")
-    add("--out", required=True, type=Path, metavar="DIR", help="output directory; the report is DIR/DATE/report.html")
-    add("--date", metavar="DATE", help="UTC day as YYYY-MM-DD, or `all` for all logs in one run (default: yesterday)")
+    add("--logs", metavar="DIR", help="directory or URL to which the stations upload logs; required for an audit")
+    add("--out", required=True, metavar="DIR", help="output directory or URL; the report is DIR/DATE/report.html")
+    add(
+        "--date", metavar="DATE", help="UTC day as YYYY-MM-DD or YYYYMMDD, `yesterday` (default), or `all` for all logs"
+    )
     add("--group", metavar="NAME", help="group to audit; required if the directory has logs of several groups")
     add("--engine", choices=("spark", "local"), default="spark", help="`local` needs no Java (default: %(default)s)")
-    add("--master", metavar="URL", help="Spark master (default: from spark-submit or Spark's settings, else local[*])")
+    add("--master", metavar="URL", help="Spark master or sc:// URL (default: from Spark's settings, else local[*])")
     add("--keys", type=Path, metavar="FILE", help="trust only the keys in FILE, written by `mss-station logs keys`")
-    add("--staging", metavar="DIR", help="scratch directory shared by Spark's driver and tasks (default: OUT/.staging)")
+    add("--staging", metavar="DIR", help="directory for intermediate tables (default: OUT/.staging, or the executors)")
     add("--deliveries", action="store_true", help="also export every delivery as Parquet to OUT/deliveries")
-    add("--version", action="version", version=f"roamcast-audit {version('roamcast')}")
+    add = result.add_mutually_exclusive_group().add_argument
+    add("--message", type=_message_id, metavar="SLOT:N", help="print the timeline of a message from an audited day")
+    add("--host", metavar="NAME", help="print the timeline of a host from an audited day")
+    result.add_argument("--version", action="version", version=f"roamcast-audit {version('roamcast')}")
     return result
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    options = parser().parse_args(arguments)
-    day = _parse_day(options.date)
-    if "://" not in options.logs and options.out.resolve().is_relative_to(Path(options.logs).resolve()):
-        parser().error("--out must be outside --logs, or reports would be read as logs")
+    options = _parse(arguments)
     signal.signal(signal.SIGTERM, _exit_on_signal)
     try:
-        from roamcast.analytics.command import FAILURES, Audit
-        from roamcast.analytics.progress import Progress
+        from roamcast.analytics.command import FAILURES
     except ImportError as error:
         return _fail_for_dependency(error)
     try:
-        with closing(Progress()) as progress, ExitStack() as resources:
-            return Audit(options, resources, progress, _print).of(day)
-    except ImportError as error:  # matplotlib is imported on first use
+        return _audit(options) if options.message is None and options.host is None else _show_timeline(options)
+    except UnsupportedLocation as error:
+        return _fail(str(error), USAGE_ERROR)
+    except ImportError as error:  # engines and matplotlib are imported on first use
         return _fail_for_dependency(error)
     except FAILURES as error:
-        return _fail(shown(_describe(error), options.logs, options.staging or ""))
+        return _fail(shown(_describe(error), options.logs or "", options.out, options.staging or ""))
     except KeyboardInterrupt:
         sys.stderr.write("roamcast-audit: stopped\n")
         return 130
+
+
+def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+    """Return the options, with `date` as a day or `WHOLE`, or exit with a usage error."""
+    options = parser().parse_args(arguments)
+    try:
+        options.date = parse_day("yesterday" if options.date is None else options.date, today())
+    except ValueError as error:
+        parser().error(f"--date: {error}")
+    if options.message is not None or options.host is not None:
+        return options
+    if options.logs is None:
+        parser().error("the following arguments are required: --logs")
+    if options.engine == "local" and options.staging and Location(options.staging).local_path is None:
+        parser().error("--staging must be a local directory with --engine local")
+    try:
+        check_apart(options.logs, out=options.out, staging=options.staging)
+    except ValueError as error:
+        parser().error(str(error))
+    return options
+
+
+def _message_id(text: str) -> tuple[int, int]:
+    if not (match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,14})", text)):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a message id; write it as the report does, such as 2:651")
+    return int(match[1]), int(match[2])
+
+
+def _audit(options: argparse.Namespace) -> int:
+    from roamcast.analytics.command import Audit, Request
+    from roamcast.analytics.model.verdict import EXIT_CODES
+    from roamcast.analytics.progress import Progress
+    from roamcast.analytics.report.plain import text
+    from roamcast.analytics.report.publish import HTML
+    from roamcast.analytics.storage.outputs import open_output
+
+    request = Request(
+        logs=options.logs, day=options.date, group=options.group, keys=options.keys, deliveries=options.deliveries
+    )
+    output = open_output(options.out)
+    if options.engine == "local":  # whether Hadoop serves the logs is known only once Spark has started
+        Location(options.logs).open()
+    with closing(Progress()) as progress, output.locked(), _engine(options, progress) as engine:
+
+        def on_reopened(day: str, verdict: str) -> None:
+            progress.close()
+            _print(f"{day} again: {verdict}")
+
+        report = Audit(engine, output, request, progress).run(on_reopened)
+    _print(text(report, [output.shown(f"{options.date}/{HTML}")]))
+    return EXIT_CODES[report["verdict"]]
+
+
+def _engine(options: argparse.Namespace, say: Say) -> AbstractContextManager[Engine]:
+    out = Location(options.out).local_path
+    scratch = tempfile.gettempdir() if out is None else os.path.join(out, ".staging")
+    if options.staging:
+        scratch = Location(options.staging).local_path or scratch
+    if options.engine == "local":
+        from roamcast.analytics.engines.local import LocalEngine
+
+        return LocalEngine(scratch)
+    from roamcast.analytics.engines.spark.engine import SparkEngine
+
+    say("starting Spark")
+    return SparkEngine.started(scratch, master=options.master, staging=options.staging)
+
+
+def _show_timeline(options: argparse.Namespace) -> int:
+    from roamcast.analytics.engines.local import LocalEngine
+    from roamcast.analytics.report.timeline import NotInTables, Timelines
+    from roamcast.analytics.storage.outputs import open_output
+
+    try:
+        with LocalEngine() as engine:
+            timelines = Timelines(engine, open_output(options.out), options.date)
+            _print(timelines.of_message(*options.message) if options.message else timelines.of_host(options.host))
+    except NotInTables as error:
+        return _fail(str(error))
+    return 0
 
 
 def _print(text: str) -> None:
@@ -97,33 +186,15 @@ def _print(text: str) -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _fail(reason: str) -> int:
+def _fail(reason: str, code: int = COULD_NOT_RUN) -> int:
     # The reason may quote names from untrusted logs.
     printable = "".join(character if character.isprintable() else ascii(character)[1:-1] for character in reason)
     sys.stderr.write(f"roamcast-audit: {printable}\n")
-    return COULD_NOT_RUN
+    return code
 
 
 def _fail_for_dependency(error: ImportError) -> int:
     return _fail(f"a dependency is missing ({error}): pip install 'roamcast[audit]'")
-
-
-def _parse_day(argument: str | None) -> str:
-    """Return the day to audit, or exit with a usage error."""
-    now = today()
-    if argument is None:
-        return (now - timedelta(days=1)).isoformat()
-    if argument == WHOLE:
-        return argument
-    try:
-        day = datetime.strptime(argument, "%Y-%m-%d").replace(tzinfo=UTC).date()
-    except ValueError:
-        parser().error(f"--date: {argument!r} is not a valid date; use YYYY-MM-DD or `all`")
-    if day >= now:
-        parser().error(
-            f"--date: {day} is not over yet (today is {now} in UTC); use --date all to audit all logs so far"
-        )
-    return day.isoformat()
 
 
 def _exit_on_signal(number: int, _frame: FrameType | None) -> NoReturn:

@@ -1,84 +1,97 @@
-"""One run of `roamcast-audit`: start the engine, re-audit provisional days, audit the requested day, publish."""
+"""One run of the audit: audit provisional days again, audit the requested day, and publish the results."""
 
 from __future__ import annotations
 
-import argparse
-import json
 import time
 import uuid
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import closing
+from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
+from typing import Any
 
-from roamcast.analytics.engines.interface import Engine, EngineError
-from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.interface import Engine, EngineError, Say, silent
 from roamcast.analytics.ingest import keys
+from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.model.verdict import EXIT_CODES
-from roamcast.analytics.nightly import nights
-from roamcast.analytics.nightly.carried import path_of, provisional_days
-from roamcast.analytics.progress import Progress
-from roamcast.analytics.report.plain import text
-from roamcast.analytics.report.publish import HTML, JSON, PublishError, locked, publish
+from roamcast.analytics.nightly import carried
+from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
+from roamcast.analytics.report.publish import publish, publish_deliveries
 from roamcast.analytics.report.summary import About
+from roamcast.analytics.storage.interface import Output, PublishError
 
 FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
-"""Why an audit cannot run; the text says what to do."""
+"""The errors that keep an audit from running. Their messages give the cause and a remedy."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """What to audit. The fields are the options of `roamcast-audit`."""
+
+    logs: str
+    day: str
+    group: str | None = None
+    keys: Path | None = None
+    deliveries: bool = False
 
 
 class Audit:
-    """One run of the command. Holds the lock of the output directory and the engine."""
+    """One run. The caller holds `output.locked()`.
 
-    def __init__(
-        self, options: argparse.Namespace, held: ExitStack, progress: Progress, tell: Callable[[str], None]
-    ) -> None:
-        """held: what is to be let go of at the end. tell: hears what has come out."""
-        self._out: Path = options.out
-        self._tell = tell
-        self._progress = progress
-        held.enter_context(locked(self._out))
-        engine, self._engine = self._start(options, held)
-        known, doubts = keys.load(engine.key_files(options.logs), options.keys)
-        self._signed = f"by the keys in {options.keys}" if options.keys else "by the keys beside the uploaded segments"
-        self._source = nights.Source(
-            engine=engine, logs=options.logs, group=options.group, keys=known, doubts=doubts, say=progress
+    Args:
+        engine: The engine that runs the checks.
+        output: The folder of the reports and states.
+        request: What to audit.
+        say: Receives lines of progress.
+
+    Raises:
+        UnsupportedLocation: Nothing serves the URL of the logs.
+    """
+
+    def __init__(self, engine: Engine, output: Output, request: Request, say: Say = silent) -> None:
+        self._output = output
+        self._request = request
+        folder = LogFolder(engine, request.logs)
+        trusted, doubts = keys.load(folder, request.keys)
+        self._source = Source(engine=engine, segments=folder, group=request.group, keys=trusted, doubts=doubts, say=say)
+
+    def run(self, on_reopened: Callable[[str, str], None] = lambda day, verdict: None) -> dict[str, Any]:
+        """Return the content of the day's report.json. `on_reopened` gets each earlier day and its new verdict."""
+        day = self._request.day
+        reopened: list[str] = []
+        for earlier in [] if day == WHOLE else carried.provisional_days(self._output, day):
+            night, about = self._audit(earlier)
+            with closing(night.report.workspace):
+                if night.state.text() == carried.load(self._output, earlier).text():
+                    break  # no more logs have arrived, so the following days are unchanged too
+                self._publish(night, about, [])
+            reopened.append(earlier)
+            on_reopened(earlier, night.report.verdict)
+        night, about = self._audit(day)
+        with closing(night.report.workspace):
+            return self._publish(night, about, reopened)
+
+    def _audit(self, day: str) -> tuple[Night, About]:
+        begun = time.time_ns() // 1_000
+        if day == WHOLE:
+            night = audit_whole(self._source)
+        else:
+            night = audit_night(self._source, day, carried.load_before(self._output, day))
+        pinned = self._request.keys
+        return night, About(
+            day=day,
+            logs=self._request.logs,
+            engine=self._source.engine.description,
+            keys=f"by the keys in {pinned}" if pinned else "by the keys beside the uploaded segments",
+            group=night.report.loaded.group,
+            software=f"roamcast {version('roamcast')}",
+            run=uuid.uuid4().hex[:12],
+            begun=begun,
+            ended=time.time_ns() // 1_000,
         )
 
-    def _start(self, options: argparse.Namespace, held: ExitStack) -> tuple[Engine, str]:
-        deliveries = str(self._out / "deliveries") if options.deliveries else None
-        if options.engine == "local":
-            return LocalEngine(deliveries=deliveries), "local"
-        from roamcast.analytics.engines.spark.engine import SparkEngine
-
-        self._progress("starting Spark")
-        staging = options.staging or str(self._out / ".staging")
-        engine = held.enter_context(SparkEngine(staging, master=options.master, deliveries=deliveries))
-        return engine, f"spark {engine.session.version}"
-
-    def of(self, day: str) -> int:
-        """Judge the day, and what is opened again before it. Returns the exit code."""
-        opened = []
-        for each in [] if day == WHOLE else provisional_days(self._out, day):
-            night, about = self._judged(each)
-            if path_of(self._out, each).read_text() == night.state.text():
-                break  # nothing has come since, and so it is with the days behind it
-            publish(self._out, night, about)
-            opened.append(each)
-            self._progress.close()
-            self._tell(f"{each} again: {night.report.verdict}")
-        night, about = self._judged(day)
-        folder = publish(self._out, night, about, opened)
-        self._progress.close()
-        self._tell(text(json.loads((folder / JSON).read_text()), [str(folder / HTML)]))
-        return EXIT_CODES[night.report.verdict]
-
-    def _judged(self, day: str) -> tuple[nights.Night, About]:
-        begun = time.time_ns() // 1_000
-        whole = day == WHOLE
-        night = nights.audit_whole(self._source) if whole else nights.audit_night(self._source, self._out, day)
-        return night, About(
-            day=day, logs=self._source.logs, engine=self._engine, keys=self._signed, group=night.group,
-            software=f"roamcast {version('roamcast')}", run=uuid.uuid4().hex[:12], begun=begun,
-            ended=time.time_ns() // 1_000,
-        )  # fmt: skip
+    def _publish(self, night: Night, about: About, reopened: list[str]) -> dict[str, Any]:
+        if self._request.deliveries:
+            publish_deliveries(self._output, night.report, about)
+        return publish(self._output, night, about, reopened)

@@ -1,107 +1,154 @@
-"""The single-process engine, which needs no Spark.
-
-The checks are those that every engine runs (checks/case.py). Memory: messages and orders, and the deliveries of one
-bucket.
-"""
+"""The engine that runs the audit's SQL on DuckDB, in one process and without Java."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
-from pathlib import Path
-from typing import Any
+import os
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 
+import duckdb
 import pyarrow as pa  # type: ignore[import-untyped]
 
-from roamcast.analytics.checks.case import Case, Options, Outcome
-from roamcast.analytics.checks.clock import NOT_EXTENDED
-from roamcast.analytics.engines import memory
-from roamcast.analytics.engines.deliveries import DeliveryFolder, published
-from roamcast.analytics.engines.interface import (
-    EVENTS,
-    HEADER,
-    REPAIRING,
-    ROWS_MAX,
-    EngineError,
-    Report,
-    Say,
-    Wanted,
-    assembled,
-    silent,
-)
-from roamcast.analytics.ingest.merge import ingest
-from roamcast.analytics.ingest.reading import Keys, files, header_of, read
-from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.tables import Tables
+from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
+from roamcast.analytics.engines.staging import Staging
+
+MEMORY_LIMIT = "500MB"
+"""What DuckDB may hold before it spills to the staging directory."""
+
+THREADS_MAX = 2
+"""Each thread needs its own share of the memory limit."""
+
+BATCH_ROWS = 65_536
+
+SPARK_FUNCTIONS = """
+    CREATE MACRO shiftleft(value, bits) AS value << bits;
+    CREATE MACRO shiftright(value, bits) AS value >> bits;
+    CREATE MACRO get(items, index) AS items[index + 1];
+    CREATE MACRO size(items) AS len(items);
+    CREATE MACRO sequence(low, high) AS generate_series(low, high);
+    CREATE MACRO explode(items) AS unnest(items);
+    CREATE MACRO collect_list(value) AS coalesce(list(value) FILTER (WHERE value IS NOT NULL), []);
+"""
 
 
 class LocalEngine:
-    """An `Engine`. rows_max: deliveries of a bucket. deliveries: a folder for them (deliveries.py)."""
+    """An `Engine` on DuckDB. Close it, or use it as a context manager.
 
-    def __init__(self, rows_max: int = ROWS_MAX, deliveries: str | None = None) -> None:
-        memory.keep()
-        self._rows_max = rows_max
-        self._deliveries = deliveries
+    Args:
+        staging: A local directory for data that exceeds the memory limit. The default is the system's temporary one.
 
-    def key_files(self, logs: str) -> Path:
-        """The folder."""
-        return Path(logs)
+    Raises:
+        EngineError: The staging directory cannot be created.
+    """
 
-    def read(self, logs: str, wanted: Wanted, keys: Keys | None, say: Say = silent) -> list[Segment]:
-        """Read and verify what is wanted below a directory."""
-        directory = Path(logs)
-        if not directory.is_dir():
-            raise EngineError(f"{logs}: no such directory (only the Spark engine reads URLs)")
-        there = files(directory)
-        made = []
-        first: dict[tuple[Any, ...], tuple[int, Path]] = {}
-        for place, path in enumerate(there, 1):
-            header = header_of(path) or {}
-            what = wanted(header)
-            if what == HEADER:
-                log, seq = (header["id"], header["slot"], header["generation"]), int(header["seq"])
-                first[log] = min(first.get(log, (seq, path)), (seq, path))
-            elif what:
-                made.append(read(path, keys))
-            say(f"reading {place} of {len(there)} files")
-        return made + [replace(read(path, keys), events={}) for _, path in first.values()]
+    description = "local"
 
-    def judge(
-        self, made: Tables, differences: pa.Table, orders: pa.Table, options: Options, say: Say = silent
-    ) -> Report:
-        """Run all checks, one bucket behind the other."""
-        case = Case(made, orders, options)
-        buckets = case.buckets(self._rows_max)
-        with published(self._deliveries, options.since) as folder:
-            outcome = _passed(case, buckets, say, folder)
-            if any(row["kind"] == NOT_EXTENDED for row in outcome.findings):
-                say(REPAIRING)
-                cycle = case.repair_clock(buckets)
-                outcome = _passed(case, buckets, say, None)
-                outcome.findings += cycle
-        return assembled(made, differences, case, outcome)
+    def __init__(self, staging: str | None = None) -> None:
+        self._staging = Staging(staging or tempfile.gettempdir())
+        self._kinds: dict[str, str] = {}
+        self._database = duckdb.connect(
+            config={
+                "memory_limit": MEMORY_LIMIT,
+                "threads": min(THREADS_MAX, os.cpu_count() or 1),
+                "disabled_optimizers": "compressed_materialization",  # it costs more than it saves on these columns
+                "temp_directory": str(self._staging.path),
+                "preserve_insertion_order": False,
+                "autoinstall_known_extensions": False,
+                "python_enable_replacements": False,
+            }
+        )
+        self._database.execute("SET enable_progress_bar = false;" + SPARK_FUNCTIONS)
+
+    def close(self) -> None:
+        """Release the database and remove its files."""
+        self._database.close()
+        self._staging.close()
+
+    def __enter__(self) -> LocalEngine:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def keep(self, name: str, sql: str) -> None:
+        """See `Engine`."""
+        self._create("TABLE", name, sql)
+
+    def view(self, name: str, sql: str) -> None:
+        """See `Engine`."""
+        self._create("VIEW", name, sql)
+
+    def generate(
+        self, name: str, count: int, task: Callable[[int], Iterable[pa.RecordBatch]], schema: pa.Schema
+    ) -> None:
+        """See `Engine`."""
+        self._store(name, (batch for index in range(count) for batch in task(index)), schema)
+
+    def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
+        """See `Engine`."""
+        self._store(name, apply_to_groups(self.batches(f"SELECT * FROM ({sql}) ORDER BY 1"), task), schema)
+
+    def rows(self, sql: str) -> list[Row]:
+        """See `Engine`."""
+        with _failing():
+            result = self._database.execute(sql)
+            names = [column[0] for column in result.description]
+            return [dict(zip(names, values, strict=True)) for values in result.fetchall()]
+
+    def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
+        """See `Engine`."""
+        with _failing(), self._database.cursor() as cursor:
+            yield from cursor.execute(sql).to_arrow_reader(BATCH_ROWS)
+
+    def drop(self, name: str) -> None:
+        """See `Engine`."""
+        with _failing():
+            self._database.execute(f"DROP {self._kinds.pop(name)} {name}")
+
+    def _create(self, kind: str, name: str, sql: str) -> None:
+        with _failing():
+            self._database.execute(f"CREATE {kind} {name} AS {sql}")
+        self._kinds[name] = kind
+
+    def _store(self, name: str, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
+        """Insert batches from this thread. DuckDB would read a stream ahead without a limit, and hide its errors."""
+        for index, table in enumerate(_gathered(batches, schema)):
+            with _failing():
+                self._database.register("incoming", table)
+                if index == 0:
+                    self.keep(name, "SELECT * FROM incoming")
+                else:
+                    self._database.execute(f"INSERT INTO {name} SELECT * FROM incoming")
+                self._database.unregister("incoming")
 
 
-def audit(segments: Sequence[Segment], options: Options | None = None, rows_max: int = ROWS_MAX) -> Report:
-    """Judge everything that these segments tell."""
-    made, differences = ingest(segments)
-    return LocalEngine(rows_max).judge(made, differences, made["orders"], options or Options())
+def _gathered(batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Iterator[pa.Table]:
+    """Combine small batches into at least one table."""
+    waiting: list[pa.RecordBatch] = []
+    rows = 0
+    for batch in batches:
+        waiting.append(batch)
+        rows += batch.num_rows
+        if rows >= BATCH_ROWS:
+            yield pa.Table.from_batches(waiting, schema).combine_chunks()
+            waiting, rows = [], 0
+    yield pa.Table.from_batches(waiting, schema).combine_chunks()
 
 
-def audit_directory(directory: Path, keys: Keys | None = None, options: Options | None = None) -> Report:
-    """Judge all files of a directory. keys: how signatures are verified; None: they are not looked at."""
-    return audit(LocalEngine().read(str(directory), lambda header: EVENTS, keys), options)
-
-
-def _passed(case: Case, buckets: Sequence[tuple[int, int]], say: Say, folder: DeliveryFolder | None) -> Outcome:
-    """One pass over everything with the clock that the case has now."""
-    outcome = case.of_the_whole()
-    for place, (begin, end) in enumerate(buckets, 1):
-        found = case.deliveries(begin, end)
-        if folder is not None:
-            folder.write(case, place - 1, found)
-        outcome.add(case.of_clients(begin, end, found))
-        say(f"checking {place} of {len(buckets)} buckets of hosts")
-    for part in case.live_parts:
-        outcome.add(case.of_live(part))
-    return outcome
+@contextmanager
+def _failing() -> Iterator[None]:
+    """Translate the errors that an operator can act on."""
+    try:
+        yield
+    except duckdb.OutOfMemoryException as error:
+        reason = str(error).splitlines()[0]
+        raise EngineError(
+            f"the local engine ran out of memory or staging space ({reason}); use --engine spark"
+        ) from None
+    except duckdb.IOException as error:
+        raise EngineError(f"the staging directory cannot be used ({error}); choose another with --staging") from None
+    except RuntimeError as error:
+        if isinstance(error.__cause__, KeyboardInterrupt | SystemExit):  # a signal handler ran during the query
+            raise error.__cause__ from None
+        raise

@@ -12,10 +12,10 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.model.columns import N_MAX
 from roamcast.analytics.model.evidence import DAMAGED, OPEN, TORN, Columns, Segment, rows
-from roamcast.analytics.model.tables import PLACE_ZERO, Flags
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, ORDER, TEXT, WORD
+from roamcast.analytics.model.ids import N_MAX
+from roamcast.analytics.model.tables import Flags
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, ORDER, PLACE_ZERO, TEXT, WORD
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 
 SLOT_MAX = 1_023

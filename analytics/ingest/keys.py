@@ -8,15 +8,16 @@ it lies, and for no other. See docs/reference/delivery-log.md.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from roamcast.analytics.ingest.reading import Verify, files, no_keys
+from roamcast.analytics.ingest.folders import LogFolder, printable
+from roamcast.analytics.ingest.reading import Verify, no_keys
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment.keys import FILE_BYTES_MAX, KEYS_NAME, KeysFile, SignedBy, publics, read_keys
+from roamcast.transport.segment.keys import FILE_BYTES_MAX, KeysFile, SignedBy, publics, read_keys
 
 Finding = dict[str, Any]
 
@@ -39,32 +40,27 @@ class Keys:
         return no_keys if own is None else SignedBy(publics(own))
 
 
-def load(logs: Path | Iterable[tuple[str, bytes]], pinned: Path | None = None) -> tuple[Keys, list[Finding]]:
-    """The keys of the stations whose logs lie in `logs`: a directory, or (path, content) of the keys.json there.
+def load(logs: LogFolder, pinned: Path | None = None) -> tuple[Keys, list[Finding]]:
+    """Return the trusted keys, and the findings about the uploaded key files.
 
-    pinned: a file that `mss-station logs keys` has made: its keys count, and no others.
+    Args:
+        logs: The folder of the logs, with each station's keys.json.
+        pinned: A file from `mss-station logs keys`. If it is given, only its keys count.
 
     Raises:
-        ValueError, OSError: the pinned file cannot be used. What is wrong with others is a finding.
+        ValueError, OSError: The pinned file cannot be used.
     """
     if pinned is not None:
         return from_file(pinned), []
-    found: list[Finding] = []
     texts: dict[str, bytes] = {}
-    for path, data in _found(logs, found) if isinstance(logs, Path) else logs:
-        if PurePosixPath(path).name == KEYS_NAME:
-            texts[str(PurePosixPath(path).parent)] = data
-    keys, more = from_uploads(texts)
-    return keys, found + more
-
-
-def _found(logs: Path, found: list[Finding]) -> Iterator[tuple[str, bytes]]:
-    for path in files(logs, keys=True):
-        try:
-            with path.open("rb") as file:
-                yield path.as_posix(), file.read(FILE_BYTES_MAX + 1)
-        except OSError as error:
-            found.append(_damaged(path.as_posix(), str(error.strerror)))
+    unreadable: list[Finding] = []
+    for name, content in logs.key_files(FILE_BYTES_MAX + 1):
+        if isinstance(content, OSError):
+            unreadable.append(_damaged(logs.shown + name, content.strerror or str(content)))
+        else:
+            texts[name] = content
+    keys, findings = from_uploads(texts, logs.shown)
+    return keys, unreadable + findings
 
 
 def from_file(path: Path) -> Keys:
@@ -76,21 +72,22 @@ def from_file(path: Path) -> Keys:
     return Keys({(file.group, each.id, each.slot): each.keys for each in file.stations})
 
 
-def from_uploads(texts: Mapping[str, bytes]) -> tuple[Keys, list[Finding]]:
-    """The keys that stations have uploaded. texts: folder (.../GROUP/ID-GENERATION) -> its keys.json.
+def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list[Finding]]:
+    """The keys that stations have uploaded. texts: the path of each keys.json below `root` -> its content.
 
     Findings, all UNDECIDED: `keys_damaged`, `keys_differ`, `key_unvouched`. A station without a keys.json has no keys:
     its segments are `unsigned`, and the check of segments says `keys_missing`.
     """
     found: list[Finding] = []
     said: list[KeysFile] = []
-    for folder, data in sorted(texts.items()):
+    depth = max((name.count("/") for name in texts), default=0)
+    for name, data in sorted(texts.items()):
         try:
             file = read_keys(data)
-            _check_place(file, folder)
+            _check_place(file, name, depth)
             said.append(file)
         except DecodeError as error:
-            found.append(_damaged(f"{folder}/{KEYS_NAME}", error.reason))
+            found.append(_damaged(root + name, error.reason))
     own: dict[Station, set[str]] = defaultdict(set)
     vouched: dict[Station, dict[str, str]] = defaultdict(dict)
     speakers: dict[str, set[str]] = defaultdict(set)
@@ -112,10 +109,16 @@ def from_uploads(texts: Mapping[str, bytes]) -> tuple[Keys, list[Finding]]:
     return Keys(known), found
 
 
-def _check_place(file: KeysFile, folder: str) -> None:
-    """Raise DecodeError unless the file lies where its station uploads to."""
-    place = PurePosixPath(folder)
-    if place.name.rpartition("-")[0] != file.station or place.parent.name != file.group:
+def _check_place(file: KeysFile, name: str, depth: int) -> None:
+    """Raise DecodeError unless the file lies where its station uploads to.
+
+    The root of the logs may itself be the folder of a group or a station, under any name. No key file then lies deeper
+    than this one, whose path has `depth` folders.
+    """
+    folder = PurePosixPath(name).parent
+    is_of_station = folder.name.rpartition("-")[0] == file.station or depth == 0
+    is_of_group = folder.parent.name == file.group or len(folder.parts) == depth < 2
+    if not (is_of_station and is_of_group):
         raise DecodeError(0, f"it is of {file.station} in {file.group}, whose folder this is not")
     if not any(each.id == file.station for each in file.stations):
         raise DecodeError(0, f"it does not name {file.station} itself")
@@ -132,7 +135,7 @@ def _judged(station: Station, own: set[str], vouched: Mapping[str, str], others:
 
 
 def _damaged(path: str, why: str) -> Finding:
-    return _finding("keys_damaged", 0, f"{path.encode(errors='backslashreplace').decode()} cannot be used: {why}")
+    return _finding("keys_damaged", 0, f"{printable(path)} cannot be used: {why}")
 
 
 def _finding(kind: str, slot: int, witness: str) -> Finding:

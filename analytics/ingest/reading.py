@@ -5,9 +5,7 @@ See docs/reference/delivery-log.md. The format itself is known to transport/segm
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Callable, Mapping
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -28,28 +26,10 @@ Keys = Callable[[Mapping[str, Any]], Verify | None]
 HEADER_BYTES = 2 << 20
 """More than any header takes."""
 
-KEYS_NAME = "keys.json"
-"""The file beside uploaded segments that is none: see keys.py."""
-
-
-def files(directory: Path, keys: bool = False) -> list[Path]:
-    """All files that may be segments, sorted: all but hidden ones and keys.json. keys: instead, those keys.json."""
-    there = (path for path in directory.rglob("*") if (path.name == KEYS_NAME) == keys)
-    return sorted(path for path in there if path.is_file() and not path.name.startswith("."))
-
 
 def no_keys(_key: bytes, _message: bytes, _signature: bytes) -> bool:
     """What a `Keys` returns for a station of which no keys are known: its segments are UNSIGNED."""
     return False
-
-
-def header_of(path: Path) -> Mapping[str, Any] | None:
-    """The header of a file; None: it has none that can be read."""
-    try:
-        with path.open("rb") as file:
-            return header_in(file.read(HEADER_BYTES))
-    except OSError:
-        return None
 
 
 def header_in(data: bytes) -> Mapping[str, Any] | None:
@@ -58,24 +38,6 @@ def header_in(data: bytes) -> Mapping[str, Any] | None:
         return _mapping(read_header(data[:HEADER_BYTES]))
     except DecodeError:
         return None
-
-
-def read(path: Path, keys: Keys | None = None) -> Segment:
-    """Read one file, whatever it is; what cannot be read has an empty header and is DAMAGED."""
-    try:
-        return decode(_content(path), _text(path), keys)
-    except OSError as error:
-        return Segment({}, {}, DAMAGED, f"{_text(path)} ({error.strerror})")
-
-
-def _text(path: Path) -> str:
-    return str(path).encode(errors="backslashreplace").decode()  # a file name may be any bytes
-
-
-def _content(path: Path) -> bytes:
-    if path.stat().st_size > BYTES_MAX:
-        raise OSError(errno.EFBIG, "larger than a segment can be")
-    return path.read_bytes()
 
 
 def decode(data: bytes, path: str, keys: Keys | None = None) -> Segment:

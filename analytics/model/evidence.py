@@ -5,17 +5,18 @@ See docs/reference/delivery-log.md. A reader makes one `Segment` per file; inges
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-import numpy as np
-import numpy.typing as npt
-
-from roamcast.analytics.model.tables import Ints
-
 OK, OPEN, TORN, DAMAGED, FORGED, UNSIGNED = "closed", "open", "torn", "damaged", "forged", "unsigned"
 """Status of a file. Of a damaged file the blocks before the damage count; of a forged one nothing does."""
+
+FOREIGN = "foreign"
+"""Status of a file with neither the name nor the first bytes of a segment."""
+
+JOURNAL_STATUSES = (OK, UNSIGNED, OPEN, TORN)
+"""The statuses in which an agent leaves its segments, also if it is killed."""
 
 Columns = Mapping[str, Any]
 """Column -> array; a ragged column NAME is NAME_len (per row) and NAME (flattened); text is a list of text."""
@@ -42,6 +43,11 @@ class Segment:
         return int(self.header.get("slot") or 0) if self.is_station else 0
 
     @property
+    def log(self) -> tuple[int, int]:
+        """(slot, generation) of the log to which it belongs."""
+        return self.station, int(self.header.get("generation") or 0)
+
+    @property
     def is_station(self) -> bool:
         """Whether a station wrote it (else an agent: it is a journal)."""
         return str(self.header.get("writer", "station")) == "station"
@@ -52,64 +58,30 @@ class Segment:
         return self.status != FORGED and bool(self.header)
 
 
+@dataclass(slots=True)
+class SegmentFile(Segment):
+    """What the driver knows about a segment. Its events stay on the engine, so `events` is empty."""
+
+    file: int = 0
+    """The value of the column `file` in its events."""
+    used: Mapping[str, int] = field(default_factory=dict)
+    """Event -> the number of rows that this run uses."""
+    wall_first: int = 0
+    wall_last: int = 0
+
+
 def rows(columns: Columns) -> int:
     """How many events there are."""
     return len(columns["wall"]) if columns else 0
 
 
-def joined(segments: Sequence[Segment], event: str, name: str, dtype: npt.DTypeLike = np.int64) -> npt.NDArray[Any]:
-    """One column of one event over all segments, in their order; 0 where a segment does not have the column."""
-    parts = []
-    for segment in segments:
-        columns = segment.events.get(event) or {}
-        values = columns.get(name)
-        count = rows(columns)
-        part = np.zeros(count, dtype) if values is None else np.asarray(values)
-        parts.append(part.astype(dtype, copy=False))
-    return np.concatenate(parts) if parts else np.zeros(0, dtype)
-
-
-def joined_lists(segments: Sequence[Segment], event: str, name: str) -> tuple[Ints, Ints]:
-    """A ragged column: (offsets, length rows + 1; flattened values)."""
-    lengths: list[Ints] = []
-    values: list[Ints] = []
-    for segment in segments:
-        columns = segment.events.get(event) or {}
-        length = columns.get(name + "_len")
-        if length is None:
-            lengths.append(np.zeros(rows(columns), np.int64))
-        else:
-            lengths.append(np.asarray(length).astype(np.int64))
-            values.append(np.asarray(columns[name]).astype(np.int64, copy=False))
-    offsets = np.zeros(sum(map(len, lengths)) + 1, np.int64)
-    if lengths:
-        np.cumsum(np.concatenate(lengths), out=offsets[1:])
-    return offsets, np.concatenate(values) if values else np.zeros(0, np.int64)
-
-
-def joined_texts(segments: Sequence[Segment], event: str, name: str) -> list[str]:
-    """A column of text."""
-    found: list[str] = []
-    for segment in segments:
-        columns = segment.events.get(event) or {}
-        values = columns.get(name)
-        found += [""] * rows(columns) if values is None else [str(value) for value in values]
-    return found
-
-
-def origin_of(segments: Sequence[Segment], event: str) -> Ints:
-    """For each row of `joined`: the index of its segment."""
-    counts = [rows(segment.events.get(event) or {}) for segment in segments]
-    return np.repeat(np.arange(len(segments), dtype=np.int64), counts)
-
-
-def without_copies(segments: Iterable[Segment]) -> list[Segment]:
+def without_copies(segments: Iterable[SegmentFile]) -> list[SegmentFile]:
     """Sort segments by writer, generation and seq, and leave out files that are the same segment under another name.
 
     Two segments of one number that end differently both stay: the check of segments reports the fork. Of two copies
     with one end the sounder one stays (a copy may have been cut).
     """
-    best: dict[tuple[Any, ...], Segment] = {}
+    best: dict[tuple[Any, ...], SegmentFile] = {}
     sound = [OK, UNSIGNED, OPEN, TORN, DAMAGED, FORGED]
     for segment in segments:
         header = segment.header

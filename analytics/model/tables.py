@@ -1,8 +1,8 @@
 """Schemas of the audit's input and result tables, with column types and units.
 
 See docs/reference/delivery-log.md. Times are microseconds since 1970 UTC. A *client* is one incarnation of a host; it
-has a dense number that means nothing outside of one run. A message is named (slot, n) and, inside of one run, by its
-index in the `messages` table (see history.py). A *place* orders everything that one client was given or has sent:
+has a dense number that means nothing outside of one run. A message is named (slot, n).
+A *place* orders everything that one client was given or has sent:
 `middleware.model.delivery_log.place`; by its journal where there is one.
 """
 
@@ -21,40 +21,8 @@ Flags = npt.NDArray[np.bool_]
 NO_CLIENT = -1
 """`client` where there is none: rows of control, violations of a station."""
 
-PLACE_SHIFT = 40
-PLACE_ZERO = 1 << 39
-"""As in middleware/model/delivery_log.py; a test compares them."""
-
 VIOLATION, UNDECIDED, INFO = "violation", "undecided", "info"
 """Severities: a promise was broken; it cannot be told; worth knowing, and no promise was broken."""
-
-
-FIRST_CONTROL, FIRST_ON_TOPIC, FIRST_CHANGE, FIRST_PRESENCE, LAST_PRESENCE = 3, 8, 11, 14, 15
-"""As in middleware/model/rows.py, `Kind`; a test compares them."""
-
-
-def is_sent(kind: Ints) -> Flags:
-    """Kinds of rows that a host has sent under a number of its own: messages, subscriptions and their ends."""
-    made: Flags = (kind < FIRST_CONTROL) | ((kind >= FIRST_ON_TOPIC) & (kind < FIRST_PRESENCE))
-    return made
-
-
-def is_given(kind: Ints) -> Flags:
-    """Kinds of rows that some host is given."""
-    made: Flags = (kind < FIRST_CONTROL) | ((kind >= FIRST_ON_TOPIC) & (kind <= LAST_PRESENCE))
-    return made
-
-
-def is_change(kind: Ints) -> Flags:
-    """Kinds of subscriptions and their ends: given to their own sender alone."""
-    made: Flags = (kind >= FIRST_CHANGE) & (kind < FIRST_PRESENCE)
-    return made
-
-
-def is_on_topic(kind: Ints) -> Flags:
-    """Kinds of rows that are given to subscribers of a topic."""
-    made: Flags = (kind >= FIRST_ON_TOPIC) & (kind <= LAST_PRESENCE) & ~is_change(kind)
-    return made
 
 
 def _schema(*columns: tuple[str, pa.DataType]) -> pa.Schema:
@@ -187,11 +155,22 @@ HOLES = _schema(("client", _i32), ("low", _i64), ("high", _i64))
 """Holes in journals, where an agent was killed: places above `low` and below `high`."""
 
 DELIVERIES = _schema(
-    ("client", _i32), ("place", _i64), ("message", _i64), ("station", _i32), ("e", _i64), ("position", _i64),
-    ("wall", _i64), ("acked", pa.bool_()),
+    ("host", pa.dictionary(_i32, _text)), ("incarnation", _u64), ("place", _i64), ("slot", _i32), ("n", _i64),
+    ("station", _i32), ("e", _i64), ("position", _i64), ("wall", _i64), ("acked", pa.bool_()),
 )  # fmt: skip
-"""Derived, sorted by (client, place); `message` is the index in `messages`, -1: no station tells of it. `wall`: of the
-acknowledgement. Not `acked`: a send says that the host had been given it, and no acknowledgement followed."""
+"""The export of `--deliveries`, sorted by (host number, incarnation, place). `host`: the name. `wall`: the time of the
+acknowledgement, or 0. A delivery that is not `acked` is known from a later send of the host."""
+
+RANGES = _schema(
+    ("client", _i32), ("station", _i32), ("e", _i64), ("scope", _i8), ("target", _i64), ("low", _i64), ("high", _i64),
+    ("acked", _i64),
+)  # fmt: skip
+"""Session `e` delivered the entries for an audience at positions `low` to `high` of its station's order, unless its base
+covers them. The audience is everybody (`scope` 1), the host `target` (2), the topic `target` (3), or the client itself,
+for its subscription changes (4). `acked`: the acknowledged position, also by a later resume token."""
+
+PENDING = _schema(("client", _i32), ("slot", _i32), ("n", _i64))
+"""The messages that were still on their way to a client at the end of the run."""
 
 VIOLATIONS = _schema(
     ("kind", _text), ("severity", _text), ("client", _i32), ("host", _text), ("station", _i32), ("slot", _i32),
@@ -202,7 +181,7 @@ VIOLATIONS = _schema(
 for. `host`: the name, empty where no host is concerned. Numbers that do not apply are 0."""
 
 LATENCIES = _schema(("of", _text), ("id", _i32), ("bucket", _i32), ("count", _i64))
-"""Histograms, bucket as in checks/latency.py; rows of many runs may be added up. `of` "station": how long messages took
+"""Histograms, bucket as in histograms.py; rows of many runs may be added up. `of` "station": how long messages took
 to get there; of deliveries: "client", "hour" (`id`: hours since 1970) and "home" (`id`: the station of the session)."""
 
 GAPS = _schema(
@@ -217,9 +196,7 @@ TABLES: dict[str, pa.Schema] = {
     "lives": LIVES, "handed": HANDED, "missed": MISSED, "untold": UNTOLD, "heard": HEARD,
     "resumed": RESUMED, "duplicates": DUPLICATES,
 }  # fmt: skip
-"""What ingest makes, by name."""
-
-Tables = dict[str, pa.Table]
+"""The tables that are built from the logs, by name."""
 
 
 def table(schema: pa.Schema, columns: Mapping[str, Any]) -> pa.Table:

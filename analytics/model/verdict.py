@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import pyarrow as pa  # type: ignore[import-untyped]
@@ -23,10 +24,10 @@ def verdict(violations: int, undecided: int) -> str:
     return VIOLATED if violations else UNDECIDED if undecided else CLEAN
 
 
-def per_host(clients: pa.Table, findings: pa.Table, pending: dict[int, int]) -> pa.Table:
-    """Judge every host. pending: client -> how many messages it is still owed."""
+def per_host(names: Sequence[str], findings: pa.Table, pending: dict[int, int]) -> pa.Table:
+    """Return the verdict of every host. `names` and `pending` give each client's name and its pending messages."""
     rows: dict[str, dict[str, Any]] = {}
-    for client, name in zip(clients.column("client").to_pylist(), clients.column("name").to_pylist(), strict=True):
+    for client, name in enumerate(names):
         row = rows.setdefault(name, {"violations": 0, "undecided": 0, "pending": 0, "why": ""})
         row["pending"] += pending.get(client, 0)
     wanted = ("host", "severity", "count", "witness")

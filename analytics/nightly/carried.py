@@ -7,15 +7,16 @@ that a second run of the same night is the same. The size is that of hosts and s
 from __future__ import annotations
 
 import json
-import os
+import re
 from dataclasses import dataclass, field
-from pathlib import Path
+from itertools import takewhile
 from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.checks.completeness import Before
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Before
+from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 SCHEMA = 1
@@ -140,56 +141,35 @@ def columns_of(event: str, rows: list[Row]) -> dict[str, Any]:
 
 
 STATE = "state.json"
-A_DAY = "????-??-??"
+"""The file of a day's state. It lies beside the report, so that both are published together."""
+
+_DAY = re.compile(r"\d{4}-\d\d-\d\d")
 
 
-def path_of(directory: Path, day: str) -> Path:
-    """The file of a day's state: beside its report, so that one renaming makes both appear."""
-    return directory / day / STATE
+def load_before(output: Output, day: str) -> Carried:
+    """Return the state of the latest day before `day`, or an empty one. Raises ValueError, OSError."""
+    earlier = _days_before(output, day)
+    return load(output, earlier[-1]) if earlier else Carried()
 
 
-def load_before(directory: Path, day: str) -> Carried:
-    """The state of the latest day before `day`; an empty one if there is none. Raises ValueError, OSError."""
-    earlier = [each for each in _days(directory) if each < day]
-    return load(directory, earlier[-1]) if earlier else Carried()
-
-
-def load(directory: Path, day: str) -> Carried:
-    """The state of a day. Raises ValueError, OSError."""
-    path = path_of(directory, day)
+def load(output: Output, day: str) -> Carried:
+    """Return the state of a day. Raises ValueError, OSError."""
+    path = f"{day}/{STATE}"
     try:
-        found = Carried.parsed(path.read_text())
+        with output.open(path) as file:
+            found = Carried.parsed(file.read().decode())
         if found.day != day or Carried.parsed(found.text()) != found:
             raise ValueError("it belongs to another day" if found.day != day else "its values have the wrong types")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-        raise ValueError(f"{path} cannot be used ({error}): audit that day again") from None
+        raise ValueError(f"{output.shown(path)} cannot be used ({error}): audit that day again") from None
     return found
 
 
-def provisional_days(directory: Path, day: str) -> list[str]:
-    """The days just before `day` that are to be run again, in order: those behind the last one that is settled."""
-    made: list[str] = []
-    for each in reversed([each for each in _days(directory) if each < day]):
-        if not load(directory, each).provisional:
-            break
-        made.append(each)
-    return made[::-1]
+def provisional_days(output: Output, day: str) -> list[str]:
+    """Return the days before `day` that follow the last settled one, in order."""
+    days = takewhile(lambda earlier: load(output, earlier).provisional, reversed(_days_before(output, day)))
+    return sorted(days)
 
 
-def save(directory: Path, state: Carried) -> None:
-    """Write the state of its day and sync it. Raises OSError."""
-    target = path_of(directory, state.day)
-    target.parent.mkdir(parents=True, exist_ok=True)
-    write(target, state)
-
-
-def write(path: Path, state: Carried) -> None:
-    """Write a state into a file and sync it. Raises OSError."""
-    with path.open("w") as file:
-        file.write(state.text())
-        file.flush()
-        os.fsync(file.fileno())
-
-
-def _days(directory: Path) -> list[str]:
-    return sorted(path.parent.name for path in directory.glob(f"{A_DAY}/{STATE}"))
+def _days_before(output: Output, day: str) -> list[str]:
+    return [folder for folder in output.folders_with(STATE) if _DAY.fullmatch(folder) and folder < day]

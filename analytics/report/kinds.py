@@ -16,8 +16,11 @@ _LIVE = (
 )
 _HOST = "Look at that host: two devices with one identity, or a restored copy of its state, look like this."
 _LOGS = "Two logs cannot both be right: find out whether one was changed, and verify both with mss-station logs verify."
-_FETCH = "Upload what is missing (mss-station logs upload DIR DEST) and audit the day again."
-_FILE = "Fetch the file again from its station; if it stays so, find out who has changed it."
+_FETCH = "Run `mss-station logs upload DIR DEST` at that station, and audit the day again."
+_FILE = (
+    "Run `mss-station logs upload --repair DIR DEST` at that station, and audit the day again. If no station has "
+    "written the file, remove it."
+)
 _KEYS = "Upload the station's keys.json again, or give the audit a pinned file made by mss-station logs keys."
 _NOTE = "Nothing to do."
 
@@ -52,14 +55,11 @@ KINDS: dict[str, Kind] = {
     "subscription_unknown": Kind("Subscriptions not known", "A host was given what was sent on a topic, and it is not "
                                  "known what it was subscribed to before these logs begin.", _NOTE, HOST),
     "not_owed": Kind("From before it joined", "A host was given broadcasts from before it was enrolled.", _LOST, HOST),
-    "base_unearned": Kind("Counted too early", "A session counts a message as had which the host was only given later.",
+    "base_unearned": Kind("Counted too early", "A session marks a message as delivered which the host was only given later.",
                           _LOST, HOST),
     "gap_unexplained": Kind("Unexplained gap", "A host was told that messages were given up, and nothing allowed that.",
                             _LOST, SESSION),
     "sent_twice": Kind("One number, two messages", "A host's own number stands for two messages.", _HOST),
-    "resent": Kind("Resent after a failover", "A host sent a message again through another station, and the stations "
-                   "suppressed the duplicate. The audit does not check the deliveries of that message.",
-                   "Nothing to do if a station was down or cut off at that time."),
     "send_lost": Kind("A send is in no log", "A host's own numbers have a hole: a message that it sent is nowhere.",
                       _LOST),
     "facts_differ": Kind("Stations disagree", "Two stations tell different facts of one message.", _LOGS),
@@ -111,11 +111,14 @@ KINDS: dict[str, Kind] = {
                                  "message than the stations.", _LOGS),
     "taken_differs": Kind("Had more than its station says", "A host had been given more when it sent than its station "
                           "has noted.", _LOGS, SENT),
-    "unverified": Kind("Cannot be verified", "A session counts messages as had, and the session before is in no log.",
+    "order_unverified": Kind("Order not examined", "So many messages may be out of order that the audit examined only "
+                             "a part of them.", "Keep the logs of these stations and report it."),
+    "file_ignored": Kind("Ignored files", "A file has neither the name nor the first bytes of a log segment.", _NOTE),
+    "unverified": Kind("Cannot be verified", "A session marks messages as delivered, and the session before is in no log.",
                        _FETCH, SESSION),
     "below_window": Kind("Too old to judge", "A host was given what earlier nights have settled without it: its order "
                          "is not known any more.", "Nothing to do, if the host was away for long.", HOST),
-    "evidence": Kind("Hosts that cannot be judged", "The log of a station that may know more of the host is not whole.",
+    "evidence": Kind("Hosts that cannot be judged", "The log of a station that may know more of the host is incomplete.",
                      _FETCH),
     "no_logs": Kind("No logs", "There is no log of any station.", "Check the path of the logs and the upload."),
     "station_log_missing": Kind("No log of a station", "A station that others tell of has no log here.", _FETCH),
@@ -130,8 +133,8 @@ KINDS: dict[str, Kind] = {
                                _FETCH),
     "segment_open": Kind("A segment has no end", "A file was copied while it was written, or was cut off.", _FILE),
     "segment_torn": Kind("A segment is torn", "A file ends in the middle of a block.", _FILE),
-    "segment_damaged": Kind("A file is damaged", "A file was changed, or is no segment at all.", _FILE),
-    "segment_forged": Kind("A signature is wrong", "A segment is not signed by the station that it names. It was not "
+    "segment_damaged": Kind("A file is damaged", "A segment file was changed, or cannot be read.", _FILE),
+    "segment_forged": Kind("Signature not verified", "A segment is not signed by the station that it names. It was not "
                            "used.", _FILE),
     "segment_fork": Kind("Two versions of a segment", "There are two different segments with one number.", _FILE),
     "chain_broken": Kind("A chain is broken", "A segment does not continue the one before it.", _FILE),
@@ -156,21 +159,41 @@ KINDS: dict[str, Kind] = {
                                    "it.", _FILE),
     "order_short": Kind("An order that ends too early", "Hosts have acknowledged more than their station's log "
                         "tells of.", _LOGS, ORDER),
-    "journal_broken": Kind("Journal not used", "A host's journal is not whole: its stations' word counts instead.",
+    "journal_broken": Kind("Journal not used", "A host's journal is incomplete: its stations' word counts instead.",
                            _LOGS),
     "journal_damaged": Kind("Damaged journal", "A file of a journal was changed or damaged.", _LOGS),
     "journal_hole": Kind("Hole in a journal", "An agent was killed before it had written all: its stations' word "
                          "counts there.", _NOTE),
 }  # fmt: skip
 
-EVIDENCE = frozenset({
-    "journal_broken", "journal_damaged", "segment_of_other_group", "order_short",
-    "no_logs", "station_log_missing", "segment_missing", "head_missing", "log_ends_early", "positions_missing",
-    "messages_unknown", "origin_log_missing", "segment_open", "segment_torn", "segment_damaged", "segment_forged",
-    "segment_fork", "chain_broken", "head_differs", "keys_missing", "key_unvouched", "keys_differ", "keys_damaged",
+CAUSES = (
+    "no_logs",
+    "keys_damaged",
+    "keys_missing",
+    "keys_differ",
+    "key_unvouched",
+    "segment_damaged",
+    "segment_torn",
+    "segment_open",
+    "segment_forged",
+    "segment_fork",
+    "segment_of_other_group",
+    "station_log_missing",
+    "segment_missing",
+    "log_ends_early",
+    "head_missing",
+    "chain_broken",
+    "head_differs",
+    "journal_damaged",
+    "journal_broken",
     "logs_given_up",
-})  # fmt: skip
-"""Kinds that say of stations and files what is missing or cannot be trusted."""
+)
+"""The kinds that name a file or log which is missing or cannot be trusted. An earlier one can explain a later one."""
+
+CONSEQUENCES = ("positions_missing", "order_short", "origin_log_missing", "messages_unknown")
+"""The kinds that name events which are missing, usually because of one of the `CAUSES`."""
+
+EVIDENCE = (*CAUSES, *CONSEQUENCES)
 
 
 def kind_of(name: str) -> Kind:

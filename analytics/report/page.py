@@ -13,8 +13,8 @@ from typing import Any
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots
-from roamcast.analytics.report.kinds import EVIDENCE
-from roamcast.analytics.report.proof import Proofs, name
+from roamcast.analytics.report.kinds import CAUSES, kind_of
+from roamcast.analytics.report.proof import Proofs, name, with_code
 from roamcast.analytics.report.words import count, counted, duration, instant, listed, share, shown
 
 BYTES_MAX = 300_000
@@ -89,6 +89,8 @@ def _day(summary: Mapping[str, Any]) -> str:
 def _verdict(summary: Mapping[str, Any]) -> str:
     verdict = summary["verdict"]
     notes = ""
+    if remedy := summary["missing"]["remedy"]:
+        notes += f'<p class="note"><b>What to do:</b> {with_code(remedy)}</p>'
     if summary["provisional"]:
         notes += '<p class="note">Provisional: the day is judged again when the missing logs have come.</p>'
     if summary["run"]["reopened"]:
@@ -124,27 +126,27 @@ def _facts(summary: Mapping[str, Any]) -> str:
 def _findings(summary: Mapping[str, Any], examples: int) -> str:
     found = summary["findings"]
     proofs = Proofs(examples, summary["run"]["logs"], summary["day"])
-    parts = {
-        "": ("Violations", [each for each in found if each["severity"] == VIOLATION]),
-        "None of this is a broken promise; but what is missing could show one.": (
-            "What is missing",
-            [each for each in found if _is_evidence(each)],
-        ),
-        "Something is missing that would decide these.": (
-            "What cannot be told",
-            [each for each in found if each["severity"] == UNDECIDED and not _is_evidence(each)],
-        ),
-        "No promise was broken.": ("Worth knowing", [each for each in found if each["severity"] == INFO]),
-    }
-    return "".join(
-        f"<h2>{title}</h2>" + (f'<p class="soft">{note}</p>' if note else "") + proofs(some)
-        for note, (title, some) in parts.items()
-        if some
+    violations, notes = ([each for each in found if each["severity"] == severity] for severity in (VIOLATION, INFO))
+    undecided = [each for each in found if each["severity"] == UNDECIDED]
+    causes = sorted((each for each in undecided if each["kind"] in CAUSES), key=lambda each: CAUSES.index(each["kind"]))
+    rest = [each for each in undecided if each["kind"] not in CAUSES]
+
+    def section(title: str, note: str, groups: Sequence[Mapping[str, Any]]) -> str:
+        return f"<h2>{title}</h2>" + (f'<p class="soft">{note}</p>' if note else "") + proofs(groups) if groups else ""
+
+    if causes and rest:
+        titles = escape(listed([kind_of(each["kind"]).title.lower() for each in rest]))
+        open_cases = (
+            f'<details class="consequences"><summary>Undecided as a result: {titles}</summary>{proofs(rest)}</details>'
+        )
+    else:
+        open_cases = section("What is undecided", "The logs do not contain what would decide these.", rest)
+    return (
+        section("Violations", "", violations)
+        + section("What is missing", "This is no violation, but the missing evidence could show one.", causes)
+        + open_cases
+        + section("Worth knowing", "No guarantee was broken.", notes)
     )
-
-
-def _is_evidence(group: Mapping[str, Any]) -> bool:
-    return group["severity"] == UNDECIDED and group["kind"] in EVIDENCE
 
 
 # ---- plots ----

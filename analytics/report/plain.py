@@ -20,10 +20,13 @@ LINES = 20
 def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     """Lines, ended by a line end. written: paths of what was written."""
     parts = [f"{summary['verdict'].upper()}: {summary['sentence']}"]
+    if remedy := summary["missing"]["remedy"]:
+        parts.append(f"What to do: {remedy}")
     if summary["provisional"]:
         parts.append("Provisional: the day is judged again when the missing logs have come.")
     parts += _violations(summary)
     parts += _missing(summary)
+    parts += _ignored(summary)
     parts += _stations(summary["stations"])
     parts += _live(summary["live"])
     parts += _hosts(summary["hosts"]["worst"])
@@ -53,6 +56,15 @@ def _missing(summary: Mapping[str, Any]) -> list[str]:
         return []
     rest = summary["missing"]["count"] - min(len(told), LINES)
     return ["", "missing:", *(f"  {each}" for each in told[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
+
+
+def _ignored(summary: Mapping[str, Any]) -> list[str]:
+    made = []
+    for group in summary["findings"]:
+        if group["kind"] == "file_ignored":
+            made += ["", "ignored:", *(f"  {each['witness']}" for each in group["examples"][:3])]
+            made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
+    return made
 
 
 def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:

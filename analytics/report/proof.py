@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -31,6 +32,11 @@ def name(text: str) -> str:
     return f"<bdi>{escape(shown(text, NAME_MAX))}</bdi>"
 
 
+def with_code(text: str) -> str:
+    """Return the audit's own text as HTML, with commands in backticks as code."""
+    return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
+
+
 @dataclass(frozen=True, slots=True)
 class Proofs:
     """How findings are shown."""
@@ -57,12 +63,14 @@ class Proofs:
         return (
             f'<section class="sheet kind {escape(group["severity"])}"><header><h3>{escape(kind.title)}</h3>'
             f'<span class="tag">{group["count"]:,}{hosts} · <code>{escape(group["kind"])}</code></span></header>'
-            f'<p class="soft">{escape(note)}</p><ol>{items}{more}</ol></section>'
+            f'<p class="soft">{with_code(note)}</p><ol>{items}{more}</ol></section>'
         )
 
     def _pair(self, pair: Sequence[Mapping[str, Any]], opened: bool) -> str:
         first = pair[0]
         told = _isolated(first["witness"], first["host"])
+        if first["sender"]:
+            told += f' <span class="tag">{escape(first["message"])} is from {name(first["sender"])}</span>'
         if first["count"] > 1:
             told += f' <span class="tag">counts as {first["count"]:,}</span>'
         also = [name(each["host"]) if each["host"] else f"station {each['station']}" for each in pair[1:]]

@@ -1,154 +1,92 @@
-"""Atomic publication of a day's report directory.
+"""Publication of a day's report, state and tables, and of its deliveries.
 
-OUT/DAY has report.json, report.html, state.json and tables/*.parquet. All is written to a hidden folder and synced,
-then takes its place by renaming; an older report of the day is moved aside just before, and back if that fails. Whoever
-runs an audit holds OUT/.lock from before it reads the states until it has published.
+Tables are streamed from the engine, so the driver never holds one of them. The caller holds `Output.locked`.
 """
 
 from __future__ import annotations
 
-import errno
 import json
-import os
 import re
-import shutil
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
-from pathlib import Path
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
 from typing import Any
 
 import pyarrow as pa  # type: ignore[import-untyped]
 import pyarrow.parquet as pq  # type: ignore[import-untyped]
 
-from roamcast.analytics.nightly import carried
+from roamcast.analytics.checks.report import SCHEMAS, Report
+from roamcast.analytics.nightly.carried import STATE
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report.figures import by_host, moves
+from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import About, summary
-from roamcast.transport.durable_files import try_lock
+from roamcast.analytics.storage.interface import Create, Output
 
-LOCK, PART, OLD = ".lock", ".part", ".old"
-JSON, HTML, TABLES = "report.json", "report.html", "tables"
+JSON = "report.json"
+HTML = "report.html"
+TABLES = "tables"
+DELIVERIES = "deliveries"
+
+ROW_GROUP = 131_072
+BUCKET_ROW_GROUPS = 16
+"""The number of row groups in one file of deliveries."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 
 
-class PublishError(Exception):
-    """The report cannot be written; nothing half of it is there. The text says what is wrong."""
-
-
-@contextmanager
-def locked(out: Path) -> Iterator[None]:
-    """Hold the folder of the reports, which is made if need be, for a whole run. What dead runs have left goes.
+def publish(output: Output, night: Night, about: About, reopened: Sequence[str] = ()) -> dict[str, Any]:
+    """Replace the folder of the day, and return the content of its report.json. See `summary` for `reopened`.
 
     Raises:
-        PublishError: another audit runs on it, or it cannot be written.
-    """
-    try:
-        out.mkdir(parents=True, exist_ok=True)
-        file = (out / LOCK).open("ab")
-    except OSError as error:
-        raise PublishError(f"{out}: reports cannot be written here ({error.strerror})") from None
-    with file:
-        if not try_lock(file.fileno()):
-            raise PublishError(f"{out}: another audit is running in this directory")
-        try:
-            _remove_stale(out)
-        except OSError as error:
-            raise PublishError(f"{out}: cannot remove the leftovers of an earlier run ({error})") from None
-        yield
-
-
-def publish(out: Path, night: Night, about: About, reopened: Sequence[str] = ()) -> Path:
-    """Write the report of a night into OUT/DAY, in place of an older one. The caller holds `locked(out)`.
-
-    reopened: as in `summary`. Returns the folder.
-
-    Raises:
-        PublishError: it could not be written; an older report of the day is as it was.
+        PublishError: It could not be written. An older report of the day is unchanged.
     """
     if not (_NAME.fullmatch(about.day) and _NAME.fullmatch(about.run)):
         raise ValueError(f"day {about.day!r} or run {about.run!r} is not a valid directory name")
-    target, part = out / about.day, out / f".{about.day}.{about.run}{PART}"
-    try:
-        try:
-            _write(part, night, about, reopened)
-            _swap(part, target, out / f".{about.day}.{about.run}{OLD}")
-        finally:
-            shutil.rmtree(part, ignore_errors=True)
-    except (OSError, pa.ArrowException) as error:
-        raise PublishError(f"{target}: the report could not be written ({error}); nothing was changed") from None
-    return target
-
-
-def _write(part: Path, night: Night, about: About, reopened: Sequence[str]) -> None:
     report = night.report
-    told = summary(night, about, reopened)
-    (part / TABLES).mkdir(parents=True)
-    _text(part / JSON, json.dumps(told, indent=1, ensure_ascii=True, allow_nan=False) + "\n")
-    _text(part / HTML, page(told))
-    carried.write(part / carried.STATE, night.state)
-    found = moves(report.case.sessions, report.gaps, report.case.options.since)
-    tables: dict[str, Any] = {
-        **report.tables,
-        "findings": report.findings,
-        "hosts": by_host(report, found),
-        "latencies": report.latencies,
-        "gaps": report.gaps,
-    }
-    for name, table in tables.items():
-        with (part / TABLES / f"{name}.parquet").open("wb") as file:
-            pq.write_table(table, file, compression="zstd")
-            _sync(file.fileno())
-    for folder in (part / TABLES, part):
-        _sync_folder(folder)
+    figures = Figures(report)
+    content = summary(night, about, reopened, figures)
+    with output.replacing(about.day, about.run) as create:
+        for name in sorted(SCHEMAS.keys() - {DELIVERIES}):
+            report.workspace.say(f"writing {name}")
+            _write_table(create, f"{TABLES}/{name}.parquet", _row_groups(report.batches(name)), SCHEMAS[name])
+        for name, table in (("findings", report.findings), ("hosts", figures.host_table)):
+            _write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)
+        _write_text(create, HTML, page(content))
+        _write_text(create, STATE, night.state.text())
+        _write_text(create, JSON, json.dumps(content, indent=1, ensure_ascii=True, allow_nan=False) + "\n")
+    return content
 
 
-def _text(path: Path, text: str) -> None:
-    with path.open("w", encoding="utf-8", errors="backslashreplace") as file:
-        file.write(text)
-        file.flush()
-        _sync(file.fileno())
+def publish_deliveries(output: Output, report: Report, about: About) -> None:
+    """Replace the folder deliveries/day=DAY. Raises PublishError."""
+    report.workspace.say("writing deliveries")
+    numbered = enumerate(_row_groups(report.batches(DELIVERIES)))
+    with output.replacing(f"{DELIVERIES}/day={about.day}", about.run) as create:
+        is_empty = True
+        for bucket, groups in groupby(numbered, lambda group: group[0] // BUCKET_ROW_GROUPS):
+            _write_table(create, f"bucket={bucket}/part.parquet", (table for _, table in groups), SCHEMAS[DELIVERIES])
+            is_empty = False
+        if is_empty:
+            _write_table(create, "bucket=0/part.parquet", [], SCHEMAS[DELIVERIES])
 
 
-def _swap(part: Path, target: Path, old: Path) -> None:
-    """Let `part` take the place of `target`."""
-    had = target.exists()
-    if had:
-        os.rename(target, old)
-    try:
-        os.rename(part, target)
-    except BaseException:
-        if had:
-            os.rename(old, target)
-        raise
-    with suppress(OSError):  # it is there, and whole: at worst a power cut brings the older one back
-        _sync_folder(target.parent)
-    shutil.rmtree(old, ignore_errors=True)
+def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
+    waiting: list[pa.RecordBatch] = []
+    for batch in batches:
+        waiting.append(batch)
+        if sum(map(len, waiting)) >= ROW_GROUP:
+            yield pa.Table.from_batches(waiting)
+            waiting = []
+    if waiting:
+        yield pa.Table.from_batches(waiting)
 
 
-def _remove_stale(out: Path) -> None:
-    """Remove what dead runs have left; one that died between its two renames had a report that is put back."""
-    for path in sorted(out.glob(f".*{OLD}")):
-        target = out / path.name[1:].split(".")[0]
-        if target.exists():
-            shutil.rmtree(path)
-        else:
-            os.rename(path, target)
-    for path in sorted(out.glob(f".*{PART}")):
-        shutil.rmtree(path)
+def _write_table(create: Create, path: str, row_groups: Iterable[pa.Table], schema: pa.Schema) -> None:
+    with create(path) as file, pq.ParquetWriter(file, schema, compression="zstd") as writer:
+        for table in row_groups:
+            writer.write_table(table)
 
 
-def _sync(descriptor: int) -> None:
-    os.fsync(descriptor)
-
-
-def _sync_folder(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    except OSError as error:
-        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some file systems sync no folders
-            raise
-    finally:
-        os.close(descriptor)
+def _write_text(create: Create, path: str, text: str) -> None:
+    with create(path) as file:
+        file.write(text.encode(errors="backslashreplace"))

@@ -6,19 +6,23 @@ Findings are always counted in full; of each kind EXAMPLES are told.
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.model.tables import INFO, NO_CLIENT, PLACE_SHIFT, PLACE_ZERO, UNDECIDED, VIOLATION
+from roamcast.analytics.model.ids import split_place
+from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report import figures, live
-from roamcast.analytics.report.kinds import EVIDENCE, kind_of
+from roamcast.analytics.report import live
+from roamcast.analytics.report.figures import Figures
+from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.positions import Positions
-from roamcast.analytics.report.words import counted, listed, shown
+from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
 
@@ -50,16 +54,16 @@ class About:
     """us"""
 
 
-def summary(night: Night, about: About, reopened: Sequence[str] = ()) -> dict[str, Any]:
-    """The JSON object. reopened: days before this one that were run again for it, since more had come."""
-    report, since = night.report, night.report.case.options.since
-    moves = figures.moves(report.case.sessions, report.gaps, since)
-    rows = report.findings.to_pylist()
+def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: Figures | None = None) -> dict[str, Any]:
+    """Return the content of report.json. `reopened` lists the earlier days that this run has audited again."""
+    report = night.report
+    figures = figures or Figures(report)
+    rows = [row | {"witness": _with_names(row["witness"], report.station_names)} for row in report.findings.to_pylist()]
     missing = [row for row in rows if row["severity"] == UNDECIDED and row["kind"] in EVIDENCE]
-    files, new = figures.files_of_day(report), figures.new_messages(report)
-    stations = figures.by_station(report, moves, files, {row["station"] for row in missing})
-    hosts = figures.hosts(figures.by_host(report, moves), WORST, SLOWEST)
-    latency = figures.of_all(report.latencies)
+    missing.sort(key=lambda row: EVIDENCE.index(row["kind"]))
+    stations = figures.by_station(row["station"] for row in missing)
+    hosts = figures.hosts(WORST, SLOWEST)
+    latency = figures.latency()
     made = {
         "schema": SCHEMA,
         "day": about.day,
@@ -67,31 +71,42 @@ def summary(night: Night, about: About, reopened: Sequence[str] = ()) -> dict[st
         "sentence": "",
         "provisional": night.state.provisional,
         "counts": {
-            "messages": new.counts(),
+            "messages": figures.messages(),
             "deliveries": latency["deliveries"],
             "hosts": report.hosts.num_rows,
             "hosts_active": hosts["active"],
             "stations": len(stations),
-            "segments": len(files),
-            "handoffs": len(moves.wall),
-            "reconnections": moves.again,
+            "segments": len(figures.files),
+            "handoffs": figures.handoffs(),
+            "reconnections": figures.reconnections(),
             "pending": hosts["pending"],
             "findings": {severity: _by_kind(rows, severity) for severity in (VIOLATION, UNDECIDED, INFO)},
         },
         "missing": _missing(missing),
-        "findings": _groups(rows, Positions(report)),
+        "findings": _groups(rows, report),
         "stations": stations,
         "live": live.by_station(report),
         "hosts": {name: value for name, value in hosts.items() if name not in ("active", "pending")},
         "latency": latency,
-        "gaps": figures.gaps(moves),
-        "hours": figures.by_hour(report, new, moves),
+        "gaps": figures.gaps(),
+        "hours": figures.by_hour(),
         "run": {**asdict(about), "reopened": list(reopened)},
     }
     made["sentence"] = _sentence(made, rows)
     if secrets_of(about.logs):
         made = _without_url_secrets(made)
     return made
+
+
+def _with_names(witness: str, names: Mapping[int, str]) -> str:
+    """Add each station's name to its first mention."""
+    unmentioned = dict(names)
+
+    def named(mention: re.Match[str]) -> str:
+        name = unmentioned.pop(int(mention[1]), None)
+        return mention[0] if name is None or mention[2] else f"{mention[0]} ({shown(name, NAME_MAX)})"
+
+    return re.sub(r"\bstation ([0-9]{1,4})\b(?=( \(|'s)?)", named, witness)
 
 
 def _without_url_secrets(value: Any) -> Any:
@@ -112,10 +127,11 @@ def _by_kind(rows: Iterable[Mapping[str, Any]], severity: str) -> dict[str, int]
 
 
 def _missing(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """What evidence is missing or cannot be trusted: of which stations, and what."""
+    """Return the evidence that is missing or cannot be trusted. `rows` begins with the root cause."""
     return {
         "stations": sorted({row["station"] for row in rows} - {0}),
         "count": len(rows),
+        "remedy": kind_of(rows[0]["kind"]).do if rows else "",
         "list": [
             {"kind": row["kind"], "station": row["station"], "witness": shown(row["witness"])} for row in _capped(rows)
         ],
@@ -132,12 +148,13 @@ def _capped(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     return made
 
 
-def _groups(rows: Iterable[Mapping[str, Any]], positions: Positions) -> list[dict[str, Any]]:
+def _groups(rows: Iterable[Mapping[str, Any]], report: Report) -> list[dict[str, Any]]:
     """Findings by severity and kind, violations first."""
     by: dict[tuple[str, str], list[Mapping[str, Any]]] = defaultdict(list)
     for row in rows:
         by[row["severity"], row["kind"]].append(row)
     order = (VIOLATION, UNDECIDED, INFO)
+    positions = Positions(report, [row for mine in by.values() for row in mine[:EXAMPLES]])
     return [
         {
             "kind": kind, "severity": severity, "count": sum(row["count"] for row in mine), "rows": len(mine),
@@ -156,7 +173,7 @@ def _example(row: Mapping[str, Any], positions: Positions) -> dict[str, Any]:
     )
     place = kind_of(row["kind"]).place
     made["place"], made["other_place"] = (_place(row[name], place, row["client"]) for name in ("place", "other_place"))
-    return made | {"log": positions.of(row)}
+    return made | {"sender": positions.sender_of(row), "log": positions.of(row)}
 
 
 def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
@@ -167,7 +184,8 @@ def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
         return {"session": place}
     if kind == "order" or client == NO_CLIENT:
         return {"position": place}
-    return {"session": place >> PLACE_SHIFT, "position": (place & ((1 << PLACE_SHIFT) - 1)) - PLACE_ZERO}
+    session, position = split_place(place)
+    return {"session": session, "position": position}
 
 
 # ---- the sentence ----
@@ -187,7 +205,7 @@ def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]]) -> str
         return f"{when} nothing was lost, doubled or out of order: {traffic}."
     if made["verdict"] == VIOLATED:
         return _violated(when, made, rows)
-    return f"{when} nothing wrong was found, but it cannot be told whether all was right: {_why(made)}."
+    return f"{when} no violation was found, but the evidence is incomplete: {_why(made)}."
 
 
 def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]]) -> str:
@@ -211,19 +229,10 @@ def _missing_at(made: Mapping[str, Any]) -> bool:
 
 
 def _why(made: Mapping[str, Any]) -> str:
+    """Return the root cause of an undecided verdict."""
     missing, undecided = made["missing"], made["counts"]["findings"][UNDECIDED]
-    if missing["stations"]:
-        names = {row["station"]: row["id"] for row in made["stations"]}
-        who = [_station(slot, names.get(slot, "")) for slot in missing["stations"][:3]]
-        more = len(missing["stations"]) - len(who)
-        if more > 0:
-            who.append(f"{more:,} others")
-        plural = "logs of stations" if len(missing["stations"]) > 1 else "log of station"
-        return f"the {plural} {listed(who)} {'are' if len(missing['stations']) > 1 else 'is'} not whole or not proven"
-    if missing["count"]:
-        return shown(missing["list"][0]["witness"], 200)
-    return listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
-
-
-def _station(slot: int, name: str) -> str:
-    return f"{slot} ({shown(name, 48)})" if name else str(slot)
+    if not missing["count"]:
+        return listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
+    cause = missing["list"][0]
+    others = undecided[cause["kind"]] - 1 if cause["kind"] in CAUSES else 0
+    return shown(cause["witness"], 300) + (f", and {others:,} more like it" if others else "")

@@ -11,13 +11,13 @@ from functools import partial
 from pathlib import Path
 
 from examples.support.cluster import station_command
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.ingest import keys
+from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model.verdict import CLEAN
-from roamcast.analytics.nightly.nights import Source, audit_whole
 from tests.support.forking import ForkedProcess, run_forked, wait_for_directory_indefinitely
 from tests.support.harness import PROMPT_S, Bench, until
+from tests.unit.analytics.auditing import audit, engine
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 
@@ -35,8 +35,8 @@ def uploaded(bench: Bench, to: Path) -> Path:
 
 def audited(folder: Path) -> Report:
     """Audit all uploaded logs, using the keys that were uploaded with them."""
-    known, found = keys.load(folder)
-    return audit_whole(Source(engine=LocalEngine(), logs=str(folder), keys=known, doubts=found)).report
+    known, found = keys.load(LogFolder(engine(), str(folder)))
+    return audit(folder, keys=known, doubts=found)
 
 
 def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Callable[..., Bench]) -> None:
@@ -53,7 +53,7 @@ def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Ca
     report = audited(uploaded(bench, bench.home / "uploaded"))
     found = [row for row in report.findings.to_pylist() if row["severity"] != "info"]
     assert report.verdict == CLEAN and not found, found[:5]
-    kinds = report.tables["messages"].column("kind").to_pylist()
+    kinds = report.table("messages").column("kind").to_pylist()
     assert sum(kind in (0, 1) for kind in kinds) == verdict.messages
 
 

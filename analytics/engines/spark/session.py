@@ -14,56 +14,76 @@ import sys
 import tempfile
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.java import java_home
+from roamcast.analytics.engines.staging import Staging
+from roamcast.transport.url_secrets import shown
 
 if TYPE_CHECKING:
     from pyspark import SparkConf, SparkContext
     from pyspark.sql import SparkSession
 
+CONNECT = "sc://"
 LOCAL = "local[*,4]"
 """All cores; a task may fail three times, as on a cluster: a worker process that dies costs nothing but time."""
 
 ALWAYS = {
     "spark.app.name": "roamcast-audit",
-    "spark.sql.session.timeZone": "UTC",
     "spark.ui.showConsoleProgress": "false",
-    "spark.sql.adaptive.coalescePartitions.enabled": "false",
-    # Of workers' C library: arrays come and go, and to give their memory back each time costs a tenth of the run.
-    "spark.executorEnv.MALLOC_TRIM_THRESHOLD_": str(1 << 30),
-    "spark.executorEnv.MALLOC_MMAP_THRESHOLD_": str(32 << 20),
+    "spark.sql.maxConcurrentOutputFileWriters": "32",  # events are split by kind without a sort
+    "spark.sql.constraintPropagation.enabled": "false",  # its planning time grows steeply with the columns per station
 }
-
 OF_LOCAL = {
     "spark.driver.host": "127.0.0.1",
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.ui.enabled": "false",
+    "spark.sql.shuffle.partitions": str(max(8, 2 * (os.cpu_count() or 1))),
 }
 
 
-def start(master: str | None, conf: Mapping[str, str], scratch: str | None, log: Path) -> tuple[SparkSession, bool]:
-    """The session, and whether it was started here: one that is active is used as it is.
+@contextmanager
+def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator[tuple[SparkSession, bool]]:
+    """Yield a session, and whether its tasks run on this machine. An active session is used and left running.
 
-    master: None: as the surroundings say. conf: settings of Spark that come before ours. scratch: a folder of this
-    machine for Spark's own files. log: a file for what the JVM writes.
+    Args:
+        master: A master or an `sc://` URL of Spark Connect. With None, the surroundings decide.
+        conf: Settings of Spark, which take precedence over the audit's.
+        scratch: A local directory for Spark's own files and the JVM's output.
 
     Raises:
-        EngineError: no pyspark, no Java, or Spark does not start.
+        EngineError: Java or pyspark is missing, or Spark does not start.
     """
     try:
-        from pyspark import SparkConf, SparkContext
         from pyspark.sql import SparkSession
     except ImportError as error:
         raise EngineError(
             f"a dependency of the Spark engine is missing ({error}): pip install 'roamcast[audit]'"
         ) from None
-    active = SparkContext._active_spark_context
-    if active is not None:
-        return SparkSession(active), False
+    if (active := SparkSession.getActiveSession()) is not None:
+        yield active, str(active.conf.get("spark.master", "")).startswith("local")
+        return
+    remote = master if master and master.startswith(CONNECT) else None if master else os.environ.get("SPARK_REMOTE")
+    with closing(Staging(scratch)) as folder:
+        if remote:
+            with failing(f"cannot connect to {shown(remote.partition(';')[0])}"):
+                session = SparkSession.builder.remote(remote).getOrCreate()
+        else:
+            session = _classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log")
+        try:
+            yield session, not remote and str(session.conf.get("spark.master")).startswith("local")
+        finally:
+            with suppress(Exception):  # the JVM may have died
+                session.stop()
+
+
+def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Path) -> SparkSession:
+    from pyspark import SparkConf
+    from pyspark.sql import SparkSession
+
     settings, variables = _settings(master or conf.get("spark.master"), scratch)
     settings |= conf
     made = SparkConf(loadDefaults=False).setAll(list(settings.items()))
@@ -75,10 +95,10 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str | None, log:
         with deferred_signals(), environment(variables), failing(f"Spark does not start{where}", log):
             session = SparkSession(_context(made, output.fileno()))
     session.sparkContext.setLogLevel("ERROR")
-    return session, True
+    return session
 
 
-def _settings(master: str | None, scratch: str | None) -> tuple[dict[str, str], dict[str, str]]:
+def _settings(master: str | None, scratch: str) -> tuple[dict[str, str], dict[str, str]]:
     """Settings of Spark, and variables of the environment."""
     settings = dict(ALWAYS)
     if master is None and not is_told(os.environ):
@@ -88,8 +108,7 @@ def _settings(master: str | None, scratch: str | None) -> tuple[dict[str, str], 
     if master is None or not master.startswith("local"):
         return settings, {}
     settings |= OF_LOCAL
-    if scratch:
-        settings |= {"spark.local.dir": scratch, "spark.sql.warehouse.dir": scratch}
+    settings |= {"spark.local.dir": scratch, "spark.sql.warehouse.dir": scratch}
     python = {"PYSPARK_PYTHON": sys.executable, "PYSPARK_DRIVER_PYTHON": sys.executable}
     return settings, {**python, "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_LOCAL_HOSTNAME": "localhost"}
 

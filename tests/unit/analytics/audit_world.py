@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.engines.interface import Report
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import EVENTS
 from tests.unit.analytics import audit_events

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, run_night
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import About, summary
 from tests.unit.analytics.audit_world import NOON, A, World, story
+from tests.unit.analytics.auditing import run_night
 
 DAY = "2027-01-15"
 END = NOON + 43_200_000_000

@@ -7,16 +7,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from roamcast.analytics.checks.case import Options
-from roamcast.analytics.checks.derived import membership
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
-from roamcast.analytics.model import history, tables
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Options, Sizes
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.middleware.model import delivery_log
-from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
+from tests.unit.analytics.auditing import audit, deliveries
 
 UNDECIDED = "undecided"
 DAY = 86_400_000_000
@@ -149,7 +145,7 @@ CASES: dict[str, Case] = {
     ),
     "duplicate": Case(lambda w: base_of_second(w, [0, 3, 1]), {"duplicate"}, "ann acknowledged 2:2 2 times",
                       hosts={"ann"}),
-    "unearned": Case(third_session, {"base_unearned"}, "session 2 of host bob at station 2 counts 2:5", hosts={"bob"}),
+    "unearned": Case(third_session, {"base_unearned"}, "session 2 of host bob at station 2 marks 2:5", hosts={"bob"}),
     "unverified": Case(
         lambda w: (w.change(2, "session", {"host": A, "e": 2}, le=7, base=[0, 5, 3])), {"unverified"},
         "session 7 before it is in no log", UNDECIDED, {"ann"},
@@ -222,10 +218,10 @@ CASES: dict[str, Case] = {
 
 
 def test_the_honest_one_is_clean() -> None:
-    report = audit(story().segments(), rows_max=1)
+    report = audit(story().segments())
     assert report.findings.to_pylist() == []
     assert report.verdict == CLEAN and not not_clean(report)
-    assert report.outcome.deliveries == 3 * 5 + 1  # five broadcasts for three, one mail
+    assert deliveries(report) == 3 * 5 + 1  # five broadcasts for three, one mail
 
 
 def test_the_honest_one_is_clean_by_its_journals() -> None:
@@ -239,7 +235,7 @@ def test_one_thing_is_wrong(name: str) -> None:
     case = CASES[name]
     world = story({2: case.left_out})
     case.change(world)
-    report = audit(world.segments(journals=case.journals), rows_max=1)
+    report = audit(world.segments(journals=case.journals))
     found = of_severity(report, "violation", UNDECIDED)
     print(*(f"{row['kind']}: {row['witness']}" for row in found), sep="\n")
     assert {str(row["kind"]) for row in found} == case.kinds
@@ -272,13 +268,6 @@ def test_what_only_stamps_order_is_told_and_no_violation() -> None:
     assert report.verdict == CLEAN
     assert {row["kind"] for row in of_severity(report, "info")} == {"causal_stamp"}
     assert {row["host"] for row in of_severity(report, "info")} == {"", "ann", "bob"}
-
-
-def test_the_numbers_of_the_log_are_those_of_the_audit() -> None:
-    assert (tables.PLACE_SHIFT, tables.PLACE_ZERO) == (delivery_log.PLACE_SHIFT, delivery_log.PLACE_ZERO)
-    ends = (membership.ENROLLED, membership.EXPIRED, membership.LEFT)
-    assert ends == (delivery_log.ENROLLED, delivery_log.EXPIRED, delivery_log.LEFT)
-    assert (history.BROADCAST, history.MAIL, history.REFUSED) == (Kind.BROADCAST, Kind.MAIL, Kind.REFUSED)
 
 
 def test_what_is_not_acknowledged_yet_is_pending() -> None:
@@ -348,14 +337,14 @@ def test_the_same_file_under_two_names_changes_nothing() -> None:
     line = story().segments()
     twice = [*line, Segment(line[0].header, line[0].events, line[0].status, "copy", line[0].end, 0, line[0].count)]
     assert audit(twice).findings.to_pylist() == []
-    assert audit(twice).tables["orders"].equals(audit(line).tables["orders"])
+    assert audit(twice).table("orders").equals(audit(line).table("orders"))
 
 
 def test_the_result_does_not_depend_on_buckets_or_the_order_of_files() -> None:
     world = story()
     positions(world, 1, (1, 3), (2, 2))
     line = world.segments()
-    assert audit(line, rows_max=1).findings.equals(audit(list(reversed(line)), rows_max=10**6).findings)
+    assert audit(line).findings.equals(audit(list(reversed(line)), sizes=Sizes()).findings)
 
 
 def test_a_message_that_only_just_came_is_not_invented() -> None:

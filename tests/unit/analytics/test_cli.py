@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import sys
 from datetime import date
 from pathlib import Path
 
@@ -65,12 +66,64 @@ def test_a_broken_promise(logs: Path, capsys: pytest.CaptureFixture[str]) -> Non
     assert capsys.readouterr().out.startswith("VIOLATED")
 
 
-@pytest.mark.parametrize("name", ["noise.rclog", "empty.rclog", "notes.txt", "a b%20c"])
+@pytest.mark.parametrize("name", ["noise.rclog", "empty.rclog", "a b%20c.rclog"])
 def test_a_bad_file_is_told_and_the_day_is_undecided(logs: Path, name: str, capsys: pytest.CaptureFixture[str]) -> None:
     (logs / name).write_bytes(b"" if name == "empty.rclog" else random.Random(0).randbytes(3000))
     assert audit(logs, "--date", DAY) == 4
     told = capsys.readouterr().out
     assert told.startswith("UNDECIDED") and name in told
+
+
+def test_a_foreign_file_is_listed_and_the_day_is_clean(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (logs / "_SUCCESS").touch()
+    assert audit(logs, "--date", DAY) == 0
+    assert f"ignored:\n  {logs}/_SUCCESS is not a log segment" in capsys.readouterr().out
+
+
+def test_the_report_leads_with_the_damaged_file_and_its_remedy(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    data = bytearray((logs / "s1-1.rclog").read_bytes())
+    data[len(data) // 2] ^= 1
+    (logs / "s1-1.rclog").write_bytes(data)
+    assert audit(logs, "--date", DAY) == 4
+    headline, remedy = capsys.readouterr().out.splitlines()[:2]
+    assert "s1-1.rclog, segment 1 of station 1 (s1), was changed or damaged" in headline
+    assert "mss-station logs upload --repair" in remedy
+    causes, consequences = (
+        (logs.parent / "out" / DAY / "report.html").read_text().split('<details class="consequences">')
+    )
+    assert "<code>segment_damaged</code>" in causes and "<code>evidence</code>" in consequences
+
+
+@pytest.mark.parametrize(("argument", "day"), [("yesterday", "2027-01-19"), ("20270115", DAY)])
+def test_other_spellings_of_the_date(logs: Path, argument: str, day: str) -> None:
+    audit(logs, "--date", argument)
+    assert report(logs, day)["day"] == day
+
+
+def test_file_urls_are_local_paths(logs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(logs.parent)
+    out = logs.parent / "my reports"
+    assert cli.main(["--logs", logs.as_uri(), "--out", out.as_uri(), "--engine", "local", "--date", DAY]) == 0
+    assert sorted(logs.parent.iterdir()) == [logs, out] and (out / DAY / "report.json").exists()
+
+
+@pytest.mark.parametrize("option", ["--logs", "--out"])
+@pytest.mark.parametrize(("url", "said"), [("gs://bucket/x", "pip install gcsfs"), ("nowhere://x", "nowhere://")])
+def test_a_url_that_nothing_serves_is_refused_before_any_work(
+    logs: Path, option: str, url: str, said: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(logs.parent)
+    monkeypatch.setitem(sys.modules, "gcsfs", None)
+    assert audit(logs, "--date", DAY, option, url) == 2
+    assert said in capsys.readouterr().err
+    assert list(logs.parent.iterdir()) == [logs]
+
+
+@pytest.mark.parametrize("option", ["--out", "--staging"])
+def test_nothing_is_written_into_the_logs(logs: Path, option: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as ended:
+        audit(logs, "--date", DAY, option, (logs / "inside").as_uri())
+    assert ended.value.code == 2 and f"{option} must be outside --logs" in capsys.readouterr().err
 
 
 def test_nothing_at_all_is_undecided(tmp_path: Path) -> None:
@@ -114,7 +167,10 @@ def test_deliveries_are_written_if_asked_for(logs: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (["--date", "yesterday"], "YYYY-MM-DD"),
+        (["--date", "tomorrow"], "YYYY-MM-DD"),
+        (["--date", "2027115"], "YYYY-MM-DD"),
+        (["--staging", "s3://bucket/staging"], "must be a local directory"),
+        (["--message", "651"], "such as 2:651"),
         (["--date", "2027-02-30"], "YYYY-MM-DD"),
         (["--date", "2027-01-20"], "is not over"),
         (["--engine", "flink"], "invalid choice"),

@@ -7,14 +7,15 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.analytics.model.verdict import CLEAN, VIOLATED
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
+from tests.unit.analytics.auditing import audit, deliveries
 from tests.unit.analytics.sampling import sample_size
-from tests.unit.analytics.test_nights import DAYS, nights
+from tests.unit.analytics.test_nights import DAYS, nights, nights_of_world
 
 NO_STATION_FAULTS: dict[str, Any] = {
     "outage": "",
@@ -61,7 +62,7 @@ def test_a_base_may_cover_an_unacknowledged_delivery() -> None:
     world, _ = moved_with_an_unacknowledged_message()
     report = audit(world.segments(journals=(C,)))
     assert report.verdict == CLEAN
-    assert report.outcome.deliveries == audit(story().segments()).outcome.deliveries + 1
+    assert deliveries(report) == deliveries(audit(story().segments())) + 1
 
 
 def test_the_same_base_without_a_token_is_a_violation() -> None:
@@ -114,12 +115,137 @@ def resent_broadcast() -> tuple[World, tuple[int, int], tuple[int, int]]:
     return world, first, second
 
 
-def test_a_resent_message_is_undecided() -> None:
-    report = audit(resent_broadcast()[0].segments())
-    assert report.verdict == UNDECIDED
-    [finding] = of_severity(report, "undecided")
-    assert (finding["kind"], finding["host"], finding["count"]) == ("resent", "cid", 1)
-    assert "host cid resent its message 1 (1:6 and 2:5) after a failover" in str(finding["witness"])
+def test_a_resent_message_is_delivered_once() -> None:
+    world, first, second = resent_broadcast()
+    report = audit(world.segments())
+    assert report.findings.to_pylist() == []
+    rows = [row for row in report.table("deliveries").to_pylist() if (row["slot"], row["n"]) in (first, second)]
+    assert [(row["host"], row["slot"], row["n"]) for row in rows] == [(name, *second) for name in ("ann", "cid", "bob")]
+
+
+def resent_and_unread() -> tuple[World, tuple[int, int], tuple[int, int]]:
+    """Return a world in which bob has sent one broadcast through both stations, which disagree on the first entry.
+
+    Cid is at station 1 and has acknowledged neither entry.
+    """
+    world = story()
+    at_two = world.send(B)
+    resume(world, B, 1, world.had(B), world.had(B), alone=True)
+    world.number[B] -= 1
+    return world, world.send(B), at_two
+
+
+def exchange(world: World, at_one: tuple[int, int], at_two: tuple[int, int]) -> None:
+    """Let each station order the other's entry, as a duplicate."""
+    world.spread()
+    for station, entry in ((1, at_two), (2, at_one)):
+        world.log(station, "duplicate", world.order[station].index(entry) + 1, *entry)
+
+
+def found(world: World, **options: Any) -> set[tuple[object, object]]:
+    return {(row["kind"], row["host"]) for row in of_severity(audit(world.segments(**options)), "violation", UNDECIDED)}
+
+
+def test_a_base_that_covers_one_entry_covers_the_message() -> None:
+    world, at_one, at_two = resent_and_unread()
+    world.ack(C)
+    had = world.had(C)
+    exchange(world, at_one, at_two)
+    resume(world, C, 2, had, had)
+    world.log(2, "ack", C, INCARNATION[C], 2, len(world.order[2]))
+    assert found(world) == set()
+    assert found(world, journals=(C,)) == set()
+
+    world.journal[C].append([world.now, "given", [2, world.order[2].index(at_two) + 1, *at_two, 77, 3]])
+    assert found(world, journals=(C,)) == {("duplicate", "cid")}
+
+
+@pytest.mark.parametrize("slot", [1, 2])
+def test_a_resent_message_that_is_skipped_under_either_id_is_missing(slot: int) -> None:
+    world, at_one, at_two = resent_and_unread()
+    exchange(world, at_one, at_two)
+    world.attach(C, 2)
+    base = world.had(C)
+    base[slot] += 1
+    world.change(2, "session", {"host": C, "e": 2}, base=base)
+    assert found(world) == {("missing", "cid")}
+
+
+def test_a_resent_message_is_pending_once() -> None:
+    world, at_one, at_two = resent_and_unread()
+    exchange(world, at_one, at_two)
+    assert [row["pending"] for row in audit(world.segments()).hosts.to_pylist()] == [1, 1, 1]
+
+
+def test_a_station_that_suppresses_both_entries_loses_the_message() -> None:
+    world, at_one, at_two = resent_and_unread()
+    exchange(world, at_one, at_two)
+    world.log(1, "duplicate", world.order[1].index(at_one) + 1, *at_one)
+    world.ack(C)
+    world.attach(C, 1)
+    assert found(world) == {("missing", "cid")}
+
+
+@pytest.mark.parametrize("overtakes", ["nothing", "one entry", "both entries"])
+def test_an_answer_must_follow_some_entry_of_a_resent_message(overtakes: str) -> None:
+    """Ann receives the message at station 2 and answers it. Station 1 has both entries, and then the answer."""
+    world, at_one, at_two = resent_and_unread()
+    world.ack(A)
+    answer = world.send(A)
+    exchange(world, at_one, at_two)
+    order = [at_one, at_two]
+    order.insert({"nothing": 2, "one entry": 1, "both entries": 0}[overtakes], answer)
+    for position, (slot, n) in enumerate(order, len(world.order[1]) - 2):
+        world.change(1, "order", {"slot": slot, "n": n}, position=position)
+    world.ack(C)
+    assert found(world) == ({("causal", ""), ("causal", "cid")} if overtakes == "both entries" else set())
+
+
+def test_a_message_that_one_station_refused_is_optional() -> None:
+    world, at_one, at_two = resent_and_unread()
+    exchange(world, at_one, at_two)
+    for station in world.logs:
+        world.change(station, "order", {"slot": 1, "n": at_one[1]}, kind=Kind.REFUSED, addressee=B)
+    for host in (A, B, C):
+        world.ack(host)
+        world.attach(host, 2)
+    report = audit(world.segments())
+    assert report.findings.to_pylist() == []
+    rows = [row for row in report.table("deliveries").to_pylist() if (row["slot"], row["n"]) in (at_one, at_two)]
+    assert [(row["host"], row["slot"], row["n"]) for row in rows] == [("ann", *at_two), ("bob", *at_one)]
+
+
+@pytest.mark.parametrize("is_suppressed", [True, False])
+def test_a_duplicate_that_arrives_after_its_message_was_settled(is_suppressed: bool) -> None:
+    world = story()
+    world.now += simulated.DAY
+    world.number[B] -= 1
+    late = world.send(B)
+    world.spread()
+    for station in (1, 2) if is_suppressed else (1,):
+        world.log(station, "duplicate", len(world.order[station]), *late)
+    for host in (A, B, C):
+        world.ack(host)
+        world.attach(host, 1)
+    kinds = [night.report.findings.column("kind").to_pylist() for night in nights_of_world(world, 3)]
+    assert kinds == [[], [] if is_suppressed else ["sent_twice"], []]
+
+
+def test_a_session_may_go_on_at_a_station_that_the_host_has_left() -> None:
+    """Station 1 has not noticed the failover, and logs a late acknowledgement of what cid had received there."""
+    world = story()
+    acked = world.had(C)
+    world.send(B)
+    world.spread()
+    received = len(world.order[1])
+    resume(world, C, 2, world.vector[1], acked, alone=True)
+    world.send(B)
+    world.spread()
+    world.ack(C)
+    late = world.log(1, "ack", C, INCARNATION[C], 1, received)
+    assert found(world) == set()
+    late[2][3] += 1
+    assert found(world) == {("duplicate", "cid")}
 
 
 def test_a_duplicate_that_a_station_delivers_is_a_violation() -> None:
@@ -147,11 +273,11 @@ def test_a_failover_does_not_excuse_the_loss_of_another_message() -> None:
 
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", range(1, sample_size(3, 15) + 1))
-def test_simulated_failovers_are_never_violations(seed: int, tmp_path: Path) -> None:
+def test_simulated_failovers_are_clean(seed: int, tmp_path: Path) -> None:
     simulation, rule = simulated.run("failover", seed, skew=0)
     assert not rule
     report = audit(simulated.logs(simulation))
-    assert report.verdict != VIOLATED, of_severity(report, "violation")
+    assert report.verdict == CLEAN, of_severity(report, "violation", UNDECIDED)
     for night in nights(simulated.stretched(simulation, DAYS), tmp_path, DAYS):
         assert not of_severity(night.report, "violation")
 
@@ -164,5 +290,5 @@ def test_simulated_token_sessions_are_clean() -> None:
         assert not rule
         report = audit(simulated.logs(simulation))
         assert report.verdict == CLEAN, (seed, of_severity(report, "violation", "undecided"))
-        resumed += len(report.tables["resumed"])
+        resumed += len(report.table("resumed"))
     assert resumed

@@ -8,16 +8,15 @@ from typing import Any
 import numpy as np
 import pytest
 
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.ingest import bounds
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import run_night
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.transport.limits import SLOT_MAX
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.live_world import LiveWorld, lively
 from tests.unit.analytics.sampling import sample_size
 from tests.unit.analytics.topic_world import TOPIC, TopicWorld, topics

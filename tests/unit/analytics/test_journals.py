@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.unit.analytics.audit_world import A, B, C, of_severity, story
+from tests.unit.analytics.auditing import audit
 
 
 def test_what_a_journal_has_and_no_station_claims_is_told() -> None:

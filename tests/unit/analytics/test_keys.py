@@ -11,14 +11,15 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.ingest import keys
+from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.ingest.reading import decode, no_keys
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, Source, audit_whole, run_night
+from roamcast.analytics.nightly.nights import Night
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.auditing import engine, run_night, run_whole
 from tests.unit.analytics.test_files import DAY, MIDNIGHT, encode
 
 SECRETS = {slot: Ed25519PrivateKey.from_private_bytes(bytes([slot]) * 32) for slot in (1, 2, 3)}
@@ -52,9 +53,13 @@ def logs(tmp_path: Path) -> Path:
     return tmp_path
 
 
+def load(logs: Path, pinned: Path | None = None) -> tuple[keys.Keys, list[dict[str, Any]]]:
+    return keys.load(LogFolder(engine(), str(logs)), pinned)
+
+
 def audited(logs: Path, pinned: Path | None = None) -> Night:
-    known, found = keys.load(logs, pinned)
-    return audit_whole(Source(engine=LocalEngine(), logs=str(logs), keys=known, doubts=found))
+    known, found = load(logs, pinned)
+    return run_whole(logs, keys=known, doubts=found)
 
 
 def kinds(night: Night) -> dict[str, set[int]]:
@@ -66,12 +71,35 @@ def kinds(night: Night) -> dict[str, set[int]]:
 
 def test_honest_uploads_are_clean(logs: Path) -> None:
     assert audited(logs).report.verdict == "clean" and not kinds(audited(logs))
-    rows = [(str(path), path.read_bytes()) for path in logs.rglob("*.json")]
-    assert keys.load(rows) == keys.load(logs)
-    assert pickle.loads(pickle.dumps(keys.load(rows)[0])) == keys.load(rows)[0]
-    known, found = keys.load(logs)
-    segments = LocalEngine().read(str(logs), lambda header: 1, known)
-    assert run_night(segments, DAY, Carried(), verified=True, more=found).report.verdict == "clean"
+    known, found = load(logs)
+    assert pickle.loads(pickle.dumps(known)) == known
+    assert run_night(logs, DAY, Carried(), keys=known, doubts=found).report.verdict == "clean"
+
+
+@pytest.mark.parametrize("way", ["dot", "parent", "link to the group", "renamed group", "linked station", "cycle"])
+def test_the_way_to_the_files_does_not_matter(
+    logs: Path, way: str, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    elsewhere = tmp_path_factory.mktemp("elsewhere") / "other name"
+    path = logs
+    match way:
+        case "dot":
+            monkeypatch.chdir(logs / "g")
+            path = Path()
+        case "parent":
+            monkeypatch.chdir(folder(logs, 1))
+            path = Path("..")
+        case "link to the group":
+            elsewhere.symlink_to(logs / "g")
+            path = elsewhere
+        case "renamed group":
+            path = (logs / "g").rename(elsewhere)
+        case "linked station":
+            folder(logs, 2).symlink_to(folder(logs, 2).rename(elsewhere))
+        case "cycle":
+            (logs / "g" / "all").symlink_to(logs)
+    report = audited(path).report
+    assert report.findings.to_pylist() == [] and report.segments.num_rows == 2
 
 
 def test_a_segment_must_be_signed_by_the_station_that_it_names(logs: Path) -> None:
@@ -122,7 +150,7 @@ def test_a_station_in_another_slot_is_a_contradiction(logs: Path) -> None:
 
 
 def test_one_station_alone_needs_no_witness(logs: Path) -> None:
-    only = {str(folder(logs, 1)): (folder(logs, 1) / "keys.json").read_bytes()}
+    only = {f"g/{folder(logs, 1).name}/keys.json": (folder(logs, 1) / "keys.json").read_bytes()}
     assert keys.from_uploads(only)[1] == []
 
 
@@ -138,17 +166,18 @@ def test_with_pinned_keys_nothing_else_counts(logs: Path, tmp_path_factory: pyte
     assert kinds(audited(logs, pinned))["keys_missing"] == {2}
     pinned.write_text("{}")
     with pytest.raises(ValueError, match="not a key file from `mss-station logs keys`"):
-        keys.load(logs, pinned)
+        load(logs, pinned)
 
 
 @pytest.mark.parametrize("place", ["g/s3-0000000000000003", "h/s1-0000000000000001", "g/s1", ""])
 def test_a_file_speaks_only_for_the_station_in_whose_folder_it_lies(logs: Path, place: str) -> None:
+    honest = load(logs)[0]
     (logs / place).mkdir(parents=True, exist_ok=True)
     for path in (logs / place / "keys.json",):
         path.write_text(keys_text(KeysFile("g", "s1", 5, (StationKeys("s1", 1, (OTHER,)),))))
-    known, found = keys.load(logs)
+    known, found = load(logs)
     assert [row["kind"] for row in found] == ["keys_damaged"]
-    assert known == keys.load([(str(path), path.read_bytes()) for path in logs.glob("g/*/keys.json")])[0]
+    assert known == honest
     assert known.known["g", "s1", 1] == (PUBLICS[1],)
 
 
@@ -165,19 +194,19 @@ def test_damaged_files_are_findings(logs: Path, seed: int) -> None:
     bad.append(json.dumps({**plain, "stations": plain["stations"] * 2}).encode())
     for data in bad:
         path.write_bytes(data)
-        found = [row["kind"] for row in keys.load(logs)[1]]
+        found = [row["kind"] for row in load(logs)[1]]
         assert "keys_damaged" in found, data[:50]
     night = audited(logs)
     assert night.report.verdict == "undecided" and {"keys_damaged", "keys_missing"} <= kinds(night).keys()
     for _ in range(300):
         at = rng.randrange(len(whole))
         path.write_bytes(whole[:at] + bytes([rng.randrange(256)]) + whole[at + 1 :])
-        known, _ = keys.load(logs)
-        assert set(known.known.get(("g", "s2", 2), ())) <= {PUBLICS[2]} or keys.load(logs)[1]
+        known, _ = load(logs)
+        assert set(known.known.get(("g", "s2", 2), ())) <= {PUBLICS[2]} or load(logs)[1]
 
 
 def test_what_a_header_gets(logs: Path) -> None:
-    known, _ = keys.load(logs)
+    known, _ = load(logs)
     header: dict[str, Any] = {"writer": "station", "group": "g", "id": "s1", "slot": 1}
     assert known(header) not in (None, no_keys)
     assert known({**header, "id": "s7"}) is no_keys and known({**header, "slot": 2}) is no_keys
@@ -187,9 +216,9 @@ def test_what_a_header_gets(logs: Path) -> None:
     assert decode(data, "").status == "closed"
 
 
-def test_other_files_beside_the_segments_are_looked_at(logs: Path) -> None:
+def test_other_files_beside_the_segments_are_listed(logs: Path) -> None:
     (folder(logs, 1) / "keys.json.old").write_text("x")
-    assert kinds(audited(logs)).keys() >= {"segment_damaged"}
+    assert kinds(audited(logs)).keys() == {"file_ignored"}
 
 
 def evil(logs: Path, **about: object) -> None:
@@ -208,5 +237,5 @@ def test_a_file_that_nobody_has_signed_accuses_nobody(logs: Path, about: dict[st
     path = logs / "evil.rclog"
     path.write_bytes(path.read_bytes()[: -cut or None])
     night = audited(logs)
-    assert night.report.verdict == "undecided" and night.group == "g"
+    assert night.report.verdict == "undecided" and night.report.loaded.group == "g"
     assert not [row for row in night.report.findings.to_pylist() if row["severity"] == "violation"]

@@ -7,12 +7,10 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.checks.derived.lives import LiveTables
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import LocalEngine, audit
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Sizes
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.nightly.nights import run_whole
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.live import by_station
 from roamcast.analytics.report.positions import Positions
@@ -20,6 +18,7 @@ from roamcast.middleware.model.delivery_log import CAUSES
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
 from tests.unit.analytics import simulated, simulated_journals
 from tests.unit.analytics.audit_world import A, B, C
+from tests.unit.analytics.auditing import audit, run_whole
 from tests.unit.analytics.live_world import DEADLINE, LiveWorld, Name, lively
 from tests.unit.analytics.sampling import sample_size
 
@@ -41,7 +40,7 @@ def test_honest_logs_are_clean() -> None:
     report = judged(world)
     assert not wrong(report)
     assert report.verdict == CLEAN
-    assert len(report.tables["heard"]) == 4
+    assert len(report.table("heard")) == 4
 
 
 def test_logs_and_journals_without_live_messages_are_judged_as_before() -> None:
@@ -50,7 +49,6 @@ def test_logs_and_journals_without_live_messages_are_judged_as_before() -> None:
         rows[:] = [row for row in rows if row[1] not in ("live", "handed", "missed", "heard")]
     report = judged(world)
     assert report.verdict == CLEAN
-    assert not report.case.live_parts
     assert by_station(report) == []
 
 
@@ -105,7 +103,7 @@ def test_what_a_station_does_wrong(kind: str) -> None:
     assert report.verdict == VIOLATED
     row = wrong(report)[kind]
     assert row["n"] == x[1] and row["station"] and kind in KINDS
-    spots = Positions(report).of(row)
+    spots = Positions(report, [row]).of(row)
     assert any("handed down" in spot["what"] for spot in spots) and all(spot["segment"] for spot in spots)
 
 
@@ -181,7 +179,7 @@ def test_what_a_log_lacks_accuses_nobody() -> None:
 def test_the_report_counts_by_cause() -> None:
     world, _, _ = lively()
     world.log(1, "untold", 3, 4)
-    night = run_whole(world.segments(), LocalEngine())
+    night = run_whole(world.segments())
     one, two = by_station(night.report)
     assert (one["taken"], one["handed"], one["deliveries"], one["untold"]) == (4, 6, 3, 7)
     assert (two["taken"], two["handed"], two["deliveries"]) == (1, 1, 1)
@@ -208,10 +206,9 @@ def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: A
 def test_honest_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     report, logs = found_in(seed, monkeypatch)
     assert not wrong(report)
-    tables = report.tables
     made = by_station(report)
-    assert sum(row["handed"] for row in made) == len(tables["handed"])
-    assert sum(sum(row["missed"].values()) for row in made) == sum(tables["missed"].column("count").to_pylist())
+    assert sum(row["handed"] for row in made) == len(report.table("handed"))
+    assert sum(sum(row["missed"].values()) for row in made) == sum(report.table("missed").column("count").to_pylist())
     assert not wrong(audit([each for each in logs if each.is_station]))
 
 
@@ -259,7 +256,7 @@ def test_rules_that_were_switched_off(mutant: str, kind: str, options: dict[str,
 def test_two_that_changed_places_in_a_log_of_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:
     """Of one sender, handed down one after the other by one station."""
     report, logs = found_in(3, monkeypatch)
-    tables = report.tables["handed"].to_pylist()
+    tables = report.table("handed").to_pylist()
     one, two = next(
         (one, two)
         for one in tables
@@ -278,9 +275,7 @@ def test_two_that_changed_places_in_a_log_of_the_simulator(monkeypatch: pytest.M
 
 def test_the_size_of_parts_does_not_change_the_findings(monkeypatch: pytest.MonkeyPatch) -> None:
     whole, logs = found_in(38, monkeypatch, "live_settle")
-    real = LiveTables.parts
-    for rows in (1, 7, 50):
-        monkeypatch.setattr(LiveTables, "parts", lambda self, rows=rows: real(self, rows))
-        cut = audit(logs)
-        assert len(cut.case.live_parts) > 1
-        assert cut.findings.equals(whole.findings), rows
+    stamps = whole.table("handed").column("stamp").to_pylist()
+    assert max(stamps) - min(stamps) > 4 * max(whole.table("lives").column("delta").to_pylist()), "several parts"
+    assert "live_overtaken" in wrong(whole)
+    assert audit(logs, sizes=Sizes(live_part=1 << 53)).findings.equals(whole.findings)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, run_night
+from roamcast.analytics.nightly.nights import Night
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, story
+from tests.unit.analytics.auditing import audit, run_night
 
 HEIR, LOST = 1, 0
 

@@ -7,17 +7,16 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.checks.case import Options
-from roamcast.analytics.checks.completeness import Before
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, run_night
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.positions import Positions
 from tests.unit.analytics import audit_events, simulated, simulated_mails
 from tests.unit.analytics.audit_world import NOON, of_severity, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.simulated_mails import Rows
 
 SECOND = 1_000_000
@@ -116,7 +115,7 @@ def test_one_thing_wrong(name: str) -> None:
     found = of_severity(report, "violation", "undecided")
     assert {row["kind"] for row in found} == kinds <= set(KINDS), found
     assert any(witness in str(row["witness"]) for row in found), found
-    spots = Positions(report).of(found[0])
+    spots = Positions(report, found).of(found[0])
     assert {spot["station"] for spot in spots} >= {1, 3} and all(spot["file"] for spot in spots), spots
 
 
@@ -185,7 +184,7 @@ def test_a_log_that_is_not_whole_accuses_nobody() -> None:
 
 def test_a_group_without_station_mail() -> None:
     report = audit(story().segments())
-    assert report.verdict == CLEAN and not report.tables["posts"].num_rows and not report.tables["arrivals"].num_rows
+    assert report.verdict == CLEAN and not report.table("posts").num_rows and not report.table("arrivals").num_rows
 
 
 @pytest.mark.parametrize("value", [-1, 0, 1 << 10, 1 << 33, (1 << 63) - 1])

@@ -8,14 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.analytics.checks.case import Options
-from roamcast.analytics.engines.local import audit
+from roamcast.analytics.ingest.keys import Keys
+from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.nightly.carried import Carried, load_before, path_of, provisional_days, save
-from roamcast.analytics.nightly.nights import Night, key_of, run_night, span
+from roamcast.analytics.model.options import Options
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, key_of
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, A, B, C, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.sampling import sample_size
+from tests.unit.analytics.states import load_before, path_of, provisional_days, save
 
 FIRST = date(2027, 1, 16)
 DAYS = 4
@@ -268,8 +271,8 @@ def test_a_log_that_goes_on_on_a_later_day_reaches_midnight(status: str) -> None
     line = story().segments()
     whole = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried())
     assert whole.report.verdict == "clean" and not whole.state.provisional
-    assert whole.report.tables["segments"].num_rows == len(line) and whole.report.tables["closed"].num_rows == 0
-    verified = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried(), verified=True)
+    assert whole.report.table("segments").num_rows == len(line) and whole.report.table("closed").num_rows == 0
+    verified = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried(), keys=Keys())
     assert (verified.report.verdict == "clean") == (status == "closed")
 
 

@@ -12,13 +12,12 @@ from itertools import combinations
 
 import pytest
 
-from roamcast.analytics.checks import causal
-from roamcast.analytics.engines import local
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Sizes
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events
+from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.sampling import sample_size
 
 BEGIN = 1_800_000_000_000_000
@@ -167,7 +166,7 @@ def test_the_closure_and_the_audit_agree(seed: int) -> None:
     histories = sample_size(60, 300)
     for _ in range(histories):
         wild = Wild(rng)
-        found = compare(wild, audit(wild.segments(), rows_max=20))
+        found = compare(wild, audit(wild.segments()))
         wrong, pairs = wrong + found[0], pairs + found[1]
         clean += len(wild.hosts) - found[0]
     print(f"{wrong} hosts out of order, {clean} in order, {pairs} pairs named")
@@ -186,10 +185,13 @@ def test_a_wrong_clock_is_told_and_hides_nothing(seed: int) -> None:
     assert told > histories / 3 and wrong > histories / 3
 
 
-def test_far_late_rows_need_only_the_last_of_each_sender(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With no row tried one by one the same hosts are out of order."""
-    monkeypatch.setattr(causal, "LAG_MAX", 1)
+@pytest.mark.parametrize("limit", [{"suspects_max": 1}, {"search_max": 3}])
+def test_what_exceeds_the_search_budget_is_undecided(seed: int, limit: dict[str, int]) -> None:
     rng = random.Random(seed)
-    for _ in range(sample_size(30, 150)):
+    unverified = 0
+    while unverified < 3:
         wild = Wild(rng)
-        compare(wild, local.audit(wild.segments()))
+        report = audit(wild.segments(), sizes=Sizes(**limit))
+        clean = {row["host"] for row in report.hosts.to_pylist() if row["verdict"] == "clean"}
+        assert not any(wild.violations()[host] for host in clean)
+        unverified += "order_unverified" in report.findings.column("kind").to_pylist()

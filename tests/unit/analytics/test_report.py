@@ -6,23 +6,26 @@ import json
 import re
 import time
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 
-from roamcast.analytics.checks.latency import HOUR
-from roamcast.analytics.engines.local import LocalEngine, audit
-from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.nightly.carried import Carried, load_before, save
-from roamcast.analytics.nightly.nights import Night, run_night, run_whole
-from roamcast.analytics.report import figures, kinds
+from roamcast.analytics.checks import findings
+from roamcast.analytics.checks.report import Report
+from roamcast.analytics.engines.steps import all_steps
+from roamcast.analytics.model.days import HOUR, WHOLE
+from roamcast.analytics.model.options import Sizes
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.report import figures, kinds, percentiles
 from roamcast.analytics.report.plain import missing, text
 from roamcast.analytics.report.summary import EXAMPLES, summary
 from roamcast.analytics.report.words import duration, shown
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import A, B, C, story
+from tests.unit.analytics.auditing import audit, run_night, run_whole
 from tests.unit.analytics.reports import DAY, about, night, skipped, told
+from tests.unit.analytics.states import load_before, save
 from tests.unit.analytics.test_anomalies import CASES, EVIDENCE
 
 KEYS = {
@@ -67,6 +70,7 @@ def test_a_violated_night_names_what_was_lost() -> None:
     assert (group["kind"], group["severity"], group["count"], group["hosts"]) == ("missing", "violation", 2, 1)
     first = group["examples"][0]
     assert (first["host"], first["message"], first["station"], first["place"]) == ("ann", "1:5", 2, {"session": 2})
+    assert first["sender"] == "ann" and "station 2 (station2)" in first["witness"]
     assert {spot["station"] for spot in first["log"]} == {1, 2}
     assert made["hosts"]["worst"][0]["host"] == "ann" and made["hosts"]["violated"] == 1
     assert "Lost (missing, 2):" in text(made)
@@ -85,8 +89,9 @@ def test_an_undecided_night_names_the_station() -> None:
     made = told(whole=False)
     assert made["verdict"] == "undecided" and made["provisional"]
     assert made["missing"]["stations"] == [1, 2] and made["missing"]["count"] == 2
-    assert "the logs of stations 1 (station1) and 2 (station2) are not whole" in made["sentence"]
-    assert missing(made) == [f"the log of station {i} ends before the end of the day" for i in (1, 2)]
+    assert "station 1 (station1) ends before the end of the day, and 1 more like it" in made["sentence"]
+    assert "mss-station logs upload" in made["missing"]["remedy"]
+    assert missing(made) == [f"the log of station {i} (station{i}) ends before the end of the day" for i in (1, 2)]
     assert "missing:\n  the log of station 1" in text(made)
 
 
@@ -107,7 +112,7 @@ def test_every_kind_has_its_words(name: str) -> None:
         segments = world.segments(journals=CASES[name].journals)
     else:
         segments = EVIDENCE[name][0](story().segments())
-    made = summary(run_whole(segments, LocalEngine()), about(WHOLE))
+    made = summary(run_whole(segments), about(WHOLE))
     json.dumps(made, allow_nan=False)
     assert {group["kind"] for group in made["findings"]} <= set(kinds.KINDS)
     for group in made["findings"]:
@@ -120,10 +125,9 @@ def test_every_kind_has_its_words(name: str) -> None:
 def test_every_kind_in_the_sources_has_its_words() -> None:
     source = "".join(path.read_text() for path in Path(figures.__file__).parents[1].rglob("*.py"))
     found = set(re.findall(r'"kind": "(\w+)"', source)) | set(re.findall(r'_finding\(\s*"(\w+)"', source))
-    found |= set(re.findall(r'"(mail_[a-z]+)"', source)) - {"mail_unsure"}  # a key of the state
-    found |= set(re.findall(r'"(live_[a-z_]+)"', source)) - {"live_key", "live_parts"}
-    assert len(found) > 20
-    assert found <= set(kinds.KINDS) and set(kinds.KINDS) >= kinds.EVIDENCE
+    found |= {step.name for step in all_steps() if step.kind == "check"}
+    assert len(found) > 60
+    assert found <= set(kinds.KINDS) and set(kinds.KINDS) >= set(kinds.EVIDENCE)
 
 
 def test_examples_are_capped_and_all_are_counted() -> None:
@@ -140,6 +144,22 @@ def test_examples_are_capped_and_all_are_counted() -> None:
     assert (group["count"], group["rows"], len(group["examples"])) == (EXAMPLES + 30, EXAMPLES + 30, EXAMPLES)
     assert made["counts"]["findings"]["violation"] == {"facts_differ": EXAMPLES + 30}
     assert "and 127 more" in text(made)
+
+
+def test_findings_beyond_the_limit_are_folded_and_all_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(findings, "ROWS_MAX", 4)
+    monkeypatch.setattr(findings, "PER_RECEIVER_MAX", 2)
+    world = story()
+    for _ in range(5):
+        world.send(B)
+    world.spread()
+    for host in (A, C):
+        world.attach(host, 2)
+        world.change(2, "session", {"host": host, "e": world.e[host]}, base=world.vector[2])
+    rows = audit(world.segments()).findings.to_pylist()
+    assert [(row["kind"], row["host"], row["n"], row["count"]) for row in rows] == [
+        ("missing", host, n, count) for host in ("ann", "cid") for n, count in ((5, 1), (6, 4))
+    ]
 
 
 def test_an_empty_night() -> None:
@@ -168,28 +188,30 @@ def test_a_quiet_night() -> None:
 # ---- numbers ----
 
 
-def by_hand(case: Any, since: int = 0) -> tuple[np.ndarray, dict[int, int]]:
-    found = case.deliveries(0, len(case.names))
-    real = (found["acked"] != 0) & (found["message"] >= 0) & (found["wall"] > 0) & (found["wall"] >= since)
+def by_hand(report: Report) -> tuple[np.ndarray, dict[int, int]]:
+    table = report.table("deliveries")
+    found = {name: table.column(name).to_numpy() for name in ("acked", "wall", "station", "slot", "n")}
+    real = (
+        found["acked"] & (found["wall"] > 0) & (found["n"] >= [report.options.floor.get(k, 0) for k in found["slot"]])
+    )
     stations, counts = np.unique(found["station"][real], return_counts=True)
     hours = np.bincount(found["wall"][real] // HOUR % 24, minlength=24)
     return hours, dict(zip(stations.tolist(), counts.tolist(), strict=True))
 
 
-@pytest.mark.parametrize("rows_max", [1, 10**6])
-def test_hours_stations_and_hosts_add_up(rows_max: int) -> None:
+def test_hours_stations_and_hosts_add_up() -> None:
     simulation, _ = simulated.run("mixed", 11, skew=0)
     segments = simulated.stretched(simulation, 2)
-    run = audit(segments, rows_max=rows_max)
+    run = audit(segments)
     made = summary(Night(run, Carried(WHOLE)), about(WHOLE))
-    hours, stations = by_hand(run.case)
+    hours, stations = by_hand(run)
     assert [hour["deliveries"] for hour in made["hours"]] == hours.tolist()
     assert {row["station"]: row["deliveries"] for row in made["stations"] if row["deliveries"]} == stations
     assert sum(hours.tolist()) == made["counts"]["deliveries"] > 0
     assert sum(row["deliveries"] for row in made["hosts"]["worst"]) == made["counts"]["deliveries"]
     timed = made["latency"]["deliveries"] - made["latency"]["negative"]
     assert sum(count for _, _, count in made["latency"]["histogram"]) == timed
-    assert run.latencies.equals(audit(segments, rows_max=10**6).latencies)
+    assert run.latencies.equals(audit(segments, sizes=Sizes()).latencies)
     assert sum(row["handoffs_in"] for row in made["stations"]) == made["counts"]["handoffs"]
 
 
@@ -202,7 +224,7 @@ def test_only_what_belongs_to_the_day_counts(tmp_path: Path) -> None:
         run = run_night(segments, day, load_before(tmp_path, day), margin=4 * HOUR, grace=100 * simulated.DAY)
         save(tmp_path, run.state)
         made = summary(run, about(day))
-        hours, stations = by_hand(run.report.case, run.report.case.options.since)
+        hours, stations = by_hand(run.report)
         assert [hour["deliveries"] for hour in made["hours"]] == hours.tolist()
         assert {row["station"]: row["deliveries"] for row in made["stations"] if row["deliveries"]} == stations
         assert made["counts"]["segments"] == 4
@@ -219,7 +241,7 @@ def test_percentiles_are_those_of_the_deliveries(seed: int) -> None:
     group = rng.integers(0, 5, 4_000)
     values = np.exp(rng.normal(8, 2, 4_000)).astype(np.int64)
     bucket = (np.log10(np.maximum(values, 1)) * 64).astype(np.int64)
-    found = figures.spread(group, bucket, np.ones(4_000, np.int64), 6)
+    found = percentiles.spread(group, bucket, np.ones(4_000, np.int64), 6)
     for i in range(5):
         for share, told_of in ((0.5, found.p50), (0.99, found.p99)):
             right = np.quantile(values[group == i], share, method="inverted_cdf")

@@ -10,16 +10,16 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks import synthetic_logs
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, run_night
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.page import BYTES_MAX, page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
 from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.reports import DAY, about, night, skipped, told
 
 VOID = {"meta", "br", "link", "img"}

@@ -8,13 +8,12 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.engines.local import LocalEngine
-from roamcast.analytics.ingest.reading import read
+from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.nightly.nights import Source, audit_whole
 from roamcast.analytics.report.summary import summary
 from roamcast.transport.segment.format import SegmentHeader
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, C, story
+from tests.unit.analytics.auditing import run_whole
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.test_anomalies import CASES
 from tests.unit.analytics.test_files import encode, write
@@ -23,7 +22,7 @@ from tests.unit.analytics.test_files import encode, write
 def event_at(file: str, row: int) -> tuple[str, dict[str, Any]]:
     """The event with this place in a segment."""
     found = []
-    for name, columns in read(Path(file)).events.items():
+    for name, columns in decode(Path(file).read_bytes(), file).events.items():
         for i, seq in enumerate(columns["seq"].tolist()):
             if seq == row:
                 values = {key: column[i] for key, column in columns.items() if column is not None and len(column) > i}
@@ -33,7 +32,7 @@ def event_at(file: str, row: int) -> tuple[str, dict[str, Any]]:
 
 
 def check(spot: dict[str, Any]) -> None:
-    header = read(Path(spot["file"])).header
+    header = decode(Path(spot["file"]).read_bytes(), "").header
     assert header["seq"] == spot["segment"] and header["slot"] == spot["station"]
     event, values = event_at(spot["file"], spot["row"])
     assert values["wall"] == spot["wall"]
@@ -65,7 +64,7 @@ def test_a_finding_names_true_rows(name: str, tmp_path: Path) -> None:
     write(world, tmp_path)
     for host in case.journals:
         journal(world, host, tmp_path)
-    made = summary(audit_whole(Source(engine=LocalEngine(), logs=str(tmp_path))), about(WHOLE, logs=str(tmp_path)))
+    made = summary(run_whole(tmp_path), about(WHOLE, logs=str(tmp_path)))
     assert case.kinds <= {group["kind"] for group in made["findings"]}
     for group in made["findings"]:
         for example in group["examples"]:
@@ -80,7 +79,7 @@ def test_a_causal_violation_shows_that_the_sender_knew(tmp_path: Path) -> None:
     world = story()
     CASES["causal"].change(world)
     write(world, tmp_path)
-    made = summary(audit_whole(Source(engine=LocalEngine(), logs=str(tmp_path))), about(WHOLE))
+    made = summary(run_whole(tmp_path), about(WHOLE))
     (group,) = made["findings"]
     ann = next(example for example in group["examples"] if example["host"] == "ann")
     told = [re.sub(r" at session.*", "", spot["what"]) for spot in ann["log"]]
@@ -96,7 +95,7 @@ def test_both_times_of_a_doubled_message_are_shown(tmp_path: Path) -> None:
     CASES["journal twice"].change(world)
     write(world, tmp_path)
     journal(world, C, tmp_path)
-    made = summary(audit_whole(Source(engine=LocalEngine(), logs=str(tmp_path))), about(WHOLE))
+    made = summary(run_whole(tmp_path), about(WHOLE))
     (group,) = made["findings"]
     rows = [spot["row"] for spot in group["examples"][0]["log"] if spot["station"] == 0]
     assert len(rows) == 2 and len({str(event_at(str(tmp_path / "journal.rclog"), row)[1]["n"]) for row in rows}) == 1

@@ -6,17 +6,22 @@ import json
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import AbstractContextManager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import pyarrow.parquet as pq  # type: ignore[import-untyped]
 import pytest
 
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model import tables
 from roamcast.analytics.nightly import carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import publish as publishing
-from roamcast.analytics.report.publish import PublishError, locked, publish
+from roamcast.analytics.report.summary import About
+from roamcast.analytics.storage.directory import DirectoryOutput
+from roamcast.analytics.storage.interface import PublishError
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.reports import DAY, about, night, skipped
 
@@ -27,6 +32,15 @@ FILES = {"report.json", "report.html", "state.json", "tables"}
 
 class Killed(BaseException):
     """The process ends here."""
+
+
+def locked(out: Path) -> AbstractContextManager[None]:
+    return DirectoryOutput(out).locked()
+
+
+def publish(out: Path, made: Night, run: About) -> Path:
+    publishing.publish(DirectoryOutput(out), made, run)
+    return out / run.day
 
 
 def put(out: Path, run: str = "r1", world: Any = None) -> Path:
@@ -52,11 +66,11 @@ def test_a_report_has_all_its_parts(tmp_path: Path) -> None:
     assert target == tmp_path / "a" / "out" / DAY
     assert verdict(tmp_path / "a" / "out") == "violated" and not hidden(tmp_path / "a" / "out")
     found = {path.stem: pq.read_table(path) for path in (target / "tables").iterdir()}
-    assert set(found) == {*tables.TABLES, "findings", "hosts", "latencies", "gaps"}
+    assert set(found) == {*tables.TABLES, "findings", "hosts", "latencies", "gaps", "ranges", "pending"}
     assert found["findings"].equals(made.report.findings)
-    assert found["orders"].equals(made.report.tables["orders"])
+    assert found["orders"].equals(made.report.table("orders"))
     assert found["hosts"].column("host").to_pylist()[0] == "ann"
-    assert carried.load(tmp_path / "a" / "out", DAY).text() == made.state.text()
+    assert carried.load(DirectoryOutput(tmp_path / "a" / "out"), DAY).text() == made.state.text()
     assert "<h1>Violated</h1>" in (target / "report.html").read_text()
 
 
@@ -90,7 +104,7 @@ def stopping(real: Callable[..., Any], fatal: int, how: BaseException) -> Callab
 def stopped(out: Path, what: str, fatal: int, how: BaseException, made: Night) -> bool:
     """Publish, and be stopped in the call with this number, if there are so many."""
     module, name = what.split(".")
-    owner = getattr(publishing, module)
+    owner = {"os": os, "publishing": publishing}[module]
     with pytest.MonkeyPatch.context() as patch:
         if isinstance(how, Killed):
             patch.setattr(shutil, "rmtree", lambda *args, **more: None)
@@ -105,21 +119,22 @@ def stopped(out: Path, what: str, fatal: int, how: BaseException, made: Night) -
 
 
 @pytest.mark.parametrize("old", [False, True])
-@pytest.mark.parametrize("what", ["os.fsync", "os.rename", "pq.write_table"])
+@pytest.mark.parametrize("what", ["os.fsync", "os.rename", "publishing._write_table"])
 @pytest.mark.parametrize("how", [OSError(28, "No space left on device"), Killed()], ids=["full", "killed"])
 def test_stopped_anywhere_there_is_no_half_report(
     tmp_path: Path, old: bool, what: str, how: BaseException, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first call fails, then the second, and so on. A killed run cannot clean up."""
     # The order of the steps matters here; table contents and real disk syncs do not.
-    monkeypatch.setattr(pq, "write_table", lambda table, file, **options: None)
+    monkeypatch.setattr(Report, "batches", lambda report, name: iter(()))
+    monkeypatch.setattr(publishing, "Figures", cache(publishing.Figures))
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     before, after = night(skipped(story())), night(story())
     start = tmp_path / "start"
     with locked(start):
         if old:
             publish(start, before, about(run="old"))
-    for fatal in range(1, 40):
+    for fatal in range(1, 45):
         out = shutil.copytree(start, tmp_path / str(fatal), copy_function=os.link)
         ended = not stopped(out, what, fatal, how, after)
         if isinstance(how, OSError):
@@ -133,7 +148,7 @@ def test_stopped_anywhere_there_is_no_half_report(
                 assert verdict(out) == "violated" or (what == "os.fsync" and verdict(out) == "clean")
             else:
                 assert not (out / DAY).exists() or what == "os.fsync"
-    assert 1 < fatal < 39
+    assert 1 < fatal < 44
 
 
 def test_one_audit_at_a_time(tmp_path: Path) -> None:

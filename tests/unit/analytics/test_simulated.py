@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import random
 
+import numpy as np
 import pytest
 
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.unit.analytics import simulated
+from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.sampling import sample_size
 
 
@@ -37,26 +38,16 @@ def test_what_a_base_claims_too_much_is_found() -> None:
         segments = simulated.logs(simulation)
         report = audit(segments)
         before = {row["kind"] for row in report.findings.to_pylist()}
-        sessions = report.case.sessions
-        good = [
-            i for i in range(1, len(sessions.e)) if sessions.client[i - 1] == sessions.client[i] and sessions.seen[i]
-        ]
+        good = report.workspace.rows("""
+            SELECT s.host, c.incarnation, s.e FROM logged_sessions s JOIN clients c USING (client)
+            WHERE s.seen AND s.session > (SELECT min(session) FROM logged_sessions WHERE client = s.client)
+            ORDER BY s.session""")
         if not good or "missing" in before:
             continue
-        i = rng.choice(good)
-        for segment in segments:
-            columns = segment.events.get("session") or {}
-            hit = [
-                j
-                for j in range(len(columns.get("e", ())))
-                if columns["e"][j] == sessions.e[i]
-                and report.tables["clients"].column("host")[int(sessions.client[i])].as_py() == columns["host"][j]
-                and report.tables["clients"].column("incarnation")[int(sessions.client[i])].as_py()
-                == columns["incarnation"][j]
-            ]
-            for j in hit:
-                begin = int(columns["base_len"][:j].sum())
-                columns["base"][begin : begin + int(columns["base_len"][j])] += 1_000
+        session = rng.choice(good)
+        for columns in (segment.events["session"] for segment in segments if "session" in segment.events):
+            is_chosen = np.all([columns[name].view("i8") == value for name, value in session.items()], axis=0)
+            columns["base"][np.repeat(is_chosen, columns["base_len"])] += 1_000
         tried += 1
         changed = audit(segments)
         kinds = {row["kind"] for row in changed.findings.to_pylist() if row["severity"] == "violation"}

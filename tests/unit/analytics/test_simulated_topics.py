@@ -8,11 +8,11 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.history import TO_SUBSCRIBERS
+from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS
 from tests.unit.analytics import simulated, simulated_journals
+from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.test_nights import DAYS, nights
 
 MET = (
@@ -66,18 +66,19 @@ def test_journals_of_honest_agents_and_of_others(seed: int, monkeypatch: pytest.
 
 def without_one(report: Report, journals: list[Segment], rng: random.Random) -> list[Segment]:
     """The journals without one row: of a message on a topic that a station counts as acknowledged."""
-    history, found = report.case.history, []
-    claims = report.case.deliveries(0, len(report.case.names))
-    sure = set(zip(claims["client"].tolist(), claims["message"].tolist(), strict=True))
-    clients = {(row["name"], row["incarnation"]): row["client"] for row in report.tables["clients"].to_pylist()}
-    for k, journal in enumerate(journals):
-        given = journal.events.get("given")
-        client = clients.get((journal.header["id"], journal.header["incarnation"]), -1)
-        if given is None or journal.status == "open":
-            continue
-        message = history.find(given["slot"], given["n"])
-        on_topic = np.flatnonzero((history.audience[message] == TO_SUBSCRIBERS) & (history.client[message] >= 0))
-        found += [(k, i) for i in on_topic.tolist() if (client, int(message[i])) in sure]
+    published = {(row["slot"], row["n"]) for row in report.table("messages").to_pylist() if row["kind"] in TOPIC_KINDS}
+    claims = {
+        (row["host"], row["incarnation"], row["slot"], row["n"]) for row in report.table("deliveries").to_pylist()
+    }
+    found = [
+        (k, i)
+        for k, journal in enumerate(journals)
+        if "given" in journal.events and journal.status != "open"
+        for i, message in enumerate(
+            zip(*(journal.events["given"][name].tolist() for name in ("slot", "n")), strict=True)
+        )
+        if message in published and (journal.header["id"], journal.header["incarnation"], *message) in claims
+    ]
     k, i = rng.choice(found)
     given = {name: np.delete(values, i) for name, values in journals[k].events["given"].items()}
     return replaced(journals, k, given)
@@ -85,22 +86,21 @@ def without_one(report: Report, journals: list[Segment], rng: random.Random) -> 
 
 def with_another(report: Report, journals: list[Segment], rng: random.Random) -> list[Segment]:
     """The journals with one row more: of a message on a topic that its host never asked for."""
-    history, changes = report.case.history, report.case.subscriptions
-    clients = {(row["name"], row["incarnation"]): row["client"] for row in report.tables["clients"].to_pylist()}
-    found = []
-    for k, journal in enumerate(journals):
-        given = journal.events.get("given")
-        client = clients.get((journal.header["id"], journal.header["incarnation"]), -1)
-        asked = changes.topic[(changes.client == client) & changes.sub]
-        others = history.on_topic[~np.isin(history.topic[history.on_topic], asked)]
-        if given is not None and len(given["e"]) and len(others):
-            found += [(k, int(message)) for message in others.tolist()]
+    published = [row for row in report.table("messages").to_pylist() if row["kind"] in TOPIC_KINDS | PRESENCE_KINDS]
+    clients = {(row["name"], row["incarnation"]): row["client"] for row in report.table("clients").to_pylist()}
+    asked = {(row["client"], row["topic"]) for row in report.table("changes").to_pylist() if row["sub"]}
+    found = [
+        (k, message)
+        for k, journal in enumerate(journals)
+        if "given" in journal.events
+        for message in published
+        if (clients.get((journal.header["id"], journal.header["incarnation"])), message["addressee"]) not in asked
+    ]
     k, message = rng.choice(found)
     given = journals[k].events["given"]
     row = {name: values[-1:].copy() for name, values in given.items()}
-    row["slot"][0], row["n"][0], row["number"][0] = (
-        values[message] for values in (history.slot, history.n, history.number)
-    )
+    for name in ("slot", "n", "number"):
+        row[name][0] = message[name]
     row["c"][0] += 1
     row["seq"][0] += 1
     return replaced(journals, k, {name: np.concatenate((given[name], row[name])) for name in given})

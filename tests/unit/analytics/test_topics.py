@@ -6,28 +6,20 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import numpy as np
 import pytest
 
-from roamcast.analytics.checks import exactly_once
-from roamcast.analytics.checks.derived import subscriptions
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
-from roamcast.analytics.model import tables
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.nightly.carried import Carried, load_before, save
-from roamcast.analytics.nightly.nights import Night, run_night
-from roamcast.middleware.model import delivery_log, host_frames
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import (
     PRESENCE,
-    PRESENCE_KINDS,
-    STATION_KINDS,
-    SUBSCRIPTION_KINDS,
-    TOPIC_KINDS,
     Kind,
 )
 from tests.unit.analytics.audit_world import A, B, C, of_severity
+from tests.unit.analytics.auditing import audit, deliveries, run_night
+from tests.unit.analytics.states import load_before, save
 from tests.unit.analytics.topic_world import DAY, OTHER, TOPIC, TopicWorld, begun, topics
 
 UNDECIDED = "undecided"
@@ -160,12 +152,10 @@ CASES: dict[str, Case] = {
 
 @pytest.mark.parametrize("journals", [(), (A, B, C)])
 def test_the_honest_one_is_clean(journals: tuple[int, ...]) -> None:
-    report = audit(topics().segments(journals=journals), rows_max=1)
+    report = audit(topics().segments(journals=journals))
     assert report.findings.to_pylist() == []
     assert report.verdict == CLEAN and not not_clean(report)
-    assert (
-        report.outcome.deliveries == 2 + 3 + 2 + 3
-    )  # ann's changes; hers on the topic; bob's SUB and what it brings; 1:5
+    assert deliveries(report) == 2 + 3 + 2 + 3  # ann's changes; hers on the topic; bob's SUB and what it brings; 1:5
     assert [row["pending"] for row in report.hosts.to_pylist()] == [0, 0, 0]
 
 
@@ -174,7 +164,7 @@ def test_one_thing_is_wrong(name: str) -> None:
     case = CASES[name]
     world = case.story()
     case.change(world)
-    report = audit(world.segments(journals=case.journals), rows_max=1)
+    report = audit(world.segments(journals=case.journals))
     found = told(report)
     assert {str(row["kind"]) for row in found} == case.kinds
     assert any(case.witness in str(row["witness"]) for row in found)
@@ -193,7 +183,7 @@ def test_a_subscription_that_was_ended_owes_nothing_more() -> None:
     world.ended(A, (1, 3), 2, before, behind)
     assert told(audit(world.segments(journals=(A,)))) == []
     report = audit(world.segments())
-    assert told(report) == [] and report.outcome.deliveries == 2 + 2 + 2 + 3
+    assert told(report) == [] and deliveries(report) == 2 + 2 + 2 + 3
 
 
 def test_what_was_lost_before_an_end_is_lost() -> None:
@@ -237,19 +227,6 @@ def test_order_through_a_topic_that_the_receiver_is_not_subscribed_to() -> None:
     assert any(f"had message {z[0]}:{z[1]}" in str(row["witness"]) or row["host"] == "" for row in found)
 
 
-def test_kinds_are_those_of_the_rows() -> None:
-    kinds = np.array(sorted(Kind))
-    for told_by, meant in (
-        (tables.is_sent, set(Kind) - STATION_KINDS),
-        (tables.is_given, set(Kind) - (STATION_KINDS - PRESENCE_KINDS)),
-        (tables.is_change, SUBSCRIPTION_KINDS),
-        (tables.is_on_topic, TOPIC_KINDS | PRESENCE_KINDS),
-    ):
-        assert set(kinds[told_by(kinds)].tolist()) == meant
-    assert subscriptions.BEFORE == delivery_log.BEFORE
-    assert exactly_once.JOINED_AT == host_frames.JOINED_AT
-
-
 # ---- nights ----
 
 
@@ -283,9 +260,8 @@ def test_a_subscription_of_the_first_day_counts_on_the_third(tmp_path: Path) -> 
     assert [night.report.verdict for night in made] == [CLEAN] * 3
     assert made[1].state.floor[1] > 3, "the SUB is settled"
     assert [len(events.get("subscribed", ())) for events in made[1].state.events.values()].count(1) == 1
-    assert made[2].report.tables["changes"].column("station").to_pylist() == [0]
-    deliveries = made[2].report.case.deliveries(0, len(made[2].report.case.names))
-    assert sorted(deliveries["slot"].tolist())[-1] == 2 and len(deliveries["slot"]) >= 1
+    assert made[2].report.table("changes").column("station").to_pylist() == [0]
+    assert max(made[2].report.table("deliveries").column("slot").to_pylist()) == 2
 
 
 def test_what_is_withheld_on_the_third_day_is_missing(tmp_path: Path) -> None:

@@ -1,0 +1,199 @@
+-- Checks that every host acknowledges each of its messages exactly once.
+--
+-- A message is missing if the host is past it, never acknowledged it and was not notified of a gap. The host is past it
+-- if a base covers it or the host acknowledged a later entry of its origin. Otherwise it is pending.
+
+-- view owed
+-- A contested message is optional: some stations deliver it and others only its refusal.
+WITH audiences AS (
+    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM lifetimes
+    UNION ALL
+    SELECT *, {{ TO_HOST }}, host FROM lifetimes),
+required AS (SELECT * FROM messages WHERE is_within_cut AND NOT is_contested)
+SELECT a.client, m.message
+FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
+WHERE {{ n_of('m.message') }} > {{ pick('a.s', slot_of('m.message')) }}
+{% if any('subscribed_messages') %}
+UNION ALL
+SELECT client, message FROM subscribed_messages SEMI JOIN required USING (message)
+{% endif %}
+
+-- table imbalances
+-- The messages that a client did not acknowledge exactly once. For a client with a journal, `claimed` counts the
+-- stations' claims and `acks` the journal's rows.
+SELECT client, message, sum(acks) AS acks, sum(claimed) AS claimed, bool_or(is_owed) AS is_owed
+FROM (
+    SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM owed
+    UNION ALL
+    SELECT client, message, 1, if(station = 0, 0, 1), false FROM deliveries WHERE acked AND message IS NOT NULL
+    {% if any('journals') %}
+    UNION ALL
+    SELECT client, message, 0, 1, false FROM journal_claims WHERE acked AND message IS NOT NULL
+    {% endif %}) counted
+GROUP BY client, message
+HAVING sum(counted.acks) > 1 OR (bool_or(counted.is_owed) AND (sum(counted.acks) = 0 OR sum(counted.claimed) = 0))
+
+-- check duplicate if any('imbalances', 'acks > 1')
+-- says host {host} acknowledged {message} {acks} times: at {other_place:place} ({first_station:source}) and {place:place} ({station:source})
+-- After the loss of a station, an agent without a token may fail to recognise a resent message by its id.
+SELECT client, id AS message, acks, station, place, wall, first_place AS other_place, first_station,
+    if(id <> first_id AND {{ 'true' if lost else 'false' }}, 'undecided', 'violation') AS severity
+FROM (
+    SELECT d.*, b.acks, row_number() OVER same AS turn, first_value(d.place) OVER same AS first_place,
+        first_value(d.station) OVER same AS first_station, first_value(d.id) OVER same AS first_id
+    FROM deliveries d JOIN imbalances b ON b.client = d.client AND b.message = d.message
+    WHERE d.acked AND b.acks > 1
+    WINDOW same AS (PARTITION BY d.client, d.message ORDER BY d.place, d.wall, d.station))
+WHERE turn = 2
+
+-- table host_progress
+-- Per client and origin: the highest entry that it is past, that a gap notice gave up, and that is covered by the base
+-- of a session whose predecessor is in no log. `claimed` is `passed` without the journal.
+SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up, max(unverified) AS unverified
+FROM (
+    SELECT b.client, b.slot, b.final_base AS passed, b.final_base AS claimed, 0 AS given_up,
+        if(b.le <> 0 AND p.e IS NULL, b.final_base, 0) AS unverified
+    FROM bases b LEFT JOIN logged_sessions p ON p.client = b.client AND p.e = b.le
+    WHERE b.seen
+    UNION ALL
+    SELECT l.client, b.slot, 0, 0, b.base, 0 FROM bases b JOIN lineage l ON l.ancestor = b.client WHERE b.seen AND b.gap
+    UNION ALL
+    SELECT client, {{ slot_of('id') }}, {{ n_of('id') }}, if(station = 0, 0, {{ n_of('id') }}), 0, 0
+    FROM deliveries WHERE acked AND message IS NOT NULL
+    {% if any('journals') %}
+    UNION ALL
+    SELECT client, {{ slot_of('id') }}, 0, {{ n_of('id') }}, 0, 0 FROM journal_claims WHERE acked AND message IS NOT NULL
+    {% endif %})
+GROUP BY client, slot
+
+-- table undelivered if any('imbalances', 'is_owed AND (acks = 0 OR claimed = 0)')
+-- The `fate` of each message that a client must receive and has not acknowledged. `by_journal` marks those that only its
+-- journal has. A vector covers a resent message if it covers any of its entries.
+WITH unpaid AS (
+    SELECT b.client, b.message, b.acks > 0 AS by_journal
+    FROM imbalances b
+    {% if any('lifetimes', 'turn > line') %}
+    ANTI JOIN (
+        SELECT l.client, d.message FROM deliveries d JOIN lineage l ON l.ancestor = d.client
+        WHERE l.client <> l.ancestor AND d.acked) inherited USING (client, message)
+    {% endif %}
+    {% if any('journals') %}
+    ANTI JOIN (
+        SELECT j.client, x.message FROM journals j JOIN clients c USING (client)
+        JOIN entries x ON x.target = c.host AND x.kind = {{ Kind.REFUSED }}
+        {% if any('withheld') %}
+        UNION ALL
+        SELECT client, message FROM withheld SEMI JOIN subscribed_messages USING (client, session, message)
+        {% endif %}) excused ON excused.client = b.client AND excused.message = b.message AND b.acks = 0
+    {% endif %}
+    WHERE b.is_owed AND (b.acks = 0 OR b.claimed = 0)),
+covered AS (
+    SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
+        bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed, bool_or(x.n <= p.given_up) AS is_given_up,
+        bool_or(x.n <= p.unverified) AS is_unverified
+    FROM unpaid u
+    JOIN lifetimes l ON l.client = u.client
+    JOIN entries x ON x.message = u.message
+    LEFT JOIN host_progress p ON p.client = u.client AND p.slot = x.slot
+    GROUP BY u.client, u.message, u.by_journal, l.is_active
+    HAVING bool_and(x.n > {{ pick('l.s', 'x.slot') }}))
+SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
+    CASE
+        WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
+            THEN if(c.is_active, 'pending', 'void')
+        WHEN c.is_given_up THEN 'given up'
+        WHEN c.is_unverified THEN 'unverified'
+        ELSE 'missing'
+    END AS fate
+FROM covered c
+{% if any('spools') %}
+-- What waits in the spool of the client's current session is pending, although the base covers it.
+LEFT JOIN (
+    SELECT DISTINCT p.client, p.message
+    FROM spooled p
+    JOIN (SELECT coalesce(max(if(seen, session, NULL)), max(session)) AS session FROM logged_sessions GROUP BY client) latest
+        ON latest.session = p.session
+    JOIN sessions s ON s.session = p.session
+    WHERE p.position > s.acked) w ON w.client = c.client AND w.message = c.message
+{% endif %}
+
+-- view pending if any('undelivered')
+SELECT client, message, hlc FROM undelivered WHERE fate = 'pending' AND NOT by_journal
+
+-- table skipped if any('undelivered', "fate IN ('missing', 'unverified')")
+-- The messages that a client went past, with the first session whose base covers each.
+WITH covering AS (
+    SELECT u.client, u.message, u.fate, u.by_journal, u.wall, min(b.session) AS session
+    FROM undelivered u
+    JOIN entries x ON x.message = u.message
+    LEFT JOIN bases b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
+    WHERE u.fate IN ('missing', 'unverified')
+    GROUP BY u.client, u.message, u.fate, u.by_journal, u.wall)
+SELECT c.client, c.message, c.fate, c.by_journal, s.station, s.e AS place, s.le, coalesce(s.wall, c.wall) AS wall,
+    if(s.e IS NULL,
+        concat('it has acknowledged later messages of station ', {{ slot_of('c.message') }}),
+        concat('session ', s.e, ' at station ', s.station, ' marks it as delivered')) AS reason
+FROM covering c LEFT JOIN logged_sessions s ON s.session = c.session
+
+-- check missing if any('skipped')
+-- says host {host} never acknowledged {message}, and {reason}
+SELECT client, message, station, place, wall, reason FROM skipped WHERE fate = 'missing' AND NOT by_journal
+
+-- check unverified if any('skipped')
+-- says host {host} never acknowledged {message}, and {reason}, and session {le} before it is in no log
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason, le
+FROM skipped WHERE fate = 'unverified' AND NOT by_journal
+
+-- check given_unclaimed if any('journals') and any('skipped')
+-- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM skipped WHERE fate = 'missing' AND by_journal
+
+-- table regressions
+-- The sessions whose base is below what the client's sessions so far marked as delivered for good.
+SELECT client, e, slot, marked
+FROM (
+    SELECT client, e, slot, base, max(if(seen, final_base, 0)) OVER (PARTITION BY client, slot ORDER BY session) AS marked
+    FROM bases)
+WHERE base < marked
+
+-- check base_unearned if any('regressions')
+-- says session {marking_e} of host {host} at station {station} marks {message} as delivered, but it was given in session {e}
+SELECT d.client, d.id AS message, d.e, d.place, d.wall, min(b.e) AS marking_e, min_by(b.station, b.session) AS station
+FROM deliveries d
+JOIN regressions r ON r.client = d.client AND r.e = d.e AND r.slot = {{ slot_of('d.id') }} AND {{ n_of('d.id') }} <= r.marked
+JOIN bases b ON b.client = r.client AND b.slot = r.slot AND b.seen AND b.final_base >= {{ n_of('d.id') }}
+WHERE d.acked AND d.position > 0 AND d.message IS NOT NULL
+GROUP BY d.client, d.id, d.e, d.place, d.wall
+
+-- table gap_notices if any('logged_sessions', 'gap AND seen')
+-- Each gap of which a host was notified must follow from an expiry, a new incarnation or the loss of a station. An
+-- expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit.
+WITH inherited AS (
+    SELECT DISTINCT l.client
+    FROM lifetimes l JOIN incarnations a ON a.host = l.host AND a.turn < l.turn JOIN members m ON m.client = a.client
+    WHERE m.what = {{ EXPIRED }}
+        AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
+notices AS (
+    SELECT s.client, s.station, s.e AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
+        s.session = l.first_session AND (
+            l.join_rank <> 0 OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
+        row_number() OVER (PARTITION BY s.client ORDER BY s.session) AS turn
+    FROM logged_sessions s JOIN lifetimes l ON l.client = s.client LEFT JOIN inherited i ON i.client = s.client
+    WHERE s.gap AND s.seen)
+SELECT n.client, n.station, n.place, n.wall, if(n.turn = 1, coalesce(u.given_up, 0), 0) AS given_up,
+    CASE
+        WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
+        WHEN n.is_new THEN 'it is new'
+        {% if lost %}ELSE 'a station was lost'{% endif %}
+    END AS reason
+FROM notices n
+LEFT JOIN (SELECT client, count(*) AS given_up FROM undelivered WHERE fate = 'given up' AND NOT by_journal GROUP BY client) u
+    ON u.client = n.client
+
+-- check discontinuity if any('gap_notices')
+-- says host {host} was told of a gap in session {place} at station {station}: {reason}; {given_up} messages given up
+SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM gap_notices WHERE reason IS NOT NULL
+
+-- check gap_unexplained if any('gap_notices')
+-- says host {host} was told of a gap in session {place} at station {station}, and its custody had not ended
+SELECT client, station, place, wall FROM gap_notices WHERE reason IS NULL

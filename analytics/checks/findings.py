@@ -1,0 +1,97 @@
+"""The conversion of a check's rows into findings.
+
+A check may select the columns of `tables.VIOLATIONS`, and `message` and `other` as ids in place of (slot, n) and
+(other_slot, other_n). Its `says` line is a format string over all its columns and `{host}`, `{receiver}`, `{message}` and
+`{other}`. The format `host` names a client, `message` an id, `place` a place, `topic` a topic, `source` a station or
+journal, and `at` a place of the receiver.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from string import Formatter
+from typing import Any
+
+from roamcast.analytics.engines.interface import Row
+from roamcast.analytics.engines.steps import Step
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.model.ids import id_text, place_text, split_id, topic_text
+from roamcast.analytics.model.tables import VIOLATIONS
+
+Finding = dict[str, Any]
+
+ROWS_MAX = 1_000
+"""The number of findings that a check may list in full."""
+
+PER_RECEIVER_MAX = 100
+"""Beyond `ROWS_MAX`, the number listed per host, station and severity. The last one counts the rest."""
+
+_RECEIVER = ("client", "station", "severity")
+_IDENTITY = ("message", "slot", "n", "other", "other_slot", "other_n", "place", "other_place")
+
+
+def run_check(workspace: Workspace, check: Step, names: Sequence[str]) -> list[Finding]:
+    """Return the findings of one check. `names` has the name of each client."""
+    if not workspace.applies(check):
+        return []
+    sql = workspace.render(check)
+    workspace.say(f"checking {check.name}")
+    rows = workspace.rows(f"SELECT * FROM ({sql}) LIMIT {ROWS_MAX + 1}")
+    if len(rows) > ROWS_MAX:
+        rows = [row | {"count": row["folded"]} for row in workspace.rows(_folded(sql, list(rows[0])))]
+    return [_finding(check, row, names) for row in rows]
+
+
+def _folded(sql: str, columns: Sequence[str]) -> str:
+    """Return a query for the first findings of each receiver. Its column `folded` adds up to the count of all."""
+    receiver = ", ".join(name for name in _RECEIVER if name in columns)
+    identity = ", ".join(name for name in (*_IDENTITY, "wall", *_RECEIVER) if name in columns)
+    count = "count" if "count" in columns else "1"
+    return f"""
+        SELECT *, if(finding = {PER_RECEIVER_MAX}, total - so_far + {count}, {count}) AS folded
+        FROM (
+            SELECT *, row_number() OVER listed AS finding, sum({count}) OVER listed AS so_far,
+                sum({count}) OVER (PARTITION BY {receiver}) AS total
+            FROM ({sql})
+            WINDOW listed AS (PARTITION BY {receiver} ORDER BY {identity} ROWS UNBOUNDED PRECEDING))
+        WHERE finding <= {PER_RECEIVER_MAX}"""
+
+
+def _finding(check: Step, row: Row, names: Sequence[str]) -> Finding:
+    values = {name: value for name, value in row.items() if value is not None}
+    for column, prefix in (("message", ""), ("other", "other_")):
+        if column in values:
+            values[f"{prefix}slot"], values[f"{prefix}n"] = split_id(values[column])
+        values[column] = f"{values.get(f'{prefix}slot')}:{values.get(f'{prefix}n')}"
+    if "client" in values:
+        values["host"] = names[values["client"]]
+    values["receiver"] = f"host {values['host']}" if "host" in values else f"station {values.get('station')}"
+    witness = _Witness(names, values).vformat(check.says, (), values)
+    finding = {name: values[name] for name in VIOLATIONS.names if name in values}
+    return finding | {"kind": check.name, "witness": witness}
+
+
+class _Witness(Formatter):
+    """The formats of a `says` line."""
+
+    def __init__(self, names: Sequence[str], values: Mapping[str, Any]) -> None:
+        self._names = names
+        self._is_at_host = "host" in values
+
+    def format_field(self, value: Any, format_spec: str) -> str:
+        match format_spec:
+            case "host":
+                return self._names[int(value)]
+            case "message":
+                return id_text(value)
+            case "place":
+                return place_text(value)
+            case "topic":
+                return topic_text(value)
+            case "source":
+                return f"station {value}" if value else "its journal"
+            case "at" if not value:
+                return "not yet"
+            case "at":
+                return f"at {place_text(value)}" if self._is_at_host else f"at position {value}"
+        return format(value, format_spec)

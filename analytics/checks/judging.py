@@ -1,0 +1,102 @@
+"""One run of all checks: first of the evidence, then of the guarantees."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict
+from typing import Any
+
+from roamcast.analytics.checks import completeness, live_order
+from roamcast.analytics.checks.findings import Finding, run_check
+from roamcast.analytics.checks.report import Report, sorted_findings
+from roamcast.analytics.derived.roster import Roster, enlist
+from roamcast.analytics.derived.vocabulary import CONSTANTS
+from roamcast.analytics.engines.steps import all_steps
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.evidence import FORGED
+from roamcast.analytics.model.options import Options
+from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
+
+EVIDENCE_FILE = "evidence"
+"""The SQL file whose checks decide which logs are incomplete. They run before all others."""
+
+RESTS_ON_ABSENCE = frozenset(
+    {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
+)
+"""The findings that rest on something being absent from a log. They are undecided for a host with incomplete evidence."""
+
+
+def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequence[Mapping[str, Any]] = ()) -> Report:
+    """Run all checks on the loaded segments. `doubts` are the findings about the keys.
+
+    Raises:
+        EngineError: The engine failed.
+    """
+    _define_options(workspace, options)
+    roster = enlist(workspace, loaded, options)
+    checks = [step for step in all_steps() if step.kind == "check"]
+
+    gaps = _check_files(workspace, loaded, roster, options)
+    gaps += (row for step in checks if step.file == EVIDENCE_FILE for row in run_check(workspace, step, roster.names))
+    incomplete = frozenset(finding["station"] for finding in gaps)
+    _define_evidence(workspace, loaded, roster, options, incomplete)
+
+    found = [row for step in checks if step.file != EVIDENCE_FILE for row in run_check(workspace, step, roster.names)]
+    journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
+    findings = tables.violations([*doubts, *loaded.findings, *gaps, *journals, *_weighed(found)])
+    return Report(sorted_findings(findings), workspace, loaded, roster, options, incomplete)
+
+
+def _define_options(workspace: Workspace, options: Options) -> None:
+    workspace.group_tasks["live_inversions"] = (live_order.inversions, live_order.SCHEMA)
+    workspace.define(
+        **CONSTANTS,
+        **asdict(options.sizes),
+        LIVE_ACCEPTED=live_order.ACCEPTED,
+        LIVE_HANDED=live_order.HANDED,
+        LIVE_HEARD=live_order.HEARD,
+        LIVE_OVERLAP_MAX=live_order.OVERLAP_MAX,
+        bucket_count=(workspace.count("order_events") >> options.sizes.bucket_bits) + 2,
+        since=options.since,
+        until=options.until,
+        margin=options.margin,
+        grace=options.grace,
+        floor=options.floor,
+        has_subscriptions=options.has_subscriptions,
+    )
+
+
+def _check_files(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> list[Finding]:
+    before = completeness.with_ends(options.before, roster.closures, options.since)
+    mentioned = {row["slot"] for row in workspace.fetch("mentioned_stations")}
+    mentioned |= {row[column] for row in roster.closures for column in ("slot", "heir")}
+    files = loaded.table()
+    return completeness.segments(files, before, options.until) + completeness.stations(files, mentioned, before)
+
+
+def _define_evidence(
+    workspace: Workspace, loaded: Loaded, roster: Roster, options: Options, incomplete: frozenset[int]
+) -> None:
+    reach: dict[int, int] = {}
+    for file in loaded.segments:
+        if file.station and file.status != FORGED:
+            end = max(file.closed, file.wall_last)
+            reach[file.station] = max(reach.get(file.station, 0), min(end, options.until or end))
+    # A lost station takes its last entries with it.
+    lost_send_severity = UNDECIDED if incomplete else INFO if roster.lost else VIOLATION
+    workspace.define(
+        incomplete=incomplete,
+        lost_send_severity=f"'{lost_send_severity}'",
+        mail_unsure=incomplete | options.mail_unsure,
+        ended=options.before.ended | set(roster.cuts),
+        reach=reach,
+    )
+
+
+def _weighed(findings: Sequence[Finding]) -> Iterable[Finding]:
+    unsure = {finding["client"] for finding in findings if finding["kind"] == "evidence"}
+    for finding in findings:
+        is_uncertain = finding["kind"] in RESTS_ON_ABSENCE and finding.get("client") in unsure
+        yield finding | {"severity": UNDECIDED} if is_uncertain else finding

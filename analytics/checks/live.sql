@@ -1,0 +1,168 @@
+-- Checks of live messages (docs/internals/delta-causal.md), at stations and in journals.
+--
+-- A log may omit live events, so every finding rests on rows that are present. A live message is named (slot, stamp).
+
+-- view live_rows
+SELECT l.station AS slot, l.stamp, c.client, l.host, l.e, l.number, l.kind, l.addressee, l.delta, l.deadline, l.horizon,
+    l.past, l.floor, l.wall, l.seg, l.off, f.log + l.off AS log
+FROM live_events l JOIN clients c USING (host, incarnation) JOIN files f ON f.file = l.file
+
+-- view heard_rows
+SELECT f.client, f.log + h.off AS log, h.e, h.c, h.slot, h.stamp, h.after, h.remaining, h.wall, f.is_usable
+FROM heard_events h JOIN files f ON f.file = h.file
+WHERE f.client IS NOT NULL
+
+-- table accepted if any('live_events')
+SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY slot, stamp ORDER BY log) AS turn FROM live_rows) WHERE turn = 1
+
+-- table handed if any('handed_events')
+-- The deliveries by stations. The columns from `accepted` are null if no log has the acceptance.
+SELECT h.station, h.slot, h.stamp, h.position, h.reading, h.hosts, h.wall, h.seg, h.off, f.log + h.off AS log,
+    a.client AS sender, a.number, a.deadline, a.floor
+FROM handed_events h JOIN files f ON f.file = h.file LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
+
+-- table heard if any('heard_events')
+-- The deliveries in journals.
+SELECT h.client, h.log, {{ place('h.e', 'h.c') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall, c.host,
+    a.client AS sender, a.host AS sender_host, a.number, a.kind, a.addressee, a.floor
+FROM heard_rows h JOIN clients c ON c.client = h.client LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
+WHERE h.is_usable
+
+-- check live_untold if any('untold_events')
+-- says station {station} had more live messages than its log tells of one by one
+SELECT 'info' AS severity, station, sum(taken + handed) AS count, max(wall) AS wall FROM untold_events GROUP BY station
+
+-- check live_late if any('handed')
+-- says station {station} handed live message {message} down {excess} us after its deadline, by its own clock
+SELECT station, slot, stamp AS n, position AS place, wall, reading - stamp - deadline AS excess
+FROM handed WHERE reading > stamp + deadline
+
+-- check live_twice if any('handed')
+-- says station {station} handed live message {message} down again
+SELECT station, slot, stamp AS n, position AS place, wall
+FROM (SELECT *, row_number() OVER (PARTITION BY station, slot, stamp ORDER BY log) AS turn FROM handed)
+WHERE turn > 1
+
+-- check live_early if any('handed')
+-- says station {station} handed live message {message} down before it had ordered {other}, which comes before it
+-- The floor lists the log entries that precede the message. It counts only as far back as the station's log goes.
+WITH probes AS (
+    SELECT station, log, pair_slot AS slot, least(pair_value, {{ lookup('pair_slot', cuts, NEVER) }}) - 1 AS had
+    FROM {{ pairs('(SELECT station, log, floor FROM handed)', 'floor') }})
+SELECT if({{ among('h.station', incomplete) }}, 'undecided', 'violation') AS severity, h.station, h.slot, h.stamp AS n,
+    h.position AS place, h.wall, {{ id('b.slot', 'b.had + 1') }} AS other
+FROM {{ first_beyond('probes', 'station, log, slot, had') }} b
+JOIN handed h ON h.log = b.log
+JOIN (SELECT station, slot, min(n) AS lowest FROM runs GROUP BY station, slot) r ON r.station = b.station AND r.slot = b.slot
+WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
+
+-- table live_neighbours if any('handed')
+-- For each delivery by a station and each host that sent or heard the message after its own `number`: the last position
+-- there of that host's messages up to that number, and the first one of its later messages.
+WITH probes AS (
+    SELECT station, sender AS client, number, log, true AS is_sender FROM handed WHERE sender IS NOT NULL
+    UNION ALL
+    SELECT h.station, j.client, j.after, h.log, false FROM handed h JOIN heard j ON j.slot = h.slot AND j.stamp = h.stamp),
+merged AS (
+    SELECT station, client, number, log, is_sender, CAST(NULL AS BIGINT) AS position FROM probes
+    UNION ALL
+    SELECT k.station, m.client, m.number, NULL, NULL, {{ pick('m.p', 'k.station') }}
+    FROM messages m CROSS JOIN {{ all_slots('k', 'station') }}
+    SEMI JOIN probes p ON p.client = m.client
+    WHERE {{ among('m.kind', SENT_KINDS) }})
+SELECT log, max(earlier) AS earlier, min(later) AS later
+FROM (
+    SELECT log, earlier, CAST(NULL AS BIGINT) AS later
+    FROM {{ scan('merged', 'station, client', 'number', ties='log IS NOT NULL', max={'earlier': 'position'}) }}
+    WHERE is_sender
+    UNION ALL
+    SELECT log, NULL, later
+    FROM {{ scan('merged', 'station, client', 'number', ties='log IS NULL', min={'later': 'position'}, backward=true) }}
+    WHERE log IS NOT NULL)
+GROUP BY log
+
+-- check live_early if any('live_neighbours')
+-- says station {station} handed live message {message} down before a message that its sender had sent before
+SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
+FROM handed h JOIN live_neighbours b ON b.log = h.log JOIN orders o ON o.station = h.station AND o.position = b.earlier
+WHERE b.earlier > h.position
+
+-- check live_overtaken if any('live_neighbours')
+-- says station {station} handed live message {message} down after a message that comes after it
+SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
+FROM handed h JOIN live_neighbours b ON b.log = h.log JOIN orders o ON o.station = h.station AND o.position = b.later
+WHERE b.later <= h.position
+
+-- check live_twice if any('heard')
+-- says {host} was given live message {message} again, at {place:place}
+SELECT client, slot, stamp AS n, place, wall
+FROM (SELECT *, row_number() OVER (PARTITION BY client, slot, stamp ORDER BY log) AS turn FROM heard)
+WHERE turn > 1
+
+-- check live_late if any('heard')
+-- says {host} was given live message {message} after its deadline, at {place:place}
+SELECT client, slot, stamp AS n, place, wall FROM heard WHERE remaining < 0
+
+-- check live_not_meant if any('heard')
+-- says {host} was given live message {message} though it was not for it, at {place:place}
+SELECT client, slot, stamp AS n, place, wall
+FROM heard WHERE sender_host = host OR (kind = {{ Kind.MAIL }} AND addressee <> host)
+
+-- view journaled_entries
+-- The first row of each message in a journal.
+SELECT g.client, min(g.place) AS place, x.slot, x.n, x.client AS sender, x.number
+FROM journal_rows g JOIN entries x ON x.id = g.id
+GROUP BY g.client, x.slot, x.n, x.client, x.number
+
+-- check live_early if any('heard') and any('journal_rows')
+-- says {host} was given live message {message} before a message that comes before it, at {place:place}
+WITH merged AS (
+    SELECT client, pair_slot AS origin, place, log, pair_value AS needed, CAST(NULL AS BIGINT) AS given
+    FROM {{ pairs('heard', 'floor') }}
+    UNION ALL
+    SELECT client, slot, place, NULL, NULL, n FROM journaled_entries)
+SELECT h.client, h.slot, h.stamp AS n, h.place, h.wall
+FROM heard h
+SEMI JOIN {{ scan('merged', 'client, origin', 'place', ties='log IS NULL', min={'later': 'given'}, backward=true) }} m
+    ON m.log = h.log AND m.later <= m.needed
+
+-- check live_overtaken if any('heard') and any('journal_rows')
+-- says {host} was given live message {message} after a message that its sender sent later, at {place:place}
+WITH merged AS (
+    SELECT client, sender, place, log, CAST(NULL AS BIGINT) AS given FROM heard WHERE sender IS NOT NULL
+    UNION ALL
+    SELECT client, sender, place, NULL, number FROM journaled_entries WHERE sender IS NOT NULL)
+SELECT h.client, h.slot, h.stamp AS n, h.place, h.wall
+FROM heard h
+JOIN {{ scan('merged', 'client, sender', 'place', ties='log IS NOT NULL', max={'highest': 'given'}) }} m ON m.log = h.log
+WHERE m.highest > h.number
+
+-- groups live_inversions if any('handed') or any('heard')
+-- A live message expires after delta, so their order is checked in independent parts by stamp, each with the two deltas
+-- before it. live_order.py checks one part in a task.
+WITH merged AS (
+    SELECT {{ LIVE_ACCEPTED }} AS event, slot AS owner, log, slot, stamp, client, e, number, delta, past,
+        CAST(0 AS BIGINT) AS place, wall
+    FROM accepted
+    UNION ALL
+    SELECT {{ LIVE_HANDED }}, station, log, slot, stamp, 0, 0, 0, 0, NULL, position, wall FROM handed
+    UNION ALL
+    SELECT {{ LIVE_HEARD }}, client, log, slot, stamp, client, 0, after, 0, NULL, place, wall FROM heard),
+sizes AS (
+    SELECT overlap, greatest({{ live_part }}, overlap) AS width
+    FROM (SELECT least(2 * coalesce(max(delta), 0), {{ LIVE_OVERLAP_MAX }}) AS overlap FROM accepted))
+SELECT part * width AS part, event, owner, log, slot, stamp, client, e, number, delta, past, place, wall
+FROM (
+    SELECT m.*, s.width,
+        explode(sequence(CAST(floor(m.stamp / s.width) AS BIGINT), CAST(floor((m.stamp + s.overlap) / s.width) AS BIGINT))) AS part
+    FROM merged m CROSS JOIN sizes s)
+
+-- check live_causal if any('live_inversions')
+-- says station {station} handed live message {message} down after live message {other}, which comes after it
+SELECT owner AS station, slot, n, other_slot, other_n, place, other_place, wall
+FROM live_inversions WHERE event = {{ LIVE_HANDED }}
+
+-- check live_causal if any('live_inversions')
+-- says {host} was given live message {message} after live message {other}, which comes after it, at {place:place}
+SELECT owner AS client, slot, n, other_slot, other_n, place, other_place, wall
+FROM live_inversions WHERE event = {{ LIVE_HEARD }}

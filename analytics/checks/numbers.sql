@@ -1,0 +1,31 @@
+-- Checks that each of a host's sequence numbers stands for exactly one message.
+
+-- check sent_twice if any('sends', 'copies > 1 AND NOT is_resent')
+-- says own number {number} of host {host} is {other} and {message}
+SELECT x.client, x.number, x.id AS message, s.id AS other, x.wall
+FROM sends s JOIN entries x ON x.client = s.client AND x.number = s.number AND x.is_sent AND x.id <> s.id
+WHERE NOT s.is_resent
+
+-- check sent_twice if floor and any('entries', 'repeats_settled')
+-- says station {station} delivered {message}, although an earlier night has settled number {number} of host {host}
+-- Every station had ordered the settled entry before this day began, so it must suppress this one.
+SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall
+FROM entries x JOIN placements p ON p.id = x.id
+ANTI JOIN suppressed d ON d.station = p.station AND d.id = p.id
+WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
+GROUP BY x.client, x.number, x.id
+
+-- check send_lost if any('sends', 'number > previous + 1')
+-- says host {host}: own number {previous} is {other} and {number} is {message}, but nothing is known of what is between
+SELECT {{ lost_send_severity }} AS severity, s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall,
+    s.number - s.previous - 1 AS count
+FROM sends s JOIN sends b ON b.client = s.client AND b.number = s.previous JOIN entries x ON x.id = s.id
+JOIN clients c ON c.client = s.client
+WHERE s.number > greatest(s.previous, c.settled_number) + 1
+
+-- check send_lost if floor
+-- says host {host}: nothing is known of own numbers {low} to {high}
+SELECT {{ lost_send_severity }} AS severity, s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
+    s.number - 1 AS high, s.number - c.settled_number - 1 AS count
+FROM sends s JOIN clients c ON c.client = s.client JOIN entries x ON x.id = s.id
+WHERE s.previous IS NULL AND s.number > c.settled_number + 1

@@ -1,0 +1,95 @@
+"""The result of one run of the checks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.derived.roster import Roster
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.model import tables, verdict
+from roamcast.analytics.model.options import Options
+
+SCHEMAS = {
+    **tables.TABLES,
+    "ranges": tables.RANGES,
+    "pending": tables.PENDING,
+    "latencies": tables.LATENCIES,
+    "gaps": tables.GAPS,
+    "deliveries": tables.DELIVERIES,
+}
+"""The tables that `Report.batches` can stream."""
+
+_SORT_KEYS = (
+    "kind",
+    "host",
+    "station",
+    "slot",
+    "n",
+    "other_slot",
+    "other_n",
+    "place",
+    "other_place",
+    "witness",
+    "wall",
+)
+
+
+@dataclass(frozen=True, eq=False)
+class Report:
+    """The findings of a run. Everything else is computed on demand, until the workspace is closed."""
+
+    findings: pa.Table
+    """`tables.VIOLATIONS`, sorted."""
+    workspace: Workspace
+    loaded: Loaded
+    roster: Roster
+    options: Options
+    incomplete: frozenset[int]
+    """The stations whose logs are incomplete."""
+
+    @cached_property
+    def verdict(self) -> str:
+        """The verdict of the run."""
+        return verdict.overall(self.findings)
+
+    @cached_property
+    def hosts(self) -> pa.Table:
+        """The verdict of each host, as `verdict.VERDICTS`."""
+        pending = {row["client"]: row["count"] for row in self.workspace.fetch("pending_counts")}
+        return verdict.per_host(self.roster.names, self.findings, pending)
+
+    @cached_property
+    def latencies(self) -> pa.Table:
+        """The histograms, as `tables.LATENCIES`."""
+        return self.table("latencies")
+
+    @cached_property
+    def segments(self) -> pa.Table:
+        """The files, as `tables.SEGMENTS`."""
+        return self.loaded.table()
+
+    @cached_property
+    def station_names(self) -> dict[int, str]:
+        """The id of each station, as its newest segment has it."""
+        files = sorted((file for file in self.loaded.segments if file.station), key=lambda file: file.header["seq"])
+        return {file.station: str(file.header["id"]) for file in sorted(files, key=lambda file: file.log)}
+
+    def batches(self, name: str) -> Iterator[pa.RecordBatch]:
+        """Stream one of the tables in `SCHEMAS`."""
+        if name == "segments":
+            return iter(self.segments.to_batches())
+        return self.workspace.stream(f"published_{name}", SCHEMAS[name])
+
+    def table(self, name: str) -> pa.Table:
+        """Return one of the tables in `SCHEMAS`, which must fit into memory."""
+        return pa.Table.from_batches(self.batches(name), SCHEMAS[name])
+
+
+def sorted_findings(findings: pa.Table) -> pa.Table:
+    """Sort findings in an order that does not depend on the engine."""
+    return findings.sort_by([(name, "ascending") for name in _SORT_KEYS])

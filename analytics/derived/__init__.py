@@ -1,0 +1,1 @@
+"""Relations that the checks share: log entries, sessions, subscriptions and deliveries. All are SQL."""

@@ -1,0 +1,58 @@
+-- The direct causes of each message: what its sender had received or sent before. No stamp or clock is used for them.
+
+-- table sends
+-- One row per number of a client. `place` is where it sent, by its journal if it has one, and never decreases.
+-- `previous` is its preceding number, and `previous_clock` the highest clock of its earlier messages.
+WITH numbered AS (
+    SELECT x.client, x.number, min(x.id) AS id, count(*) AS copies, bool_and(x.is_resent) AS is_resent,
+        min(if(x.is_within_cut AND NOT x.repeats_settled, x.hlc, NULL)) AS hlc,
+    {% if any('journals') %}
+        min(if(j.client IS NULL, x.place, coalesce(s.place, -1))) AS own_place
+    FROM entries x
+    LEFT JOIN journals j ON j.client = x.client
+    LEFT JOIN journal_sends s ON s.client = x.client AND s.number = x.number
+    {% else %}
+        min(x.place) AS own_place
+    FROM entries x
+    {% endif %}
+    WHERE x.is_sent
+    GROUP BY x.client, x.number)
+SELECT client, number, id, copies, is_resent, hlc, greatest(own_place, previous_place) AS place, previous, previous_clock
+FROM {{ scan('numbered', 'client', 'number', exclusive=true,
+             max={'previous_place': 'own_place', 'previous': 'number', 'previous_clock': 'hlc'}) }}
+
+-- table causes
+-- For each send and origin, the highest entry that the sender received since its previous send. `n` and `hlc` leave out
+-- entries beyond the cut of a lost station, which no other station can know.
+WITH merged AS (
+    SELECT client, place, id, hlc, CAST(NULL AS BIGINT) AS sent FROM receipts
+    UNION ALL
+    SELECT client, place, NULL, NULL, number FROM sends),
+received AS (
+    SELECT client, number, id, hlc, {{ slot_of('id') }} AS slot,
+        {{ n_of('id') }} <= {{ lookup(slot_of('id'), cuts, NEVER) }} AS is_within_cut
+    FROM {{ scan('merged', 'client', 'place', ties='sent IS NULL', min={'number': 'sent'}, backward=true) }}
+    WHERE sent IS NULL AND number IS NOT NULL)
+SELECT client, number, slot, max(id) AS id, max(if(is_within_cut, {{ n_of('id') }}, NULL)) AS n,
+    max(if(is_within_cut, hlc, NULL)) AS hlc
+FROM received
+GROUP BY client, number, slot
+
+-- table stamp_changes
+-- From entry `n` of `slot` on, its vector timestamp has `value` for the origin `entry`.
+SELECT slot, pair_slot AS entry, n, pair_value AS value
+FROM {{ pairs('(SELECT slot, n, stamp FROM order_events WHERE station = slot)', 'stamp') }}
+WHERE n >= {{ lookup('slot', floor, 0) }}
+{% if any('carried_stamps') %}
+UNION ALL
+SELECT slot, entry, n, value FROM carried_stamps
+{% endif %}
+
+-- table stamps
+-- The vector timestamp t# of each entry. A station delivers an origin's entries in order, so no component ever falls.
+WITH changed AS (
+    SELECT slot, n, {{ each('max(if(entry = #, value, 0)) AS v#') }}
+    FROM (SELECT slot, n, entry, value FROM stamp_changes UNION ALL SELECT slot, n, slot, n FROM entries)
+    GROUP BY slot, n)
+SELECT {{ id('slot', 'n') }} AS id, {{ each('t#') }}
+FROM {{ scan('changed', 'slot', 'n', max=vector('t#', 'v#')) }}

@@ -1,0 +1,122 @@
+-- The deliveries that the stations' logs imply (docs/reference/delivery-log.md, "Deriving deliveries").
+--
+-- A session's range of positions is joined with the entries of its audiences only. The cost is therefore that of the
+-- deliveries, not that of hosts times messages.
+
+-- table ranges
+-- A session delivered the entries of an audience at positions `low` to `high` that its base does not cover.
+WITH probes AS (SELECT session, station, slot, base AS had FROM bases),
+reach AS (
+    SELECT s.*, greatest(f.position, 1) AS low
+    FROM sessions s JOIN {{ first_beyond('probes', 'session') }} f ON f.session = s.session
+    WHERE f.position IS NOT NULL),
+audiences AS (
+    SELECT session, {{ TO_ALL }} AS scope, 0 AS target, 0 AS low, {{ NEVER }} AS high FROM logged_sessions
+    UNION ALL
+    SELECT session, {{ TO_HOST }}, host, 0, {{ NEVER }} FROM logged_sessions
+    {% if any('spans') %}
+    UNION ALL
+    SELECT session, {{ TO_SENDER }}, client, 0, {{ NEVER }} FROM logged_sessions SEMI JOIN changes USING (client)
+    UNION ALL
+    SELECT session, {{ TO_TOPIC }}, topic, low + 1, required FROM spans WHERE depth = 0
+    {% endif %})
+SELECT *, {{ buckets('low', 'high') }} AS bucket
+FROM (
+    SELECT r.session, r.client, r.e, r.station, r.base, r.acked, r.reported, r.left_at, a.scope, a.target,
+        greatest(r.low, a.low) AS low, least(r.given, a.high) AS high
+    FROM reach r JOIN audiences a ON a.session = r.session)
+WHERE low <= high
+
+-- view in_ranges
+-- A duplicate has no audience, except that a refusal always reaches the sender.
+WITH offered AS (
+    SELECT station, position, id, slot, n, message, kind, scope, target, hlc, wall, is_resent
+    FROM placements WHERE NOT repeats_settled
+    {% if any('repeats') %}
+    UNION ALL
+    SELECT r.station, r.position, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.wall, x.is_resent
+    FROM repeats r JOIN entries x ON x.id = r.id
+    {% endif %})
+SELECT r.session, r.client, r.e, r.station, r.base, r.acked, r.reported, r.left_at,
+    x.position, x.id, x.message, x.kind, x.hlc, x.wall AS sent_at, x.is_resent
+FROM offered x
+JOIN ranges r
+    ON r.station = x.station AND r.scope = x.scope AND r.target = x.target AND {{ in_bucket('x.position', 'r.bucket') }}
+{% if any('duplicate_events') %}
+ANTI JOIN suppressed d ON d.station = x.station AND d.id = x.id AND x.kind <> {{ Kind.REFUSED }}
+{% endif %}
+WHERE x.position BETWEEN r.low AND r.high AND x.n > {{ item('r.base', 'x.slot') }}
+
+-- table covered_by_alias if any('aliases')
+-- The entries that a session skipped because its base covers another entry with the same number.
+SELECT DISTINCT d.session, d.id
+FROM in_ranges d
+JOIN entries x ON x.id = d.id
+JOIN entries a ON a.client = x.client AND a.number = x.number AND a.is_resent AND a.is_within_cut
+WHERE d.is_resent AND d.kind <> {{ Kind.REFUSED }} AND a.n <= {{ item('d.base', 'a.slot') }}
+
+-- view spooled
+-- `spools` without the entries that may have been dropped because their SUB ended during the session.
+SELECT p.*
+FROM spools p
+{% if any('ends') %}
+ANTI JOIN ends x ON x.client = p.client AND x.e = p.e AND x.topic = p.addressee AND x.c > {{ BEFORE }}
+    AND p.position > x.c AND (p.scope = {{ TO_TOPIC }} OR p.kind = {{ Kind.SUB }})
+{% endif %}
+WHERE NOT p.repeats_settled
+
+-- table claims
+-- What the stations claim to have delivered. `id` is the entry, and `message` is null if no log has it. A claim that is
+-- not `acked` is known from a send. One that is not `reported` is known from a later token, and the application may
+-- still hold it.
+SELECT d.client, d.e, d.station, d.position, {{ place('d.e', 'd.position') }} AS place, d.id, d.message, d.hlc, d.sent_at,
+    d.position <= d.acked AS acked, d.position <= d.reported AS reported, d.left_at
+FROM in_ranges d
+{% if any('covered_by_alias') %}ANTI JOIN covered_by_alias a ON a.session = d.session AND a.id = d.id{% endif %}
+{% if any('ends') %}
+ANTI JOIN ends x ON x.client = d.client AND x.change = d.message AND (d.e > x.e OR (d.e = x.e AND d.position > x.c))
+{% endif %}
+{% if any('spools') %}
+UNION ALL
+SELECT s.client, s.e, s.station, p.position, {{ place('s.e', 'p.position') }}, p.id, p.message, p.hlc, p.sent_at,
+    p.position <= s.acked, p.position <= s.reported, s.left_at
+FROM spooled p JOIN sessions s ON s.session = p.session
+WHERE p.position <= s.given
+{% endif %}
+
+-- table timed_claims
+-- `claims` with the time of the first acknowledgement that covers each, or 0.
+WITH merged AS (
+    SELECT client, e, position, false AS is_ack, CAST(NULL AS BIGINT) AS ack_wall, station, id, message, sent_at, acked,
+        reported, left_at
+    FROM claims
+    UNION ALL
+    SELECT client, e, c, true, wall, NULL, NULL, NULL, NULL, NULL, NULL, NULL FROM acks)
+SELECT client, e, station, position, {{ place('e', 'position') }} AS place, id, message, sent_at, acked, reported,
+    coalesce(first_ack, if(acked, left_at, 0)) AS wall
+FROM {{ scan('merged', 'client, e', 'position', ties='is_ack DESC', min={'first_ack': 'ack_wall'}, backward=true) }}
+WHERE NOT is_ack
+
+-- view deliveries
+-- The evidence for exactly-once delivery. A host with a journal is judged by it, and by the stations' claims only where
+-- the journal cannot have the message. Station 0 stands for the journal.
+SELECT client, e, station, position, place, id, message, acked, wall
+FROM timed_claims
+{% if any('journals') %}
+ANTI JOIN journals USING (client)
+UNION ALL
+SELECT client, e, station, position, place, id, message, acked, wall FROM journal_claims
+WHERE is_before_journal OR is_in_hole OR is_withheld
+UNION ALL
+SELECT client, e, 0, c, place, id, message, true, wall FROM journal_rows
+{% endif %}
+
+-- view receipts
+-- The evidence for order: a host's journal if it has one, else the stations' claims. `turn` orders equal places.
+SELECT client, place, 0 AS turn, id, message, hlc FROM claims
+{% if any('journals') %}ANTI JOIN journals USING (client){% endif %}
+WHERE message IS NOT NULL
+{% if any('journals') %}
+UNION ALL
+SELECT client, place, log, id, message, hlc FROM journal_rows WHERE message IS NOT NULL
+{% endif %}

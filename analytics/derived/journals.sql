@@ -1,0 +1,95 @@
+-- Agent journals, and the stations' claims that a journal need not confirm. Only unbroken journals are used.
+
+-- view given_rows
+-- `log` is the order of a journal's events.
+SELECT f.client, f.log + g.off AS log, g.e, g.c, g.slot, g.n, g.host32, g.number, g.wall, g.seg, g.off, f.path, f.is_usable
+FROM given_events g JOIN files f ON f.file = g.file
+WHERE f.client IS NOT NULL
+
+-- view sent_rows
+SELECT f.client, f.log + s.off AS log, s.number, s.e, s.c, s.addressee, s.wall, f.is_usable
+FROM sent_events s JOIN files f ON f.file = s.file
+WHERE f.client IS NOT NULL
+
+-- table journal_rows if any('given_events')
+-- The rows are in the order of delivery whatever they say about positions, so `place` never decreases.
+WITH unsettled AS (
+    SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
+    FROM given_rows g LEFT JOIN entries x ON x.id = {{ id('g.slot', 'g.n') }}
+    WHERE g.is_usable AND g.n >= {{ lookup('g.slot', floor, 0) }} AND NOT coalesce(x.repeats_settled, false))
+SELECT client, log, e, c, place, id, message, hlc, number, wall, seg, off, path
+FROM {{ scan('unsettled', 'client', 'log', max={'place': place('e', 'c')}) }}
+
+-- view journal_sends
+SELECT client, number, min_by({{ place('e', 'c') }}, log) AS place FROM sent_rows WHERE is_usable GROUP BY client, number
+
+-- table journals if any('given_events') or any('sent_events')
+-- The clients that are judged by their journals, and the places at which those begin and end.
+SELECT client, min(first_place) AS first_place, max(last_place) AS last_place
+FROM (
+    SELECT client, place AS first_place, place AS last_place FROM journal_rows
+    UNION ALL
+    SELECT client, place + 1, 0 FROM journal_sends)
+GROUP BY client
+
+-- table holes if any('files', 'is_cut_short')
+-- The places between a segment that a killed agent left and the next one.
+WITH extents AS (
+    SELECT client, log - off AS log, min({{ place('e', 'c') }}) AS low, max({{ place('e', 'c') }}) AS high
+    FROM given_rows GROUP BY ALL)
+SELECT f.client, f.log, coalesce(max(if(x.log <= f.log, x.high, NULL)), -1) AS low,
+    coalesce(min(if(x.log > f.log, x.low, NULL)), {{ NEVER }}) AS high
+FROM files f LEFT JOIN extents x ON x.client = f.client
+WHERE f.is_cut_short
+GROUP BY f.client, f.log
+
+-- table withheld if any('journals') and any('changes')
+-- Topic messages that an agent may acknowledge in a session without passing them to the application.
+WITH offered AS (
+    SELECT c.client, s.session, c.message FROM claims c JOIN logged_sessions s USING (client, e, station)
+    UNION
+    SELECT client, session, message FROM subscribed_messages),
+absent AS (
+    SELECT o.client, o.session, o.message, s.e, s.station, s.base, m.kind, m.target AS topic, m.number, m.place,
+        {{ pick('m.p', 's.station') }} AS position
+    FROM offered o
+    SEMI JOIN journals j ON j.client = o.client
+    ANTI JOIN journal_rows g ON g.client = o.client AND g.message = o.message
+    JOIN messages m ON m.message = o.message AND m.scope = {{ TO_TOPIC }}
+    JOIN logged_sessions s ON s.session = o.session)
+-- Presence that is older than what the application may have, possibly as a retained message, which no journal records.
+SELECT a.client, a.session, a.e, a.message
+FROM absent a
+JOIN entries newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic AND newer.place = a.place
+    AND (newer.number > a.number OR (newer.number = a.number AND newer.kind > a.kind))
+LEFT JOIN journal_rows g ON g.client = a.client AND g.message = newer.message
+WHERE a.kind >= {{ Kind.ONLINE }} AND (
+    g.client IS NOT NULL OR {{ pick('newer.p', 'a.station') }} < a.position OR newer.n <= {{ item('a.base', 'newer.slot') }})
+UNION
+-- A message that precedes, at this station, an unsubscription which the application saw in an earlier session.
+SELECT a.client, a.session, a.e, a.message
+FROM absent a
+JOIN session_changes sc ON sc.session = a.session AND sc.topic = a.topic
+JOIN changes c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.change
+JOIN journal_rows g ON g.client = c.client AND g.message = c.change AND g.e < a.e
+WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
+
+-- table journal_claims if any('journals')
+-- The stations' claims about clients with journals. `log` is the first row of the journal with that message.
+WITH journaled AS (SELECT client, message, min(log) AS log, min_by(e, log) AS e FROM journal_rows GROUP BY client, message)
+SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journal, c.place > j.last_place AS is_after_journal,
+    g.log IS NULL AND c.acked AND {{ 'h.client IS NOT NULL' if any('holes') else 'false' }} AS is_in_hole,
+    g.log IS NULL AND coalesce(
+        (c.acked AND NOT c.reported) OR x.kind = {{ Kind.REFUSED }} OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
+        {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
+FROM timed_claims c
+JOIN journals j ON j.client = c.client
+LEFT JOIN journaled g ON g.client = c.client AND g.message = c.message
+LEFT JOIN entries x ON x.id = c.id
+{% if any('holes') %}
+LEFT JOIN (SELECT DISTINCT k.client, k.place FROM claims k JOIN holes o ON o.client = k.client
+           WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
+{% endif %}
+{% if any('withheld') %}
+LEFT JOIN (SELECT DISTINCT client, e, message FROM withheld) w ON w.client = c.client AND w.e = c.e AND w.message = c.message
+{% endif %}

@@ -1,0 +1,69 @@
+-- The messages that each incarnation of a host must receive.
+--
+-- A host's first incarnation must receive what its enrolment's base does not cover. A later one continues where its
+-- predecessor stood or, if it was notified of a gap, starts at the base of its own first session. Incarnations that
+-- continue each other form a line.
+
+-- view joins
+-- The BIND entry of a host's first incarnation, and the JOIN entry of each later one with its rank.
+SELECT client, bool_or(kind = {{ Kind.BIND }}) AS is_bound, max(if(kind = {{ Kind.JOIN }}, id, NULL)) AS join_id,
+    coalesce(max(if(kind = {{ Kind.JOIN }}, number, NULL)), 0) AS join_rank
+FROM entries
+WHERE kind IN ({{ Kind.BIND }}, {{ Kind.JOIN }}) AND client IS NOT NULL
+GROUP BY client
+
+-- table incarnations
+-- A host that never had a session is represented by incarnation 0. An incarnation without a JOIN entry is either the
+-- first one, or the last one, whose entry has not been ordered yet.
+WITH attendance AS (
+    SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall, min_by(gap, session) AS first_gap,
+        max_by(wall, session) AS last_wall
+    FROM logged_sessions GROUP BY client),
+known AS (
+    SELECT c.client, c.host, s.first_session, coalesce(s.first_wall, 0) AS first_wall, s.first_gap,
+        coalesce(s.last_wall, 0) AS last_wall, j.join_id, coalesce(j.join_rank, 0) AS join_rank,
+        coalesce(j.is_bound, false) AS is_bound, c.incarnation = 0 AS is_placeholder
+    FROM clients c LEFT JOIN attendance s ON s.client = c.client LEFT JOIN joins j ON j.client = c.client
+    WHERE c.incarnation = 0 OR s.client IS NOT NULL),
+hosts AS (
+    SELECT host, bool_or(is_bound) AS has_bound, min(first_wall) AS earliest FROM known WHERE NOT is_placeholder
+    GROUP BY host),
+ranked AS (
+    SELECT k.*, count(*) OVER (PARTITION BY k.host) AS turns,
+        row_number() OVER (PARTITION BY k.host ORDER BY
+            CASE
+                WHEN k.join_rank <> 0 THEN k.join_rank
+                WHEN if(h.has_bound, k.is_bound, k.first_wall = h.earliest) THEN 0
+                ELSE {{ NEVER }}
+            END, k.first_wall, k.client) AS turn
+    FROM known k LEFT JOIN hosts h ON h.host = k.host
+    WHERE NOT k.is_placeholder OR h.host IS NULL)
+SELECT *, max(if(turn = 1 OR first_gap, turn, NULL)) OVER (PARTITION BY host ORDER BY turn) AS line
+FROM ranked
+
+-- table lifetimes
+-- Nothing up to s# of origin # is pending for the client. It `is_active` unless it left, expired or was replaced.
+WITH enrolments AS (
+    SELECT host, bool_or(what = {{ ENROLLED }}) AS is_enrolled, bool_or(what = {{ LEFT }}) AS has_left,
+        max(if(what <> {{ ENROLLED }} AND incarnation = 0, wall, NULL)) AS ended_unbound,
+        {{ each('max(if(what = ' ~ ENROLLED ~ ', ' ~ item('base', '#') ~ ', NULL)) AS s#') }}
+    FROM member_events GROUP BY host),
+expiries AS (SELECT client, max(wall) AS ended FROM members WHERE what <> {{ ENROLLED }} GROUP BY client),
+joined AS (
+    SELECT i.*, s.base, {{ each('m.s#') }}, coalesce(m.is_enrolled, false) AND i.line = 1 AS is_enrolled,
+        coalesce(m.has_left, false) AS has_left, greatest(x.ended, if(i.turn = 1, m.ended_unbound, NULL)) AS ended
+    FROM incarnations i
+    JOIN incarnations head ON head.host = i.host AND head.turn = i.line
+    LEFT JOIN logged_sessions s ON s.session = head.first_session
+    LEFT JOIN enrolments m ON m.host = i.host
+    LEFT JOIN expiries x ON x.client = i.client)
+SELECT client, host, turn, line, first_session, join_id, join_rank, is_enrolled, ended IS NOT NULL AS has_expired,
+    NOT has_left AND turn = turns AND coalesce(ended < last_wall, true) AS is_active,
+    {{ each('if(is_enrolled, s#, ' ~ item('base', '#') ~ ') AS s#') }}
+FROM joined
+WHERE is_enrolled OR base IS NOT NULL
+
+-- view lineage
+-- Each client with itself and the earlier incarnations whose deliveries count for it.
+SELECT l.client, a.client AS ancestor
+FROM lifetimes l JOIN lifetimes a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn

@@ -1,0 +1,154 @@
+-- Each station's order, and the log entries with their position at every station.
+--
+-- There is one `order` event per entry and station. Only this file reads them all; other steps read `entries`, which has
+-- one row per entry and a column per station.
+
+-- table order_words
+-- The positions that occur, as bit sets of 32. Counting bits finds repeated and missing positions without a sort.
+SELECT station, shiftright(position, 5) AS word, count(*) AS events, min(position) AS lowest, max(position) AS highest,
+    bit_or(shiftleft(CAST(1 AS BIGINT), CAST(position & 31 AS INT))) AS bits
+FROM order_events
+GROUP BY ALL
+
+-- table order_extents
+SELECT station, min(lowest) AS lowest, max(highest) AS highest,
+    sum(events) > sum(bit_count(bits)) AS has_repeats,
+    sum(bit_count(bits)) <= max(highest) - min(lowest) AS has_gaps
+FROM order_words
+GROUP BY station
+
+-- table displaced if any('order_extents', 'has_repeats')
+-- Events for a position that an earlier event holds.
+SELECT file, off, station, position, wall, id, holder
+FROM (
+    SELECT *, row_number() OVER same AS turn, first_value(id) OVER same AS holder
+    FROM (SELECT *, {{ id('slot', 'n') }} AS id FROM order_events)
+    WINDOW same AS (PARTITION BY station, position ORDER BY wall, id, seg, off, file))
+WHERE turn > 1
+
+-- view order_rows
+{% if any('displaced') %}
+SELECT o.*, {{ id('o.slot', 'o.n') }} AS id, d.file IS NULL AS is_placed
+FROM order_events o LEFT JOIN displaced d ON d.file = o.file AND d.off = o.off
+{% else %}
+SELECT *, {{ id('slot', 'n') }} AS id, true AS is_placed FROM order_events
+{% endif %}
+
+-- view orders
+-- Includes the entries that an earlier night has settled.
+SELECT station, position, id, slot, n, wall, file, seg, off FROM order_rows WHERE is_placed
+
+-- table tallies
+-- What all stations logged about each entry. p# and w# are its first position and its time at station #.
+SELECT slot, n, {{ id('slot', 'n') }} AS id,
+    {% for fact in FACTS %}min({{ fact }}) AS {{ fact }}, {% endfor %}
+    {% for fact in FACTS %}min({{ fact }}) <> max({{ fact }}){{ ' OR ' if not loop.last }}{% endfor %} AS is_disputed,
+    coalesce(min(if(station = slot, wall, NULL)), min(wall)) AS wall,
+    bool_or(station = slot) AS has_origin,
+    count(if(is_placed, 1, NULL)) AS placings,
+    {{ each('min(if(station = # AND is_placed, position, NULL)) AS p#') }},
+    {{ each('min(if(station = # AND is_placed, wall, NULL)) AS w#') }}
+FROM order_rows
+GROUP BY slot, n
+
+-- table testimonies if any('tallies', 'is_disputed')
+-- The events of entries on whose facts stations disagree. The one with turn 1 counts: the origin's, else the earliest.
+SELECT o.*, row_number() OVER (PARTITION BY o.id ORDER BY o.station <> o.slot, o.wall, o.station, o.seg, o.off) AS turn
+FROM order_rows o SEMI JOIN tallies t ON t.id = o.id AND t.is_disputed
+
+-- view facts
+SELECT t.id, t.slot, t.n, t.wall, t.has_origin, t.placings, {{ each('t.p#, t.w#') }},
+{% if any('testimonies') %}
+    {% for fact in FACTS %}coalesce(r.{{ fact }}, t.{{ fact }}) AS {{ fact }}{{ ', ' if not loop.last }}{% endfor %}
+FROM tallies t LEFT JOIN testimonies r ON r.id = t.id AND r.turn = 1
+{% else %}
+    {{ FACTS | join(', ') }}
+FROM tallies t
+{% endif %}
+
+-- table all_entries
+-- `message` identifies a message: the entry's id, or the lowest id of a message that was resent (see resends.sql).
+-- (`scope`, `target`) is the audience. For presence, which has no sender, `place` is the rank of the host's incarnation.
+SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.placings,
+    {{ each('f.p#, f.w#') }},
+    c.client,
+    c.client IS NOT NULL AND {{ among('f.kind', SENT_KINDS) }} AS is_sent,
+    f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled,
+    f.n <= {{ lookup('f.slot', cuts, NEVER) }} AS is_within_cut,
+    {{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AS repeats_settled,
+    CASE WHEN f.kind >= {{ Kind.ONLINE }} THEN f.taken_e ELSE {{ place('f.taken_e', 'f.taken_c') }} END AS place,
+    CASE
+        WHEN f.kind = {{ Kind.BROADCAST }} THEN {{ TO_ALL }}
+        WHEN f.kind IN ({{ Kind.MAIL }}, {{ Kind.REFUSED }}) THEN {{ TO_HOST }}
+        WHEN {{ among('f.kind', PUBLISHED_KINDS) }} THEN {{ TO_TOPIC }}
+        WHEN {{ among('f.kind', SUBSCRIPTION_KINDS) }} AND c.client IS NOT NULL THEN {{ TO_SENDER }}
+        ELSE {{ TO_NOBODY }}
+    END AS scope,
+    CASE
+        WHEN f.kind = {{ Kind.BROADCAST }} THEN 0
+        WHEN {{ among('f.kind', SUBSCRIPTION_KINDS) }} THEN c.client
+        ELSE f.addressee
+    END AS target,
+{% if any('aliases') %}
+    coalesce(a.message, f.id) AS message, coalesce(a.copies, 1) AS copies, a.id IS NOT NULL AS is_resent,
+    coalesce(a.is_contested, false) AS is_contested
+{% else %}
+    f.id AS message, 1 AS copies, false AS is_resent, false AS is_contested
+{% endif %}
+FROM facts f
+LEFT JOIN clients c ON c.host = f.host AND c.incarnation = f.incarnation AND f.kind < {{ Kind.ONLINE }}
+{% if any('aliases') %}LEFT JOIN aliases a ON a.id = f.id{% endif %}
+
+-- view entries
+SELECT * FROM all_entries WHERE NOT is_settled
+
+-- view placements
+-- `entries` with one row per station that ordered the entry.
+SELECT *
+FROM (
+    SELECT k.station, {{ pick('x.p', 'k.station') }} AS position, {{ pick('x.w', 'k.station') }} AS placed_at,
+        x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.wall, x.is_resent, x.repeats_settled
+    FROM entries x CROSS JOIN {{ all_slots('k', 'station') }})
+WHERE position IS NOT NULL
+
+-- table repeats if any('tallies', 'placings > ' ~ each('if(p# IS NULL, 0, 1)', ' + '))
+-- The further positions of entries that a station ordered more than once.
+SELECT o.station, o.position, o.wall, o.id
+FROM orders o JOIN tallies t ON t.id = o.id
+WHERE o.position > {{ pick('t.p', 'o.station') }}
+
+-- table runs
+-- A run is a stretch of one origin's entries that a station ordered without a gap and in sequence. This table has the
+-- first entry of each run. A correct log has one run per origin, apart from the backlog of a station that joined.
+SELECT station, slot, n, id, position, previous IS NULL AS follows_gap
+FROM (
+    SELECT k.station, x.slot, x.n, x.id,
+        {{ pick('x.p', 'k.station') }} AS position, {{ pick('b.p', 'k.station') }} AS previous
+    FROM entries x LEFT JOIN entries b ON b.id = x.id - 1 CROSS JOIN {{ all_slots('k', 'station') }})
+WHERE position IS NOT NULL AND (previous IS NULL OR previous > position)
+
+-- table streams
+-- The entries of each origin that are in some log.
+SELECT slot, min(n) AS lowest, max(n) AS highest, count(*) AS known, min(if(has_origin, n, NULL)) AS lowest_own,
+    {{ each('max(w#) AS w#') }}
+FROM entries
+GROUP BY slot
+
+-- table station_progress
+-- The highest entry of each origin that a station ordered. The log of a station that joined begins with its backlog,
+-- which lacks the entries that nobody needed, so it does not show how far that station had come.
+WITH beginnings AS (SELECT station, min_by(placed_at, position) AS began FROM placements GROUP BY station),
+origins AS (
+    SELECT station, slot, max(n) AS highest, max(if(placed_at <> began, n, NULL)) AS highest_later,
+        count(if(placed_at = began, 1, NULL)) AS initial, max(if(placed_at = began, position, NULL)) AS initial_end
+    FROM placements JOIN beginnings USING (station)
+    GROUP BY station, slot)
+SELECT station, slot, if(max(initial_end) OVER whole > sum(initial) OVER whole, highest_later, highest) AS highest
+FROM origins
+WINDOW whole AS (PARTITION BY station)
+
+-- view unordered
+-- The entries that a running station with a complete log has yet to order.
+SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled
+FROM entries x JOIN station_progress p ON p.slot = x.slot AND x.n > p.highest
+WHERE x.is_within_cut AND NOT {{ among('p.station', incomplete) }} AND NOT {{ among('p.station', cuts) }}

@@ -1,0 +1,106 @@
+-- The published tables. `published_NAME` has the columns of that table in model/tables.py, in the same order.
+
+-- query published_clients if any('clients')
+SELECT c.client, c.host, c.incarnation, c.name, coalesce(j.join_rank, 0) AS join_rank
+FROM clients c LEFT JOIN joins j ON j.client = c.client ORDER BY c.client
+
+-- query published_messages if any('entries')
+SELECT slot, n, kind, coalesce(client, -1) AS client, number, hlc, place, addressee, size, wall, has_origin
+FROM entries ORDER BY slot, n
+
+-- query published_stamps if any('stamp_changes')
+SELECT DISTINCT slot, entry, n, value FROM stamp_changes ORDER BY slot, entry, n, value
+
+-- query published_orders if any('order_events')
+SELECT station, position, slot, n, wall, seg, off FROM orders WHERE n >= {{ lookup('slot', floor, 0) }} ORDER BY station, position
+
+-- query published_sessions if any('session_events')
+SELECT client, station, e, opening, le, c, gap, base, spool, reported, given, wall, seg, off FROM logged_sessions ORDER BY session
+
+-- query published_acks if any('acks')
+SELECT client, e, c, station, wall, seg, off FROM acks ORDER BY client, e, c
+
+-- query published_members if any('member_events')
+SELECT client, station, what, base, wall FROM members ORDER BY client, station, wall, what
+
+-- query published_handoffs if any('handoff_events')
+SELECT client, station, e, successor, wall FROM handoffs ORDER BY client, e, wall, station
+
+-- query published_closed if any('closed_events')
+SELECT station, slot, heir, cut, wall FROM closed_events ORDER BY slot, station, wall
+
+-- query published_resumed if any('resumed_events')
+SELECT client, station, e, alone, acked, wall FROM resumptions ORDER BY client, e, station
+
+-- query published_duplicates if any('duplicate_events')
+SELECT station, min_by(position, wall) AS position, slot, n, min(wall) AS wall FROM duplicate_events
+GROUP BY station, slot, n ORDER BY station, slot, n
+
+-- query published_changes if any('logged_changes')
+SELECT *
+FROM (
+    SELECT x.client, x.addressee AS topic, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.slot, x.n, x.place, k.station,
+        {{ pick('x.p', 'k.station') }} AS position
+    FROM all_entries x CROSS JOIN {{ all_slots('k', 'station') }}
+    WHERE x.scope = {{ TO_SENDER }}
+    UNION ALL
+    SELECT client, topic, number, true, {{ slot_of('change') }}, {{ n_of('change') }}, place, 0, 0
+    FROM logged_changes WHERE is_carried)
+WHERE position IS NOT NULL
+ORDER BY client, topic, number, slot, n, station
+
+-- query published_ended if any('ended_events')
+SELECT client, topic, slot, n, e, c, last, station, wall FROM ended_events JOIN clients USING (host, incarnation)
+ORDER BY client, e, c, slot, n, wall, station
+
+-- query published_given if any('given_events')
+SELECT client, log, e, c, slot, n, host32, number, wall FROM given_rows WHERE n >= {{ lookup('slot', floor, 0) }}
+ORDER BY client, log
+
+-- query published_sent if any('sent_events')
+SELECT client, log, number, e, c, addressee, wall FROM sent_rows ORDER BY client, log
+
+-- query published_holes if any('holes')
+SELECT client, low, high FROM holes ORDER BY log
+
+-- query published_posts if any('posts')
+SELECT slot, n, addressee, after, size, vector, wall, seg, off, log FROM posts ORDER BY slot, n, log
+
+-- query published_arrivals if any('arrivals')
+SELECT station, position, slot, n, wall, seg, off, log FROM arrivals ORDER BY station, position, log
+
+-- query published_lives if any('live_events')
+SELECT slot, stamp, client, e, number, kind, addressee, delta, deadline, horizon, past, floor, wall, seg, off, log
+FROM live_rows ORDER BY stamp, slot, log
+
+-- query published_handed if any('handed')
+SELECT station, slot, stamp, position, reading, hosts, wall, seg, off, log FROM handed ORDER BY station, log
+
+-- query published_missed if any('missed_events')
+SELECT station, cause, slot, count, wall FROM missed_events ORDER BY station, seg, off, wall
+
+-- query published_untold if any('untold_events')
+SELECT station, taken, handed, wall FROM untold_events ORDER BY station, seg, off, wall
+
+-- query published_heard if any('heard_events')
+SELECT client, log, e, c, slot, stamp, after, remaining, wall FROM heard_rows ORDER BY client, log
+
+-- query published_ranges
+SELECT DISTINCT client, station, e, scope, target, low, high, acked FROM ranges ORDER BY client, e, station, scope, target, low
+
+-- query published_pending if any('pending')
+SELECT client, {{ slot_of('message') }} AS slot, {{ n_of('message') }} AS n FROM pending ORDER BY client, slot, n
+
+-- query published_latencies
+SELECT subject, id, bucket, count FROM latencies ORDER BY subject, id, bucket
+
+-- query published_gaps
+SELECT client, e, former, station, began, ended, ended AS wall FROM gaps ORDER BY client, e, station
+
+-- query published_deliveries
+-- Those that were acknowledged during the day, and those that are not acknowledged yet.
+SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.e, d.position,
+    d.wall, d.acked
+FROM timed_claims d JOIN clients c ON c.client = d.client
+WHERE d.wall >= {{ since }} OR d.wall = 0
+ORDER BY d.client, d.place, d.station

@@ -1,0 +1,52 @@
+-- Messages with several log entries, because their sender resent them after a failover.
+--
+-- Stations may disagree on which entry is the first. Each delivers its own first entry and marks the others as
+-- duplicates, and a vector that covers any entry covers the message.
+
+-- view suppressed
+-- The entries that a station marked as duplicates.
+SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM duplicate_events
+
+-- table aliases if any('duplicate_events') or any('resumed_events', 'alone <> 0')
+-- The entries of messages that were resent and correctly suppressed. Other entries with one number are `sent_twice`.
+--
+-- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut of
+-- a lost station, which no other station has seen. A message is contested if one station accepted it and one refused it.
+WITH marks AS (SELECT id, {{ each('bool_or(station = #) AS m#') }} FROM suppressed GROUP BY id),
+sent AS (
+    SELECT f.*, m.id IS NOT NULL AS is_marked, {{ each('f.p# IS NOT NULL AND NOT coalesce(m.m#, false) AS delivers#') }},
+        f.kind IN ({{ Kind.REFUSED }}, {{ Kind.NOSUB }}) AS is_refused,
+        f.kind = {{ Kind.REFUSED }} OR f.n > {{ lookup('f.slot', cuts, NEVER) }} AS is_separate
+    FROM facts f LEFT JOIN marks m ON m.id = f.id
+    WHERE {{ among('f.kind', SENT_KINDS) }}),
+failed_over AS (SELECT DISTINCT host, incarnation FROM resumed_events WHERE alone <> 0),
+resent AS (
+    SELECT host, incarnation, number, min(if(is_separate, NULL, id)) AS message,
+        count(if(is_separate, NULL, 1)) AS copies, bool_or(is_refused) AND NOT bool_and(is_refused) AS is_contested
+    FROM sent LEFT JOIN (SELECT *, true AS has_failed_over FROM failed_over) USING (host, incarnation)
+    GROUP BY host, incarnation, number
+    HAVING count(*) > 1 AND bool_or(is_marked OR has_failed_over IS NOT NULL)
+        {% for fact in ('kind', 'addressee', 'size') %}
+        AND coalesce(min(if(is_refused, NULL, {{ fact }})) = max(if(is_refused, NULL, {{ fact }})), true)
+        {% endfor %}
+        AND {{ each('count(if(delivers#, 1, NULL)) <= 1', ' AND ') }})
+SELECT c.id, if(c.is_separate, c.id, r.message) AS message, if(c.is_separate, 1, r.copies) AS copies,
+    r.is_contested AND c.kind <> {{ Kind.REFUSED }} AS is_contested
+FROM sent c JOIN resent r USING (host, incarnation, number)
+
+-- view messages
+-- One row per message, with its first position at each station.
+{% if any('aliases') %}
+SELECT message, min(scope) AS scope, min(target) AS target, min(kind) AS kind, min(client) AS client,
+    min(number) AS number, min(place) AS place, min(addressee) AS addressee, min(copies) AS copies, min(hlc) AS hlc,
+    min(wall) AS wall, least({{ each('min(w#)') }}, {{ NEVER }}) AS first_wall, {{ each('min(p#) AS p#') }},
+    bool_and(is_within_cut) AS is_within_cut, bool_or(is_contested) AS is_contested
+FROM entries
+WHERE NOT repeats_settled
+GROUP BY message
+{% else %}
+SELECT message, scope, target, kind, client, number, place, addressee, copies, hlc, wall,
+    least({{ each('w#') }}, {{ NEVER }}) AS first_wall, {{ each('p#') }}, is_within_cut, is_contested
+FROM entries
+WHERE NOT repeats_settled
+{% endif %}

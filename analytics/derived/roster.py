@@ -1,0 +1,142 @@
+"""The stations, hosts and files of a run, which the driver numbers and hands to the SQL steps."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.engines.interface import Row
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OPEN, TORN, SegmentFile
+from roamcast.analytics.model.options import Options
+
+Client = tuple[int, int]
+"""(host number, incarnation)"""
+
+_WORD = 1 << 64
+
+
+def _schema(*numbers: str, **others: pa.DataType) -> pa.Schema:
+    return pa.schema([*((name, pa.int64()) for name in numbers), *others.items()])
+
+
+CLIENTS = _schema("client", "host", "incarnation", "settled_number", name=pa.string())
+FILES = _schema("file", "log", "client", path=pa.string(), is_usable=pa.bool_(), is_cut_short=pa.bool_())
+"""`log` + the index of an event orders the events of each writer. The other columns are about journals."""
+SUCCESSION = _schema("slot", "station", "depth")
+"""Each station with itself at depth 0, and with its successor, that one's successor and so on."""
+CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
+
+
+@dataclass(frozen=True, slots=True)
+class Roster:
+    """Who takes part in a run. A client's number is its index in `clients` and `names`."""
+
+    slots: list[int]
+    clients: list[Client]
+    names: list[str]
+    closures: list[Row]
+    """The `closed` events."""
+    broken_journals: set[int]
+    """The clients whose journals lack segments, or have damaged or duplicate ones."""
+
+    @property
+    def cuts(self) -> dict[int, int]:
+        """The last entry of each station that has ended."""
+        return {row["slot"]: row["cut"] for row in sorted(self.closures, key=lambda row: -row["cut"])}
+
+    @property
+    def lost(self) -> set[int]:
+        """The stations that ended without a successor."""
+        return {row["slot"] for row in self.closures if not row["heir"]}
+
+
+def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
+    """Create the relations `clients`, `files`, `succession` and `carried_stamps`, and define the slots."""
+    slots = sorted({slot for row in workspace.fetch("logged_slots") for slot in row.values()})
+    host_names = {row["host"]: row["name"] for row in workspace.fetch("logged_names")}
+    journals = [file for file in loaded.segments if not file.is_station]
+    clients = _clients(workspace, host_names, journals)
+    names = [host_names.get(host, f"#{host}") for host, _ in clients]
+
+    numbers = {(name, client[1]): number for number, (name, client) in enumerate(zip(names, clients, strict=True))}
+    owners = {file.file: numbers[_author(file)] for file in journals if _author(file) in numbers}
+    roster = Roster(slots, clients, names, workspace.fetch("logged_closures"), _broken(journals, owners))
+
+    # A vector needs at least one column, and no station has slot 0.
+    workspace.define(slots=slots or [0], cuts=roster.cuts, lost=roster.lost)
+    workspace.put("clients", _client_rows(roster, options), CLIENTS)
+    workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)
+    workspace.put("succession", _succession_rows(roster), SUCCESSION)
+    workspace.put("carried_stamps", _stamp_rows(options), CARRIED_STAMPS)
+    return roster
+
+
+def _author(journal: SegmentFile) -> tuple[str, int]:
+    return str(journal.header.get("id")), int(journal.header.get("incarnation") or 0)
+
+
+def _clients(workspace: Workspace, names: Mapping[int, str], journals: Sequence[SegmentFile]) -> list[Client]:
+    clients = {(row["host"], row["incarnation"] % _WORD) for row in workspace.fetch("logged_clients")}
+    hosts = {name: host for host, name in sorted(names.items())}
+    authors = (_author(journal) for journal in journals if journal.readable)
+    return sorted(clients | {(hosts[name], incarnation) for name, incarnation in authors if name in hosts})
+
+
+def _broken(journals: Sequence[SegmentFile], owners: Mapping[int, int]) -> set[int]:
+    by_client: dict[int, list[SegmentFile]] = defaultdict(list)
+    for journal in journals:
+        if journal.file in owners:
+            by_client[owners[journal.file]].append(journal)
+    return {
+        client
+        for client, files in by_client.items()
+        for expected, file in enumerate(files, files[0].header["seq"])
+        if file.header["seq"] != expected or file.status not in JOURNAL_STATUSES
+    }
+
+
+def _client_rows(roster: Roster, options: Options) -> Iterator[dict[str, Any]]:
+    for number, (host, incarnation) in enumerate(roster.clients):
+        yield {
+            "client": number,
+            "host": host,
+            "incarnation": incarnation - _WORD if incarnation >= _WORD // 2 else incarnation,
+            "settled_number": options.numbers.get((host, incarnation)),
+            "name": roster.names[number],
+        }
+
+
+def _file_rows(loaded: Loaded, owners: Mapping[int, int], broken: set[int]) -> Iterator[dict[str, Any]]:
+    for index in range(loaded.carried):
+        yield {"file": -1 - index, "log": index << 32}
+    for index, file in enumerate(loaded.segments, loaded.carried):
+        client = owners.get(file.file)
+        yield {
+            "file": file.file,
+            "log": index << 32,
+            "client": client,
+            "path": file.path,
+            "is_usable": client is not None and client not in broken,
+            "is_cut_short": client is not None and file.status in (OPEN, TORN),
+        }
+
+
+def _succession_rows(roster: Roster) -> Iterator[dict[str, int]]:
+    successors = {row["slot"]: row["heir"] for row in roster.closures if row["heir"]}
+    for slot in roster.slots:
+        chain = [slot]
+        while chain[-1] in successors and successors[chain[-1]] not in chain:
+            chain.append(successors[chain[-1]])
+        yield from ({"slot": slot, "station": station, "depth": depth} for depth, station in enumerate(chain))
+
+
+def _stamp_rows(options: Options) -> Iterator[dict[str, int]]:
+    for slot, stamp in options.stamps.items():
+        for entry, value in stamp.items():
+            yield {"slot": slot, "entry": entry, "n": options.floor[slot] - 1, "value": value}

@@ -1,0 +1,226 @@
+-- The subscriptions in force at each position of each session (docs/reference/delivery-log.md, "Topics").
+--
+-- A change is a SUB, UNSUB or NOSUB. What counts for a message is the host's last change on its topic that the session's
+-- base covers or that precedes the message in the station's order.
+
+-- table logged_changes if any('subscribed_events') or any('tallies', among('kind', SUBSCRIPTION_KINDS))
+-- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it. A change that
+-- every station suppressed repeats one that an earlier night has settled.
+WITH sources AS (
+    SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
+        x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, {{ each('x.p#') }}
+    FROM all_entries x
+    {% if any('duplicate_events') %}
+    ANTI JOIN (SELECT id, count(*) AS marks FROM suppressed GROUP BY id) d
+        ON d.id = x.id AND d.marks >= x.placings AND x.repeats_settled
+    {% endif %}
+    WHERE x.scope = {{ TO_SENDER }}
+    UNION ALL
+    SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}), coalesce(x.number, 0), true,
+        coalesce(x.place, 0), s.n < {{ lookup('s.slot', floor, 0) }}, false, true, {{ each('NULL') }}
+    FROM subscribed_events s
+    JOIN clients c ON c.host = s.host AND c.incarnation = s.incarnation
+    LEFT JOIN all_entries x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }})
+SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
+    bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
+    {{ each('min(p#) AS p#') }}
+FROM sources
+GROUP BY client, topic, change
+
+-- table changes if any('logged_changes')
+-- A settled change that precedes all unsettled entries at every station counts only if the last night has carried it.
+SELECT c.*, row_number() OVER (PARTITION BY c.client, c.topic ORDER BY c.number, c.change) AS turn
+FROM logged_changes c CROSS JOIN (SELECT {{ each('min(p#) AS p#') }} FROM entries) unsettled
+WHERE c.is_carried OR NOT c.is_settled OR {{ each('coalesce(c.p# >= unsettled.p#, false)', ' OR ') }}
+
+-- view change_ids
+-- The entries of each change.
+SELECT client, topic, change, change AS id FROM changes
+{% if any('aliases') %}
+UNION
+SELECT c.client, c.topic, c.change, a.id FROM changes c JOIN aliases a ON a.message = c.change
+{% endif %}
+
+-- table session_changes
+-- Each session with each change of its client. A base that once covered an entry of a lost station still covers it.
+WITH held AS (
+    SELECT session, client, slot, greatest(base, max(if(seen AND {{ among('slot', lost) }}, base, 0)) OVER earlier) AS n
+    FROM bases
+    WINDOW earlier AS (PARTITION BY client, slot ORDER BY session ROWS UNBOUNDED PRECEDING))
+SELECT h.session, c.client, c.topic, c.change, bool_or({{ n_of('c.id') }} <= h.n) AS is_covered,
+{% if any('spools') %}
+    max(p.position) AS spool_position
+FROM change_ids c JOIN held h ON h.client = c.client AND h.slot = {{ slot_of('c.id') }}
+LEFT JOIN spools p ON p.session = h.session AND p.id = c.id
+{% else %}
+    CAST(NULL AS BIGINT) AS spool_position
+FROM change_ids c JOIN held h ON h.client = c.client AND h.slot = {{ slot_of('c.id') }}
+{% endif %}
+GROUP BY h.session, c.client, c.topic, c.change
+
+-- table cancellations if any('changes') and any('ended_events')
+-- The `ended` events. One in a session that the host never saw counts only if that station or a predecessor had the
+-- host's last session, and then applies before the next one. One is stale if the station had handed the host over, and
+-- unconfirmed if the host failed over from that session, which the station may not have noticed.
+WITH logged AS (
+    SELECT x.file, x.off, c.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall,
+        coalesce(bool_or(s.seen) FILTER (WHERE s.e = x.e), true) AS is_seen,
+        max_by(s.station, s.session) FILTER (WHERE s.seen AND s.e < x.e) AS holder
+    FROM ended_events x
+    JOIN clients c ON c.host = x.host AND c.incarnation = x.incarnation
+    LEFT JOIN logged_sessions s ON s.client = c.client AND s.e <= x.e
+    GROUP BY ALL),
+departures AS (
+    SELECT h.client, h.station, h.e, h.wall
+    FROM handoffs h SEMI JOIN logged_sessions s ON s.client = h.client AND s.e = h.e AND s.seen),
+failovers AS (
+    SELECT DISTINCT s.client, s.le FROM logged_sessions s JOIN resumptions r USING (client, e, station) WHERE r.alone)
+SELECT x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, x.is_seen,
+    x.is_seen OR o.slot IS NOT NULL AS has_custody, x.c > {{ BEFORE }} AND f.client IS NOT NULL AS is_unconfirmed,
+    x.c > {{ BEFORE }} AND count(d.client) > 0 AS is_stale
+FROM logged x
+LEFT JOIN succession o ON o.slot = x.holder AND o.station = x.station
+LEFT JOIN failovers f ON f.client = x.client AND f.le = x.e
+LEFT JOIN departures d ON d.client = x.client AND d.station = x.station AND d.e > x.e AND d.wall < x.wall
+GROUP BY x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, x.is_seen, o.slot, f.client
+
+-- table ends if any('changes') and (any('cancellations') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
+-- The SUBs that a station ended. Delivery is required up to the first end, at (`e`, `c`), and allowed up to `last` of the
+-- first certain end, at (`final_e`, `final_c`). `last_seen` is the last session with the host before the first end.
+WITH wipes AS (
+    SELECT session, e FROM logged_sessions WHERE gap AND seen
+    {% if any('cancellations') %}
+    UNION
+    SELECT s.session, s.e FROM logged_sessions s JOIN cancellations x ON x.client = s.client AND x.e = s.e
+    WHERE x.is_seen AND x.slot = 0 AND x.c = {{ BEFORE }}
+    {% endif %}),
+endings AS (
+    -- A gap ends all SUBs that the station knew. One that was still in transit may have survived.
+    SELECT c.client, c.topic, c.change, w.e, {{ BEFORE }} AS c, {{ BEFORE }} AS last, true AS is_wipe,
+        NOT sc.is_covered AS is_in_transit, sc.is_covered AS is_certain
+    FROM wipes w JOIN session_changes sc USING (session) JOIN changes c USING (client, topic, change)
+    WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL, {{ e_of('c.place') }} < w.e)
+    UNION ALL
+    -- A SUB that another station refused is never certain to be in force.
+    SELECT client, topic, change, 0, {{ BEFORE }}, {{ BEFORE }}, false, false, false FROM changes WHERE is_contested
+    {% if any('cancellations') %}
+    UNION ALL
+    -- The end of a SUB also ends the host's earlier SUBs on that topic.
+    SELECT c.client, c.topic, c.change, x.e, if(x.is_seen, x.c, {{ BEFORE }}), if(x.is_seen, x.last, {{ BEFORE }}), false,
+        false, NOT x.is_unconfirmed
+    FROM cancellations x
+    JOIN change_ids i ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
+    JOIN changes named ON named.client = i.client AND named.topic = i.topic AND named.change = i.change
+    JOIN changes c ON c.client = named.client AND c.topic = named.topic AND c.turn <= named.turn AND c.is_sub
+    WHERE x.has_custody AND NOT x.is_stale
+    {% endif %}),
+ranked AS (
+    SELECT *, row_number() OVER (
+        PARTITION BY client, topic, change ORDER BY e, c, NOT is_wipe, NOT is_certain, last) AS turn
+    FROM endings),
+firsts AS (
+    SELECT client, topic, change, min_by(e, turn) AS e, min_by(c, turn) AS c, min_by(is_wipe, turn) AS is_wipe,
+        if(min_by(is_in_transit, turn), NULL, min(if(is_certain, turn, NULL))) AS final_turn
+    FROM ranked GROUP BY client, topic, change)
+SELECT f.client, f.topic, f.change, f.e, f.c, f.is_wipe, r.e AS final_e, r.c AS final_c, r.last, max(s.session) AS last_seen
+FROM firsts f
+LEFT JOIN ranked r ON r.client = f.client AND r.topic = f.topic AND r.change = f.change AND r.turn = f.final_turn
+LEFT JOIN logged_sessions s ON s.client = f.client AND s.seen AND s.e < f.e + if(f.c = {{ BEFORE }}, 0, 1)
+GROUP BY ALL
+
+-- table spans if any('changes')
+-- A change is the last one passed for the positions in (`low`, `high`] of `station`, which is the session's own station
+-- or a successor. Messages up to `required` must be delivered, and those up to `allowed` may be.
+WITH passed AS (
+    SELECT s.session, s.client, s.e, o.station, o.depth, c.topic, c.change, c.turn, c.is_sub,
+        CASE
+            WHEN sc.is_covered THEN 0
+            WHEN {{ pick('c.p', 'o.station') }} IS NOT NULL THEN {{ pick('c.p', 'o.station') }}
+            -- A successor that joined later lacks what the session's own station had ordered before.
+            WHEN c.is_settled OR {{ pick('c.p', 's.station') }} IS NOT NULL THEN 0
+            ELSE {{ NEVER }}
+        END AS low
+    FROM session_changes sc
+    JOIN changes c USING (client, topic, change)
+    JOIN logged_sessions s ON s.session = sc.session
+    JOIN succession o ON o.slot = s.station),
+bounded AS (
+    SELECT *, coalesce(min(low) OVER later, {{ NEVER }}) AS high
+    FROM passed
+    WINDOW later AS (
+        PARTITION BY session, station, topic ORDER BY turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
+SELECT b.session, b.client, b.station, b.depth, b.topic, b.change, b.low, b.high,
+{% if any('ends') %}
+    CASE
+        WHEN NOT b.is_sub THEN 0
+        WHEN x.e IS NULL OR b.e < x.e THEN b.high
+        WHEN b.e = x.e AND b.depth = 0 THEN least(b.high, x.c)
+        ELSE 0
+    END AS required,
+    CASE
+        WHEN NOT b.is_sub THEN 0
+        WHEN x.final_e IS NULL OR b.e < x.final_e THEN b.high
+        WHEN b.e > x.final_e THEN 0
+        WHEN b.depth > 0 AND x.final_c > {{ BEFORE }} THEN b.high
+        ELSE least(b.high, greatest(x.final_c, x.last))
+    END AS allowed
+FROM bounded b LEFT JOIN ends x USING (client, topic, change)
+{% else %}
+    if(b.is_sub, b.high, 0) AS required, if(b.is_sub, b.high, 0) AS allowed
+FROM bounded b
+{% endif %}
+WHERE b.low < b.high
+
+-- table passings if any('changes')
+-- The session in which a client passes each of its own changes and each message on one of its topics: the last one that
+-- it saw whose base does not cover the message.
+WITH reached AS (
+    SELECT session, client, slot, max(final_base) OVER (PARTITION BY client, slot ORDER BY session) AS low
+    FROM bases WHERE seen),
+stretches AS (
+    SELECT r.session, r.client, r.slot, r.low,
+        least(lead(r.low) OVER (PARTITION BY r.client, r.slot ORDER BY r.session), t.highest) AS high
+    FROM reached r JOIN streams t ON t.slot = r.slot),
+audiences AS (
+    SELECT client, {{ TO_TOPIC }} AS scope, topic AS target FROM changes
+    UNION
+    SELECT client, {{ TO_SENDER }}, client FROM changes),
+bucketed AS (
+    SELECT *, {{ buckets('low + 1', 'high') }} AS bucket FROM stretches JOIN audiences USING (client) WHERE low < high)
+SELECT r.client, x.message, min(r.session) AS session
+FROM bucketed r JOIN entries x
+    ON x.scope = r.scope AND x.target = r.target AND x.slot = r.slot AND {{ in_bucket('x.n', 'r.bucket') }}
+WHERE x.n > r.low AND x.n <= r.high AND NOT x.repeats_settled
+GROUP BY r.client, x.message
+HAVING count(*) = min(x.copies)
+
+-- table subscribed_messages if any('passings')
+-- The passings that require a delivery. A message must be required in the order of the session's station and of every
+-- successor that has it. A message that was in transit to the host when its SUB ended is optional.
+WITH placed AS (
+    SELECT p.client, p.message, p.session, m.scope, m.addressee AS topic, o.station, o.depth,
+        {{ pick('m.p', 'o.station') }} AS position
+    FROM passings p
+    JOIN messages m ON m.message = p.message
+    JOIN logged_sessions s ON s.session = p.session
+    JOIN succession o ON o.slot = s.station),
+required AS (
+    SELECT p.client, p.message, p.session, p.topic, min_by(v.change, p.depth) AS change,
+        min(if(p.depth = 0, p.position, NULL)) AS position
+    FROM placed p
+    LEFT JOIN spans v ON v.session = p.session AND v.station = p.station AND v.topic = p.topic
+        AND p.position > v.low AND p.position <= v.required
+    WHERE p.scope = {{ TO_TOPIC }} AND p.position > 0
+    GROUP BY p.client, p.message, p.session, p.topic
+    HAVING count(v.change) = count(*)
+    UNION ALL
+    SELECT client, message, session, topic, message, position FROM placed WHERE scope = {{ TO_SENDER }} AND depth = 0)
+SELECT w.client, w.message, w.session
+FROM required w
+{% if any('ends') %}
+LEFT JOIN ends x USING (client, topic, change)
+LEFT JOIN (SELECT session, message, max(position) AS position FROM spools GROUP BY session, message) p
+    ON p.session = x.last_seen AND p.message = w.message
+WHERE x.e IS NULL OR (
+    (w.session < x.last_seen OR (w.session = x.last_seen AND w.position <= x.c)) AND coalesce(p.position <= x.c, true))
+{% endif %}

@@ -1,0 +1,53 @@
+"""The constants that the SQL steps use by name."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from roamcast.analytics.model.days import HOUR
+from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
+from roamcast.analytics.model.ids import E_BITS, N_BITS, NEVER, SLOT_BITS
+from roamcast.middleware.model.delivery_log import BEFORE, ENROLLED, EXPIRED, LEFT, PLACE_SHIFT, PLACE_ZERO
+from roamcast.middleware.model.host_frames import JOINED_AT
+from roamcast.middleware.model.rows import (
+    CONTROL_KINDS,
+    PRESENCE_KINDS,
+    STATION_KINDS,
+    SUBSCRIPTION_KINDS,
+    TOPIC_KINDS,
+    Kind,
+)
+
+CONSTANTS: dict[str, Any] = {
+    # Encodings
+    "N_BITS": N_BITS,
+    "N_LIMIT": 1 << N_BITS,
+    "E_LIMIT": 1 << E_BITS,
+    "SLOT_LIMIT": 1 << SLOT_BITS,
+    "PLACE_SHIFT": PLACE_SHIFT,
+    "PLACE_LIMIT": 1 << PLACE_SHIFT,
+    "PLACE_ZERO": PLACE_ZERO,
+    "NEVER": NEVER,
+    "HOUR": HOUR,
+    "NEGATIVE": NEGATIVE,
+    "PER_DECADE": PER_DECADE,
+    # Values in the logs
+    "BEFORE": BEFORE,
+    "JOINED_AT": JOINED_AT,
+    "ENROLLED": ENROLLED,
+    "EXPIRED": EXPIRED,
+    "LEFT": LEFT,
+    "Kind": Kind,
+    "SENT_KINDS": set(Kind) - STATION_KINDS,
+    "DELIVERED_KINDS": set(Kind) - CONTROL_KINDS,
+    "PUBLISHED_KINDS": TOPIC_KINDS | PRESENCE_KINDS,
+    "SUBSCRIPTION_KINDS": SUBSCRIPTION_KINDS,
+    # The columns of an `order` event on which all stations must agree
+    "FACTS": ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size"),
+    # The scopes of audiences. The target is 0, a host's number, a topic's number or a client.
+    "TO_NOBODY": 0,
+    "TO_ALL": 1,
+    "TO_HOST": 2,
+    "TO_TOPIC": 3,
+    "TO_SENDER": 4,
+}

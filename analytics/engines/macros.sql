@@ -1,0 +1,112 @@
+{#- Macros that every step may use. Steps are written in Spark SQL; local.py defines the functions that DuckDB lacks. -#}
+
+{#- A log entry's id is one integer that sorts by (slot, n). -#}
+{% macro id(slot, n) %}({{ slot }} * {{ N_LIMIT }} + {{ n }}){% endmacro %}
+{% macro slot_of(id) %}shiftright({{ id }}, {{ N_BITS }}){% endmacro %}
+{% macro n_of(id) %}({{ id }} & {{ N_LIMIT - 1 }}){% endmacro %}
+
+{#- A place sorts everything that one client received or sent: by session, then by position. -#}
+{% macro place(e, position) %}({{ e }} * {{ PLACE_LIMIT }} + {{ position }} + {{ PLACE_ZERO }}){% endmacro %}
+{% macro e_of(place) %}shiftright({{ place }}, {{ PLACE_SHIFT }}){% endmacro %}
+{% macro position_of(place) %}(({{ place }} & {{ PLACE_LIMIT - 1 }}) - {{ PLACE_ZERO }}){% endmacro %}
+
+{#- Element `index` of an array, counted from 0. It is 0 beyond the end. -#}
+{% macro item(array, index) %}coalesce(get({{ array }}, CAST({{ index }} AS INT)), 0){% endmacro %}
+
+{#- Repeat `text` for each slot, with the slot in place of `#`. -#}
+{% macro each(text, separator=', ') -%}
+    {% for slot in slots %}{{ text.replace('#', slot | string) }}{{ separator if not loop.last }}{% endfor %}
+{%- endmacro %}
+
+{#- The column of a vector (`prefix`1, `prefix`2, ...) that belongs to `slot`. -#}
+{% macro pick(prefix, slot) %}CASE {{ slot }} {{ each('WHEN # THEN ' ~ prefix ~ '#', ' ') }} END{% endmacro %}
+
+{#- A relation `alias` with one row per slot. -#}
+{% macro all_slots(alias, column='slot') -%}
+    (VALUES {{ each('(CAST(# AS BIGINT))') }}) AS {{ alias }} ({{ column }})
+{%- endmacro %}
+
+{#- Membership in a Python collection of integers, and lookup in a Python mapping of integers. -#}
+{% macro among(value, values) -%}
+    {% if values %}({{ value }} IN ({{ values | sort | join(', ') }})){% else %}false{% endif %}
+{%- endmacro %}
+{% macro lookup(key, mapping, default) -%}
+    CAST({% if mapping %}CASE {{ key }} {% for k, v in mapping | dictsort %}WHEN {{ k }} THEN {{ v }} {% endfor -%}
+    ELSE {{ default }} END{% else %}{{ default }}{% endif %} AS BIGINT)
+{%- endmacro %}
+
+{#- One row per pair of a flat array [slot, value, slot, value, ...], with `pair_index`, `pair_slot` and `pair_value`. -#}
+{% macro pairs(source, array) -%}
+    (SELECT *, {{ item(array, '2 * pair_index') }} AS pair_slot, {{ item(array, '2 * pair_index + 1') }} AS pair_value
+     FROM (SELECT *, explode(sequence(0, shiftright(size({{ array }}), 1) - 1)) AS pair_index
+           FROM {{ source }} WHERE size({{ array }}) > 0))
+{%- endmacro %}
+
+{#- A range join as an equi-join: repeat each range for its `buckets`, and join on the `bucket` of the point.
+    Bucket numbers wrap around, so an absurd range in a log is repeated no more often than the longest real one. -#}
+{% macro buckets(low, high) -%}
+    explode(sequence(shiftright({{ low }}, {{ bucket_bits }}),
+        least(shiftright({{ high }}, {{ bucket_bits }}), shiftright({{ low }}, {{ bucket_bits }}) + {{ bucket_count - 1 }})))
+{%- endmacro %}
+{% macro in_bucket(point, bucket) -%}
+    shiftright({{ point }}, {{ bucket_bits }}) % {{ bucket_count }} = {{ bucket }} % {{ bucket_count }}
+{%- endmacro %}
+
+{#- The rows of `source` with running maxima and minima ({column: expression}) per `keys`, ordered by `along` and `ties`.
+    One key can have most of a night's rows, so no window spans a key: a window covers one block of `along`, and a
+    second one carries the blocks' totals forward. `exclusive` leaves out the current row. -#}
+{% macro scan(source, keys, along, ties=none, max={}, min={}, backward=false, exclusive=false) -%}
+    {%- set block = 'shiftright(' ~ along ~ ', ' ~ block_bits ~ ')' -%}
+    {%- set direction = ' DESC' if backward else '' -%}
+    {%- set aggregates = [('max', 'greatest', max), ('min', 'least', min)] -%}
+    (SELECT *
+        {%- for _, merge, columns in aggregates %}{% for name in columns -%}
+            , {{ merge }}({{ name }}_inside, {{ name }}_carried) AS {{ name }}
+        {%- endfor %}{% endfor %}
+     FROM (
+        SELECT *, {{ block }} AS scan_block
+            {%- for function, _, columns in aggregates %}{% for name, value in columns.items() -%}
+                , {{ function }}({{ value }}) OVER inside AS {{ name }}_inside
+            {%- endfor %}{% endfor %}
+        FROM {{ source }}
+        WINDOW inside AS (
+            PARTITION BY {{ keys }}, {{ block }} ORDER BY {{ along }}{{ direction }}{{ ', ' ~ ties if ties }}
+            ROWS BETWEEN UNBOUNDED PRECEDING AND {{ '1 PRECEDING' if exclusive else 'CURRENT ROW' }})
+     ) scan_rows
+     JOIN (
+        SELECT {{ keys }}, scan_block
+            {%- for function, _, columns in aggregates %}{% for name in columns -%}
+                , {{ function }}({{ name }}_total) OVER carried AS {{ name }}_carried
+            {%- endfor %}{% endfor %}
+        FROM (
+            SELECT {{ keys }}, {{ block }} AS scan_block
+                {%- for function, _, columns in aggregates %}{% for name, value in columns.items() -%}
+                    , {{ function }}({{ value }}) AS {{ name }}_total
+                {%- endfor %}{% endfor %}
+            FROM {{ source }} GROUP BY {{ keys }}, {{ block }})
+        WINDOW carried AS (
+            PARTITION BY {{ keys }} ORDER BY scan_block{{ direction }} ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
+     ) scan_carry USING ({{ keys }}, scan_block))
+{%- endmacro %}
+
+{#- For each `keys` of `probes` (station, slot, had): the first position at that station of an entry above `had`.
+    That entry is either number `had` + 1 or begins a run (see derived/orders.sql). -#}
+{% macro first_beyond(probes, keys) -%}
+    (SELECT {{ keys }}, min(beyond) AS position
+     FROM (
+        SELECT q.*, least({{ pick('x.p', 'q.station') }}, r.position) AS beyond
+        FROM {{ probes }} q
+        LEFT JOIN entries x ON x.id = {{ id('q.slot', 'q.had + 1') }}
+        LEFT JOIN runs r ON r.station = q.station AND r.slot = q.slot AND r.n > q.had)
+     GROUP BY {{ keys }})
+{%- endmacro %}
+
+{#- The histogram bucket of a duration in microseconds; see model/histograms.py. -#}
+{% macro histogram_bucket(duration) -%}
+    if({{ duration }} < 0, {{ NEGATIVE }}, CAST(floor(log10(greatest({{ duration }}, 1)) * {{ PER_DECADE }}) AS BIGINT))
+{%- endmacro %}
+
+{#- The severity of a finding about station mail that rests on the logs of the given stations. -#}
+{% macro mail_severity() -%}
+    if({% for station in varargs %}{{ among(station, mail_unsure) }}{{ ' OR ' if not loop.last }}{% endfor %}, 'undecided', 'violation')
+{%- endmacro %}

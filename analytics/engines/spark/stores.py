@@ -1,0 +1,77 @@
+"""The places where Spark keeps the intermediate tables of a run."""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import suppress
+from typing import TYPE_CHECKING, Protocol
+
+from roamcast.analytics.engines.staging import Staging, run_folder_name
+from roamcast.analytics.storage.locations import Location
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+
+PARTITION = "event"
+ROW_GROUP_BYTES = 16 << 20
+
+
+class Store(Protocol):
+    """Named tables that last for one run."""
+
+    def save(self, name: str, frame: DataFrame) -> DataFrame:
+        """Compute `frame`, and return a frame that reads the result."""
+
+    def remove(self, name: str) -> None:
+        """Free the space of a table, if there is one of that name."""
+
+    def close(self) -> None:
+        """Free the space of all tables."""
+
+
+def open_store(session: SparkSession, staging: str | None) -> Store:
+    """Return a store in the directory `staging`, or on the executors. Raises EngineError."""
+    return ExecutorStore() if staging is None else ParquetStore(session, Location(staging))
+
+
+class ParquetStore:
+    """A `Store` of Parquet files in a directory that all executors reach."""
+
+    def __init__(self, session: SparkSession, parent: Location) -> None:
+        self._session = session
+        self._local = None if parent.local_path is None else Staging(parent.local_path)
+        self._url = f"file:{self._local.path}" if self._local else f"{parent.url.rstrip('/')}/{run_folder_name()}"
+
+    def save(self, name: str, frame: DataFrame) -> DataFrame:
+        """See `Store`."""
+        writer = frame.write.options(**{"parquet.block.size": ROW_GROUP_BYTES, "parquet.enable.dictionary": False})
+        (writer.partitionBy(PARTITION) if frame.columns[-1] == PARTITION else writer).parquet(f"{self._url}/{name}")
+        reader = self._session.read.schema(frame.schema).option("__globPaths__", "false")
+        return reader.parquet(f"{self._url}/{name}")
+
+    def remove(self, name: str) -> None:
+        """See `Store`. Remote tables stay until `close`."""
+        if self._local:
+            shutil.rmtree(self._local.path / name, ignore_errors=True)
+
+    def close(self) -> None:
+        """See `Store`. Spark cannot delete a remote folder, but it can replace it with an empty one."""
+        if self._local:
+            self._local.close()
+            return
+        with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
+            self._session.range(0).write.parquet(self._url, "overwrite")
+
+
+class ExecutorStore:
+    """A `Store` on the executors' own disks, which needs no shared storage. Spark frees what is unreferenced."""
+
+    def save(self, name: str, frame: DataFrame) -> DataFrame:
+        """See `Store`."""
+        return frame.localCheckpoint()
+
+    def remove(self, name: str) -> None:
+        """See `Store`."""
+
+    def close(self) -> None:
+        """See `Store`."""

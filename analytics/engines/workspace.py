@@ -1,0 +1,174 @@
+"""The relations of one audit run on an engine. Each is computed when a query first refers to it."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import count
+from typing import Any
+
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.engines.interface import Engine, Row, Say, silent
+from roamcast.analytics.engines.steps import Step, all_steps, macros
+
+GroupTask = tuple[Callable[[pa.Table], pa.Table], pa.Schema]
+"""The function of a `groups` step, and the schema of its result."""
+
+_REFERENCE = re.compile(r"\b(FROM|JOIN)\s+(\w+)")
+
+
+class Workspace:
+    """Runs the steps of the SQL files (see steps.py).
+
+    Relations have a unique prefix on the engine, so a run disturbs neither another run nor a caller's own views.
+    """
+
+    def __init__(self, engine: Engine, say: Say = silent) -> None:
+        self.engine = engine
+        self.say = say
+        self.group_tasks: dict[str, GroupTask] = {}
+        self._prefix = f"audit_{secrets.token_hex(4)}_"
+        self._steps = {step.name: step for step in all_steps() if step.kind != "check"}
+        self._relations: dict[str, str] = {}
+        self._unsent: dict[str, pa.Table] = {}
+        self._sizes: dict[str, int] = {}
+        self._answers: dict[tuple[str, str], bool] = {}
+        self._variables: dict[str, Any] = {"any": self.any, "count": self.count, "vector": self._vector}
+        self._scope: dict[str, Any] | None = None
+
+    def define(self, **variables: Any) -> None:
+        """Make variables available to the steps that have not run yet."""
+        self._variables |= variables
+        self._scope = None
+
+    def close(self) -> None:
+        """Drop all relations."""
+        while self._relations:
+            self.engine.drop(self._relations.popitem()[1])
+
+    # ---- inputs ----
+
+    def create(self, name: str, store: Callable[[str], None]) -> None:
+        """Create the relation `name` by calling `store` with its name on the engine."""
+        store(self._prefix + name)
+        self._relations[name] = self._prefix + name
+
+    def put(self, name: str, rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> None:
+        """Define or replace a small relation with the driver's rows."""
+        table = pa.Table.from_pylist(list(rows), schema)
+        if name in self._relations:
+            self.engine.drop(self._relations.pop(name))
+        self._unsent[name] = table
+        self._sizes[name] = table.num_rows
+
+    def declare(self, name: str, sql: str, size: int) -> None:
+        """Add a view whose number of rows is known."""
+        self._steps[name] = Step("view", name, "", "true", "", sql)
+        self._sizes[name] = size
+
+    # ---- results ----
+
+    def any(self, name: str, where: str = "") -> bool:
+        """Return whether a relation has a row, optionally one that satisfies a SQL condition."""
+        if name in self._sizes and not (where and self._sizes[name]):
+            return self._sizes[name] > 0
+        if (name, where) not in self._answers:
+            may_have_rows = name not in self._steps or self.applies(self._steps[name])
+            self._answers[name, where] = may_have_rows and self._has_row(name, where or "true")
+        return self._answers[name, where]
+
+    def count(self, name: str) -> int:
+        """Return the number of rows of a relation from `put` or `declare`."""
+        return self._sizes[name]
+
+    def applies(self, step: Step) -> bool:
+        """Return whether a step's condition holds."""
+        return bool(step.applies(self._full_scope()))
+
+    def fetch(self, name: str) -> list[Row]:
+        """Return the rows of a `query` step."""
+        step = self._steps[name]
+        return self.rows(self.render(step)) if self.applies(step) else []
+
+    def stream(self, name: str, schema: pa.Schema) -> Iterator[pa.RecordBatch]:
+        """Stream the rows of a `query` step, whose columns correspond to those of `schema`."""
+        step = self._steps[name]
+        if not self.applies(step):
+            return
+        for batch in self.engine.batches(self._resolved(self.render(step))):
+            columns = [_converted(values, field.type) for values, field in zip(batch.columns, schema, strict=True)]
+            yield pa.record_batch(columns, schema=schema)
+
+    def rows(self, sql: str) -> list[Row]:
+        """Return the rows of a small query on this workspace's relations."""
+        return self.engine.rows(self._resolved(sql))
+
+    def render(self, step: Step, **variables: Any) -> str:
+        """Return the SQL of a step."""
+        return step.template.render(self._full_scope(), **variables)
+
+    # ---- evaluation ----
+
+    def _full_scope(self) -> dict[str, Any]:
+        if self._scope is None:
+            module = vars(macros().make_module(self._variables))
+            self._scope = self._variables | {name: macro for name, macro in module.items() if not name.startswith("_")}
+        return self._scope
+
+    def _vector(self, name: str, value: str) -> dict[str, str]:
+        """Return {name: value} for each slot, with the slot in place of `#`."""
+        return {name.replace("#", str(slot)): value.replace("#", str(slot)) for slot in self._variables["slots"]}
+
+    def _has_row(self, name: str, where: str) -> bool:
+        return bool(self.rows(f"SELECT 1 AS found FROM {name} WHERE {where} LIMIT 1"))
+
+    def _resolved(self, sql: str) -> str:
+        """Compute the relations that `sql` refers to, and insert their names on the engine."""
+
+        def resolve(reference: re.Match[str]) -> str:
+            keyword, name = reference.groups()
+            if name in self._unsent:
+                self._send(name, self._unsent.pop(name))
+            elif name not in self._relations and name in self._steps:
+                self._build(self._steps[name])
+            return f"{keyword} {self._relations.get(name, name)}"
+
+        return _REFERENCE.sub(resolve, sql)
+
+    def _send(self, name: str, table: pa.Table) -> None:
+        self.create(name, lambda stored: self.engine.generate(stored, 1, lambda _: table.to_batches(), table.schema))
+
+    def _build(self, step: Step) -> None:
+        if step.kind == "fixpoint":
+            self._iterate(step)
+            return
+        sql = self._resolved(self.render(step))
+        if not self.applies(step):
+            sql = f"SELECT * FROM ({sql}) WHERE false"
+        if step.kind == "view":
+            self.create(step.name, lambda stored: self.engine.view(stored, sql))
+            return
+        self.say(f"computing {step.name}")
+        if step.kind == "groups":
+            self.create(step.name, lambda stored: self.engine.map_groups(stored, sql, *self.group_tasks[step.name]))
+        else:
+            self.create(step.name, lambda stored: self.engine.keep(stored, sql))
+
+    def _iterate(self, step: Step) -> None:
+        for number in count():
+            sql = self._resolved(self.render(step, round=number))
+            self.say(f"computing {step.name}, round {number}")
+            previous = self._relations.get(step.name)
+            self.engine.keep(f"{self._prefix}{step.name}_{number}", sql)
+            self._relations[step.name] = f"{self._prefix}{step.name}_{number}"
+            if previous is not None:
+                self.engine.drop(previous)
+            if not self._has_row(step.name, "has_changed"):
+                return
+
+
+def _converted(values: pa.Array, kind: pa.DataType) -> pa.Array:
+    """Cast a column. Spark has no unsigned integers, so those travel as signed ones with the same bits."""
+    return values.cast(pa.int64()).view(kind) if kind == pa.uint64() else values.cast(kind)

@@ -1,0 +1,193 @@
+"""The tasks that turn segment files into rows of the relation `events`.
+
+All kinds of events share one schema, whose columns are numbered. `event_view` gives them their names again. Each file
+also yields one row of the kind `SUMMARY`, which is all that the driver reads.
+"""
+
+from __future__ import annotations
+
+import errno
+import json
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, BinaryIO
+
+import numpy as np
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.ingest.bounds import chosen, only_possible
+from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
+from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT
+from roamcast.transport.segment.format import MAGIC
+
+SKIP, READ, PEEK, VERIFY = range(4)
+"""What a run needs of a segment: nothing, its events, its header, or its header and status."""
+
+Wanted = Callable[[Mapping[str, Any]], int]
+"""Returns what a run needs of the segment with a header, which is empty if the file has none."""
+
+SUFFIX = ".rclog"
+SUMMARY = -1
+EVENT_CODES = {event: code for code, event in enumerate(EVENTS)}
+BATCH_ROWS = 65_536
+SEQ_MAX = (1 << 31) - 1
+
+RENAMED = {"at": "opening", "left": "remaining"}
+"""The SQL names of the columns whose own names are reserved words."""
+
+
+def _layout(columns: Mapping[str, str]) -> dict[str, str]:
+    """Return the column of `SCHEMA` for each column of an event."""
+    numbers = [name for name, kind in columns.items() if kind not in (INTS, TEXT)]
+    lists = [name for name, kind in columns.items() if kind == INTS]
+    return (
+        {name: f"number{index}" for index, name in enumerate(numbers)}
+        | {name: f"list{index}" for index, name in enumerate(lists)}
+        | {name: "text" for name, kind in columns.items() if kind == TEXT}
+    )
+
+
+LAYOUTS = {event: _layout(columns) for event, columns in EVENTS.items()}
+_TYPES = {"number": pa.int64(), "list": pa.list_(pa.int64()), "text": pa.string()}
+_SHARED = sorted({column for layout in LAYOUTS.values() for column in layout.values()})
+SCHEMA = pa.schema(
+    [(name, pa.int64()) for name in ("file", "station", "seg", "off", "wall")]
+    + [(name, _TYPES[name.rstrip("0123456789")]) for name in _SHARED]
+    + [("event", pa.int32())]
+)
+
+
+def event_view(event: str, source: str) -> str:
+    """Return the query that selects one kind of event from `source`, with the names of its columns."""
+    columns = "".join(f", {column} AS {RENAMED.get(name, name)}" for name, column in LAYOUTS[event].items())
+    return f"SELECT file, station, seg, off, wall{columns} FROM {source} WHERE event = {EVENT_CODES[event]}"
+
+
+@dataclass(frozen=True)
+class Decoder:
+    """Reads, verifies and converts segments. Whatever a file contains, it yields rows and does not raise."""
+
+    wanted: Wanted
+    keys: Keys | None = None
+    """None: signatures are not checked."""
+    until: int = 0
+    """Events from this time on are left out; 0 for none."""
+
+    def of_file(self, file: int, path: str, open_file: Callable[[], BinaryIO]) -> Iterator[pa.RecordBatch]:
+        """Yield the rows of the file with the number `file`. `path` is its name in reports."""
+        try:
+            with open_file() as stream:
+                segment = self._read(stream, path)
+        except OSError as error:
+            status = DAMAGED if path.endswith(SUFFIX) else FOREIGN
+            segment = Segment({}, {}, status, f"{path} ({error.strerror or error})")
+        if segment is not None:
+            yield from self.of_segment(file, segment)
+
+    def of_segment(self, file: int, segment: Segment) -> Iterator[pa.RecordBatch]:
+        """Yield the rows of a decoded segment."""
+        need = self.wanted(segment.header)
+        if need == SKIP:
+            return
+        segment = only_possible(self._clipped(segment)) if need == READ else replace(segment, events={})
+        yield _batch(1, {"file": file, "event": SUMMARY, "text": pa.array([_summary(segment)])})
+        if segment.readable:
+            yield from event_batches(file, segment, min(max(1, int(segment.header.get("seq") or 0)), SEQ_MAX))
+
+    def _read(self, stream: BinaryIO, path: str) -> Segment | None:
+        head = stream.read(HEADER_BYTES)
+        if not head.startswith(MAGIC) and not path.endswith(SUFFIX):
+            return Segment({}, {}, FOREIGN, path)
+        header = header_in(head) or {}
+        need = self.wanted(header)
+        if need == SKIP:
+            return None
+        if need == PEEK:
+            return Segment(header, {}, OPEN, path)
+        if stream.seek(0, 2) > BYTES_MAX:
+            raise OSError(errno.EFBIG, "larger than a segment can be")
+        stream.seek(len(head))
+        return decode(head + stream.read(), path, self.keys)
+
+    def _clipped(self, segment: Segment) -> Segment:
+        if not self.until:
+            return segment
+        events = {}
+        for event, columns in segment.events.items():
+            is_early = np.asarray(columns["wall"]) < self.until
+            events[event] = columns if is_early.all() else chosen(columns, is_early)
+        return replace(segment, events=events)
+
+
+def event_batches(file: int, segment: Segment, seq: int) -> Iterator[pa.RecordBatch]:
+    """Yield the events of a segment. `seq` is its number, or 0 for events that an earlier night has carried."""
+    for event, columns in segment.events.items():
+        if event not in LAYOUTS or not (count := rows(columns)):
+            continue
+        values = {"file": file, "station": segment.station, "seg": seq, "event": EVENT_CODES[event]}
+        values["off"] = np.arange(count) if columns.get("seq") is None else _numbers(columns, "seq")
+        values["wall"] = _numbers(columns, "wall")
+        for name, column in LAYOUTS[event].items():
+            values[column] = _CONVERTERS.get(EVENTS[event][name], _numbers)(columns, name)
+        batch = _batch(count, values)
+        for start in range(0, count, BATCH_ROWS):
+            yield batch.slice(start, BATCH_ROWS)
+
+
+def _numbers(columns: Columns, name: str) -> Any:
+    """Return a column as signed integers with the same bits. A column that the segment lacks is 0."""
+    return 0 if columns.get(name) is None else np.asarray(columns[name]).astype(np.int64, copy=False)
+
+
+def _lists(columns: Columns, name: str) -> pa.Array:
+    offsets = np.zeros(rows(columns) + 1, np.int32)
+    if columns.get(name + "_len") is None:
+        return pa.ListArray.from_arrays(offsets, np.zeros(0, np.int64))
+    offsets[1:] = np.cumsum(columns[name + "_len"])
+    return pa.ListArray.from_arrays(offsets, _numbers(columns, name))
+
+
+def _texts(columns: Columns, name: str) -> pa.Array:
+    return pa.array([str(text) for text in columns.get(name) or [""] * rows(columns)], pa.string())
+
+
+_CONVERTERS: dict[str, Callable[[Columns, str], Any]] = {INTS: _lists, TEXT: _texts}
+
+
+def _batch(count: int, values: Mapping[str, Any]) -> pa.RecordBatch:
+    """Return a batch of `SCHEMA`. An integer stands for a constant column, and absent columns are null."""
+
+    def array(field: pa.Field) -> Any:
+        value = values.get(field.name)
+        if value is None:
+            return pa.nulls(count, field.type)
+        return np.full(count, value, field.type.to_pandas_dtype()) if isinstance(value, int) else value
+
+    return pa.record_batch([array(field) for field in SCHEMA], schema=SCHEMA)
+
+
+def _summary(segment: Segment) -> str:
+    walls = [columns["wall"] for columns in segment.events.values() if rows(columns)]
+    fields = {
+        "header": dict(segment.header),
+        "status": segment.status,
+        "path": segment.path,
+        "end": segment.end,
+        "closed": segment.closed,
+        "count": segment.count,
+        "used": {event: rows(columns) for event, columns in segment.events.items()},
+        "wall_first": min((int(np.min(wall)) for wall in walls), default=0),
+        "wall_last": max((int(np.max(wall)) for wall in walls), default=0),
+    }
+    return json.dumps(fields, default=bytes.hex)
+
+
+def parse_summary(file: int, text: str) -> SegmentFile:
+    """Return the segment that a `SUMMARY` row describes."""
+    fields = json.loads(text)
+    header = fields["header"]
+    if header:
+        header["prev"] = bytes.fromhex(header.get("prev") or "")
+        header["peers"] = {int(slot): (seq, bytes.fromhex(end)) for slot, (seq, end) in header.get("peers", {}).items()}
+    return SegmentFile(**fields | {"end": bytes.fromhex(fields["end"])}, events={}, file=file)

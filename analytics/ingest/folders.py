@@ -1,0 +1,149 @@
+"""The sources of segments: a folder of logs on any file system, or segments in memory.
+
+The driver only lists a folder. Tasks read the files: through the engine if it has the file system, else through fsspec.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path, PurePosixPath
+from typing import BinaryIO, Protocol
+
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
+from roamcast.analytics.ingest.decoding import SCHEMA, Decoder
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.storage.locations import Location
+from roamcast.transport.segment.keys import KEYS_NAME
+from roamcast.transport.url_secrets import shown
+
+
+class SegmentSource(Protocol):
+    """Segments that are numbered from 0."""
+
+    def __len__(self) -> int: ...
+
+    def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
+        """Store the rows of some segments as the relation `name`."""
+
+
+@dataclass(frozen=True)
+class Segments:
+    """A `SegmentSource` of segments that are already decoded."""
+
+    segments: Sequence[Segment]
+
+    def __len__(self) -> int:
+        return len(self.segments)
+
+    def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
+        """See `SegmentSource`."""
+        engine.generate(name, len(files), lambda i: decoder.of_segment(files[i], self.segments[files[i]]), SCHEMA)
+
+
+class LogFolder:
+    """A `SegmentSource` of all files below a folder, except hidden files and keys.json.
+
+    Raises:
+        EngineError: There is no such folder, or it cannot be listed.
+        UnsupportedLocation: Neither the engine nor fsspec serves its scheme.
+    """
+
+    def __init__(self, engine: Engine, url: str) -> None:
+        location = Location(url)
+        self._reader: FileReader | None = None
+        if location.local_path is not None:
+            self._root = os.path.abspath(location.local_path)
+            self.shown = os.path.join(Path(location.local_path), "").removeprefix("./")
+            names = _local_files(location.local_path)
+        else:
+            self._root = url.rstrip("/")
+            self.shown = shown(self._root) + "/"
+            if isinstance(engine, FileReader) and (names_of_engine := engine.list_files(url)) is not None:
+                self._reader, names = engine, names_of_engine
+            else:
+                names = _remote_files(location)
+        visible = sorted(name for name in names if not PurePosixPath(name).name.startswith("."))
+        self._key_files = [name for name in visible if PurePosixPath(name).name == KEYS_NAME]
+        self._names = [name for name in visible if PurePosixPath(name).name != KEYS_NAME]
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+    def key_files(self, bytes_max: int) -> Iterator[tuple[str, bytes | OSError]]:
+        """Yield the relative path of each keys.json, with its first bytes or the reason why it cannot be read."""
+        if self._reader is not None:
+            yield from self._reader.read_files(self._root, self._key_files, bytes_max)
+            return
+        for name in self._key_files:
+            try:
+                with _open(self._root, name) as stream:
+                    yield name, stream.read(bytes_max)
+            except OSError as error:
+                yield name, error
+
+    def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
+        """See `SegmentSource`."""
+        root, prefix = self._root, self.shown
+        numbers = {self._names[file]: file for file in files}
+        paths = list(numbers)
+
+        def from_path(index: int) -> Iterator[pa.RecordBatch]:
+            path = paths[index]
+            return decoder.of_file(numbers[path], printable(prefix + path), partial(_open, root, path))
+
+        def from_content(path: str, content: bytes) -> Iterator[pa.RecordBatch]:
+            return decoder.of_file(numbers[path], printable(prefix + path), partial(io.BytesIO, content))
+
+        if self._reader is not None and paths:
+            self._reader.generate_from_files(name, root, paths, from_content, SCHEMA)
+        else:
+            engine.generate(name, len(paths), from_path, SCHEMA)
+
+
+def printable(path: str) -> str:
+    """Return a file name, which may be any bytes, as valid text."""
+    return path.encode(errors="backslashreplace").decode()
+
+
+def _open(root: str, name: str) -> BinaryIO:
+    if "://" not in root:
+        return Path(root, name).open("rb")
+    system, path = Location(root).open()
+    stream: BinaryIO = system.open(f"{path}/{name}", "rb", cache_type="none")
+    return stream
+
+
+def _local_files(root: str) -> list[str]:
+    """Return the relative paths of all files. Symbolic links are followed, but each folder is listed once."""
+    if not os.path.isdir(root):
+        raise EngineError(f"{root}: no such directory")
+    names: list[str] = []
+    listed = set()
+    for folder, subfolders, files in os.walk(root, followlinks=True):
+        if (real := os.path.realpath(folder)) in listed:
+            subfolders.clear()
+            continue
+        listed.add(real)
+        subfolders.sort(key=lambda name: (os.path.islink(os.path.join(folder, name)), name))
+        paths = (os.path.join(folder, file) for file in files)
+        names += (os.path.relpath(path, root) for path in paths if os.path.isfile(path))
+    return names
+
+
+def _remote_files(location: Location) -> list[str]:
+    system, root = location.open()
+    try:
+        system.invalidate_cache()
+        paths = system.find(root)
+        exists = bool(paths) or system.isdir(root)
+    except Exception as error:  # each file system has exceptions of its own
+        raise EngineError(f"{shown(location.url)}: cannot be listed ({error})") from None
+    if not exists:
+        raise EngineError(f"{shown(location.url)}: no such directory")
+    return [path.removeprefix(root + "/") for path in paths if not path.endswith("/")]

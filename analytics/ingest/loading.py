@@ -1,0 +1,156 @@
+"""Loading of a run's segments into a workspace, as one view per kind of event (`order_events` and so on)."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.engines.interface import EngineError
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.ingest.decoding import (
+    PEEK,
+    READ,
+    SCHEMA,
+    SUMMARY,
+    VERIFY,
+    Decoder,
+    event_batches,
+    event_view,
+    parse_summary,
+)
+from roamcast.analytics.ingest.folders import SegmentSource
+from roamcast.analytics.model import tables
+from roamcast.analytics.model.evidence import FOREIGN, OK, Segment, SegmentFile, rows, without_copies
+from roamcast.analytics.model.tables import INFO, UNDECIDED
+from roamcast.middleware.model.delivery_log import EVENTS
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """The files of a run."""
+
+    group: str
+    """Empty if no station has a closed segment."""
+    segments: list[SegmentFile]
+    """The segments that were read, without copies, sorted by writer and number."""
+    later: list[SegmentFile]
+    """The first segment of each log that begins after the run's period."""
+    carried: int
+    """The number of carried segments. Their `file` is -1, -2 and so on."""
+    findings: list[dict[str, Any]]
+    """About the files that are not used."""
+
+    def table(self) -> pa.Table:
+        """Return `segments` as `tables.SEGMENTS`."""
+        return pa.Table.from_pylist([_row(segment) for segment in self.segments], tables.SEGMENTS)
+
+
+def load(workspace: Workspace, source: SegmentSource, decoder: Decoder, carried: Sequence[Segment] = ()) -> Loaded:
+    """Decode the segments in tasks, and declare the views of their events and of the `carried` ones.
+
+    Raises:
+        EngineError: The engine failed, or the segments belong to several groups.
+    """
+    workspace.say(f"reading {len(source)} files")
+    files = _decode(workspace, "events", source, range(len(source)), decoder)
+    ignored = [file for file in files if file.status == FOREIGN]
+    files = [file for file in files if file.status != FOREIGN]
+    read = [file for file in files if decoder.wanted(file.header) == READ]
+    later = _first_of_each_log(file for file in files if decoder.wanted(file.header) == PEEK)
+    if later:
+        verifier = replace(decoder, wanted=lambda _: VERIFY)
+        later = _decode(workspace, "later_segments", source, [file.file for file in later], verifier)
+
+    group = _group_of([*read, *later])
+    strangers = [file for file in (*read, *later) if group and file.header.get("group", group) != group]
+    excluded = {file.file for file in strangers}
+    segments = without_copies(file for file in read if file.file not in excluded)
+    _declare_views(workspace, read, segments, carried)
+    findings = [*map(_ignored, ignored), *map(_of_other_group, strangers)]
+    return Loaded(group, segments, [file for file in later if file.file not in excluded], len(carried), findings)
+
+
+def _decode(
+    workspace: Workspace, name: str, source: SegmentSource, files: Sequence[int], decoder: Decoder
+) -> list[SegmentFile]:
+    workspace.create(name, lambda stored: source.decode(workspace.engine, stored, files, decoder))
+    summaries = workspace.rows(f"SELECT file, text FROM {name} WHERE event = {SUMMARY}")
+    return sorted((parse_summary(row["file"], row["text"]) for row in summaries), key=lambda file: file.file)
+
+
+def _first_of_each_log(files: Iterable[SegmentFile]) -> list[SegmentFile]:
+    """Return the segments with the lowest number in their log, including copies and forgeries."""
+    firsts: dict[tuple[Any, ...], list[SegmentFile]] = {}
+    for file in sorted(files, key=lambda file: int(file.header["seq"])):
+        same = firsts.setdefault((file.header.get("group"), file.header.get("id"), file.log), [])
+        if not same or same[0].header["seq"] == file.header["seq"]:
+            same.append(file)
+    return [file for same in firsts.values() for file in same]
+
+
+def _group_of(files: Iterable[SegmentFile]) -> str:
+    """Return the group whose stations have closed segments. An unsigned file must not keep an audit from running."""
+    groups = sorted({str(file.header["group"]) for file in files if file.is_station and file.status == OK})
+    if len(groups) > 1:
+        names = " and ".join(map(ascii, groups))
+        raise EngineError(f"found logs of the groups {names}: choose one with --group")
+    return groups[0] if groups else ""
+
+
+def _declare_views(
+    workspace: Workspace, read: Sequence[SegmentFile], kept: Sequence[SegmentFile], carried: Sequence[Segment]
+) -> None:
+    counts: Counter[str] = Counter()
+    for file in kept:
+        counts.update(file.used if file.readable else {})
+    dropped = {file.file for file in read if file.used} - {file.file for file in kept}
+    exclusion = f" AND file NOT IN ({', '.join(map(str, sorted(dropped)))})" if dropped else ""
+
+    carried_counts: Counter[str] = Counter()
+    for segment in carried:
+        carried_counts.update({event: rows(columns) for event, columns in segment.events.items()})
+    if carried:
+        workspace.create(
+            "carried_events",
+            lambda stored: workspace.engine.generate(
+                stored, len(carried), lambda index: event_batches(-1 - index, carried[index], 0), SCHEMA
+            ),
+        )
+    for event in EVENTS:
+        sql = event_view(event, "events") + (exclusion if counts[event] else " AND false")
+        if carried_counts[event]:
+            sql += " UNION ALL " + event_view(event, "carried_events")
+        workspace.declare(f"{event}_events", sql, counts[event] + carried_counts[event])
+
+
+def _ignored(file: SegmentFile) -> dict[str, Any]:
+    return {"kind": "file_ignored", "severity": INFO, "witness": f"{file.path} is not a log segment"}
+
+
+def _of_other_group(file: SegmentFile) -> dict[str, Any]:
+    text = f"{file.path} is of group {file.header['group']!a}, and no station of that has signed it"
+    return {"kind": "segment_of_other_group", "severity": UNDECIDED, "witness": text}
+
+
+def _row(file: SegmentFile) -> dict[str, Any]:
+    header = file.header
+    peers = {str(slot): [seq, end.hex()] for slot, (seq, end) in header.get("peers", {}).items()}
+    return {
+        **{name: str(header.get(name) or "") for name in ("writer", "id", "note")},
+        **{name: int(header.get(name) or 0) for name in ("incarnation", "generation", "seq", "opened")},
+        "slot": file.station,
+        "prev": header.get("prev", b""),
+        "end": file.end,
+        "status": file.status,
+        "events": sum(file.used.values()),
+        "closed": file.closed,
+        "wall_first": file.wall_first,
+        "wall_last": file.wall_last,
+        "path": file.path,
+        "peers": json.dumps(peers, sort_keys=True),
+    }

@@ -1,0 +1,44 @@
+"""The integer encodings of log entries and places, and their text forms."""
+
+from __future__ import annotations
+
+from roamcast.middleware.model.delivery_log import PLACE_SHIFT, PLACE_ZERO
+from roamcast.middleware.model.rows import PRESENCE
+
+SLOT_BITS = 10
+E_BITS = 22
+N_BITS = 44
+"""An entry's id is `slot << N_BITS | n`."""
+
+N_MAX = (1 << N_BITS) - 1
+
+NEVER = (1 << 63) - 1
+"""A place, position or number that is never reached."""
+
+
+def split_id(entry: int) -> tuple[int, int]:
+    """Return (slot, n) of an entry's id."""
+    return entry >> N_BITS, entry & N_MAX
+
+
+def split_place(place: int) -> tuple[int, int]:
+    """Return (session epoch, position) of a place."""
+    return place >> PLACE_SHIFT, (place & ((1 << PLACE_SHIFT) - 1)) - PLACE_ZERO
+
+
+def id_text(entry: int) -> str:
+    """Return an entry's id as slot:n."""
+    return "{}:{}".format(*split_id(entry))
+
+
+def place_text(place: int) -> str:
+    """Return a place at a host in words."""
+    if place < 0:
+        return "an unknown place"
+    e, position = split_place(place)
+    return f"session {e}, position {position}" if e else "a place before its first session"
+
+
+def topic_text(topic: int) -> str:
+    """Return a topic in words. Logs contain only its number."""
+    return f"the presence of host {topic & ~PRESENCE}" if topic >= PRESENCE else f"topic {topic}"

@@ -1,0 +1,73 @@
+"""The parameters of one run of the checks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from roamcast.analytics.model.days import DAY
+
+MARGIN = 600_000_000
+GRACE = DAY
+
+Head = tuple[int, str]
+"""(seq, chain end in hex) of a segment."""
+
+Followed = tuple[int, int, int, str]
+"""(slot, generation, seq, chain end in hex) of a segment."""
+
+
+@dataclass(frozen=True, slots=True)
+class Before:
+    """What is known about the logs apart from the segments that the run reads."""
+
+    heads: Mapping[tuple[int, int], Head] = field(default_factory=dict)
+    """(slot, generation) -> the last segment that earlier nights have verified."""
+    ended: frozenset[int] = frozenset()
+    """The stations from which no log is expected."""
+    retired: frozenset[int] = frozenset()
+    """The stations that were retired. Their logs must be complete, but need not reach the end of the day."""
+    followed: frozenset[Followed] = frozenset()
+    """The segments that one of a later day continues, so that their logs reach the end of the day."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sizes:
+    """How the work is divided and limited. Only the last two can change a finding."""
+
+    block_bits: int = 16
+    """A window function sees at most 2 ** block_bits positions or numbers."""
+    bucket_bits: int = 10
+    """Range joins match positions in buckets of 2 ** bucket_bits."""
+    live_part: int = 30_000_000
+    """The microseconds of live messages that one task checks, unless their delta requires more."""
+    suspects_max: int = 10_000
+    """The number of late messages whose effects are followed."""
+    search_max: int = 20_000_000
+    """The number of entries that are searched for those effects."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The period that a run covers and what earlier nights have settled. Times are microseconds."""
+
+    since: int = 0
+    """Earlier nights have counted the latencies and handoffs before this time."""
+    until: int = 0
+    """The end of the period, or 0 for none."""
+    margin: int = MARGIN
+    """The time before `until` in which an entry need not be in its origin's log yet."""
+    grace: int = GRACE
+    """The time after which an entry that is absent from its origin's continuing log counts as invented."""
+    before: Before = field(default_factory=Before)
+    floor: Mapping[int, int] = field(default_factory=dict)
+    """Slot -> the first n that is not settled."""
+    stamps: Mapping[int, Mapping[int, int]] = field(default_factory=dict)
+    """Slot -> the vector timestamp of its last settled entry."""
+    numbers: Mapping[tuple[int, int], int] = field(default_factory=dict)
+    """(host, incarnation) -> its last settled sequence number."""
+    mail_unsure: frozenset[int] = frozenset()
+    """The stations for whose logs earlier nights have stopped waiting."""
+    has_subscriptions: bool = True
+    """Whether the carried state includes subscriptions."""
+    sizes: Sizes = field(default_factory=Sizes)

@@ -1,0 +1,208 @@
+"""The timeline of one message or one host, from the published tables of a day (see timeline.sql)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+import pyarrow.parquet as pq  # type: ignore[import-untyped]
+from tabulate import tabulate
+
+from roamcast.analytics.derived.vocabulary import CONSTANTS
+from roamcast.analytics.engines.interface import Engine, Row
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.model.ids import place_text, topic_text
+from roamcast.analytics.report.publish import JSON, TABLES
+from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
+from roamcast.analytics.storage.interface import Output
+from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
+from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind
+
+LINES_MAX = 200
+"""The number of a host's sent messages, and of its pending ones, that are listed."""
+
+STORED = (
+    "acks",
+    "clients",
+    "duplicates",
+    "ended",
+    "findings",
+    "handoffs",
+    "members",
+    "messages",
+    "orders",
+    "pending",
+    "ranges",
+    "resumed",
+    "segments",
+    "sessions",
+)
+
+
+class NotInTables(Exception):
+    """The tables of the day do not have what was asked for."""
+
+
+class _Event(NamedTuple):
+    wall: int
+    station: int
+    text: str
+    source: str = ""
+
+
+class Timelines:
+    """The timelines of one audited day.
+
+    Raises:
+        NotInTables: That day has not been audited.
+    """
+
+    def __init__(self, engine: Engine, output: Output, day: str) -> None:
+        if day not in (days := output.folders_with(JSON)):
+            others = f"the latest is {days[-1]}, which --date selects" if days else "run the audit first"
+            raise NotInTables(f"{output.shown(day)} has no report; {others}")
+        self._day = day
+        self._workspace = Workspace(engine)
+        self._workspace.define(**CONSTANTS, limit=LINES_MAX)
+        for name in STORED:
+            self._load(output, name)
+        self._clients = self._workspace.rows("SELECT client, host, name FROM stored_clients")
+        self._hosts = {row["host"]: shown(row["name"], NAME_MAX) for row in self._clients}
+        segments = self._workspace.rows("SELECT slot, id, seq, path FROM stored_segments WHERE slot > 0 ORDER BY seq")
+        self._stations = {row["slot"]: shown(row["id"], NAME_MAX) for row in segments}
+        self._paths = {(row["slot"], row["seq"]): shown(row["path"]) for row in segments}
+
+    def of_message(self, slot: int, n: int) -> str:
+        """Return where a message was sent, ordered and acknowledged, and for whom it is pending. Raises NotInTables."""
+        self._workspace.define(slot=slot, n=n)
+        entries = self._workspace.fetch("message_entries")
+        if not entries:
+            raise NotInTables(
+                f"message {slot}:{n} is not in the tables of {self._day}; try the day it was sent with --date"
+            )
+        events = [self._sent(entry) for entry in entries]
+        events += map(self._ordered, self._workspace.fetch("message_orders"))
+        events += map(_delivered, self._workspace.fetch("message_deliveries"))
+        pending = [shown(row["name"], NAME_MAX) for row in self._workspace.fetch("message_pending")]
+        return _joined(
+            f"Message {slot}:{n}: {self._described(entries[0])}",
+            self._table(events),
+            f"Still pending for {listed(pending)}." if pending else "Pending for no host.",
+            _findings(self._workspace.fetch("message_findings")),
+        )
+
+    def of_host(self, name: str) -> str:
+        """Return a host's sessions, its sent and pending messages, and its findings. Raises NotInTables."""
+        clients = {row["client"] for row in self._clients if row["name"] == name}
+        if not clients:
+            raise NotInTables(f"no host is named {shown(name, NAME_MAX)!r} in the tables of {self._day}")
+        self._workspace.define(clients=clients)
+        sends, pending = self._workspace.fetch("host_sends"), self._workspace.fetch("host_pending")
+        events = [*self._attendance(), *map(self._sent, reversed(sends))]
+        waiting = [f"  {row['slot']}:{row['n']}  {instant(row['wall'])}  {self._described(row)}" for row in pending]
+        return _joined(
+            f"Host {shown(name, NAME_MAX)}",
+            self._table(events),
+            f"Only the last {len(sends)} of its {sends[0]['total']:,} messages are listed." if _is_cut(sends) else "",
+            "\n".join(
+                [f"{counted(pending[0]['total'], 'message')} still pending:", *waiting, *["  ..."] * _is_cut(pending)]
+            )
+            if pending
+            else "No message is pending.",
+            _findings(self._workspace.fetch("host_findings")),
+        )
+
+    def _load(self, output: Output, name: str) -> None:
+        path = f"{self._day}/{TABLES}/{name}.parquet"
+        try:
+            file = output.open(path)
+        except FileNotFoundError:
+            raise NotInTables(f"{output.shown(path)} does not exist; audit that day again") from None
+        with file:
+            table = pq.ParquetFile(file)
+            self._workspace.create(
+                f"stored_{name}",
+                lambda stored: self._workspace.engine.generate(
+                    stored, 1, lambda _: table.iter_batches(), table.schema_arrow
+                ),
+            )
+
+    def _attendance(self) -> Iterator[_Event]:
+        fetch = self._workspace.fetch
+        for row in fetch("host_members"):
+            text = {ENROLLED: "is enrolled", EXPIRED: "expires or is replaced"}.get(row["what"], "leaves the group")
+            yield _Event(row["wall"], row["station"], text)
+        for row in fetch("host_handoffs"):
+            yield _Event(row["wall"], row["station"], f"is handed off to {self._station(row['to'])}")
+        for row in fetch("host_ends"):
+            what = f"subscription to {topic_text(row['topic'])}" if row["slot"] else "subscriptions"
+            yield _Event(row["wall"], row["station"], f"loses its {what}")
+        for row in fetch("host_sessions"):
+            remarks = (
+                (row["alone"], " by failover"),
+                (row["spooled"], f", with {counted(row['spooled'], 'message')} to replay"),
+                (row["gap"], ", after a gap"),
+            )
+            text = f"begins session {row['e']}" + "".join(remark for applies, remark in remarks if applies)
+            yield _Event(row["wall"], row["station"], text, self._source(row["station"], row["seg"], row["off"]))
+            if row["acked"] is not None:
+                source = self._source(row["ack_station"], row["ack_seg"], row["ack_off"])
+                text = f"has acknowledged session {row['e']} up to position {row['acked']}"
+                yield _Event(row["ack_wall"], row["ack_station"], text, source)
+
+    def _sent(self, entry: Row) -> _Event:
+        text = f"{entry['slot']}:{entry['n']} is accepted: {self._described(entry)}"
+        if entry["sender"] is not None and entry["scope"] is not None:
+            text += f", sent at {place_text(entry['place'])}"
+        return _Event(entry["wall"], entry["slot"], text)
+
+    def _ordered(self, row: Row) -> _Event:
+        text = f"{row['slot']}:{row['n']} is ordered at position {row['position']}"
+        text += " as a duplicate" if row["is_duplicate"] else ""
+        return _Event(row["wall"], row["station"], text, self._source(row["station"], row["seg"], row["off"]))
+
+    def _described(self, entry: Row) -> str:
+        kind, addressee = entry["kind"], entry["addressee"]
+        if kind in PRESENCE_KINDS:
+            return f"{topic_text(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
+        if entry["scope"] is None:
+            return "a control entry"
+        what = {
+            Kind.BROADCAST: "a broadcast",
+            Kind.MAIL: f"a direct message to {self._hosts.get(addressee, f'#{addressee}')}",
+            Kind.REFUSED: "a refused message",
+            Kind.SUB: f"a subscription to {topic_text(addressee)}",
+            Kind.UNSUB: f"an unsubscription from {topic_text(addressee)}",
+            Kind.NOSUB: f"a refused subscription to {topic_text(addressee)}",
+        } | dict.fromkeys(TOPIC_KINDS, f"a message on {topic_text(addressee)}")
+        return f"{what[kind]}, number {entry['number']} of {shown(entry['sender'] or 'an unknown host', NAME_MAX)}"
+
+    def _station(self, slot: int) -> str:
+        return self._stations.get(slot, f"station {slot}")
+
+    def _source(self, station: int, segment: int, row: int) -> str:
+        return f"{self._paths.get((station, segment), f'segment {segment}')} row {row}" if segment else "carried state"
+
+    def _table(self, events: Iterable[_Event]) -> str:
+        ordered = sorted(events, key=lambda event: (not event.wall, event.wall))
+        rows = [(instant(event.wall), self._station(event.station), event.text, event.source) for event in ordered]
+        return tabulate(rows, ("time (UTC)", "station", "event", "log"), tablefmt="plain", disable_numparse=True)
+
+
+def _delivered(row: Row) -> _Event:
+    verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
+    text = f"{shown(row['name'], NAME_MAX)} {verb} it in session {row['e']}, position {row['position']}"
+    return _Event(row["wall"] or 0, row["station"], text)
+
+
+def _is_cut(rows: Sequence[Row]) -> bool:
+    return bool(rows) and rows[0]["total"] > len(rows)
+
+
+def _findings(rows: Sequence[Row]) -> str:
+    lines = [f"  {row['kind']} ({row['severity']}): {shown(row['witness'])}" for row in rows]
+    return "\n".join(["Findings:", *lines]) if lines else "No findings."
+
+
+def _joined(*paragraphs: str) -> str:
+    return "\n\n".join(paragraph for paragraph in paragraphs if paragraph)

@@ -1,0 +1,62 @@
+"""The audit as a function, for notebooks and schedulers that have a Spark session of their own."""
+
+from __future__ import annotations
+
+import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from roamcast.analytics.command import Audit, Request
+from roamcast.analytics.engines.interface import EngineError
+from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.model.days import parse_day, today
+from roamcast.analytics.storage.interface import PublishError
+from roamcast.analytics.storage.locations import UnsupportedLocation, check_apart
+from roamcast.analytics.storage.outputs import open_output
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+__all__ = ["EngineError", "PublishError", "UnsupportedLocation", "audit"]
+
+
+def audit(
+    spark: SparkSession,
+    logs: str | Path,
+    out: str | Path,
+    date: str | datetime.date = "yesterday",
+    *,
+    group: str | None = None,
+    keys: str | Path | None = None,
+    staging: str | Path | None = None,
+    deliveries: bool = False,
+) -> dict[str, Any]:
+    """Audit one day as `roamcast-audit` does, and publish its report.
+
+    Args:
+        spark: A classic or Spark Connect session. It keeps running, with its settings and views unchanged.
+        logs: The directory or URL to which the stations upload their logs.
+        out: The directory or URL of the reports and the carried state.
+        date: A UTC day that is over, `"yesterday"`, or `"all"` for all logs in one run.
+        group: The group to audit, if `logs` has several.
+        keys: A file from `mss-station logs keys`. Only its keys are then trusted.
+        staging: A directory or Hadoop URL for intermediate tables that all executors reach. By default they stay on
+            the executors.
+        deliveries: Whether to export every delivery as well.
+
+    Returns:
+        The content of report.json. Its `verdict` is `"clean"`, `"violated"` or `"undecided"`.
+
+    Raises:
+        ValueError: An argument, the pinned keys or the carried state is invalid.
+        UnsupportedLocation: No installed package serves a URL.
+        EngineError: Spark failed, or the logs cannot be listed.
+        PublishError: The report cannot be written, or another audit is running in `out`.
+    """
+    day = parse_day(str(date), today())
+    staging = None if staging is None else str(staging)
+    check_apart(str(logs), out=str(out), staging=staging)
+    request = Request(logs=str(logs), day=day, group=group, keys=Path(keys) if keys else None, deliveries=deliveries)
+    output = open_output(out)
+    with output.locked(), SparkEngine(spark, staging) as engine:
+        return Audit(engine, output, request).run()

@@ -1,0 +1,123 @@
+"""An `Output` in a local directory.
+
+A folder is written under a hidden name, synced, and then renamed. Its previous content is moved aside just before, and
+back if the rename fails or the run is killed in between.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import BinaryIO
+
+from roamcast.analytics.storage.interface import PART, Create, PublishError
+from roamcast.transport.durable_files import try_lock
+
+LOCK = ".lock"
+OLD = ".old"
+
+
+class DirectoryOutput:
+    """An `Output` on a file system with atomic renames and locks."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+
+    def shown(self, path: str) -> str:
+        """See `Output`."""
+        return str(self.root / path)
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """See `Output`."""
+        try:
+            self.root.mkdir(parents=True, exist_ok=True)
+            file = (self.root / LOCK).open("ab")
+        except OSError as error:
+            raise PublishError(f"{self.root}: reports cannot be written here ({error.strerror})") from None
+        with file:
+            if not try_lock(file.fileno()):
+                raise PublishError(f"{self.root}: another audit is running in this directory")
+            try:
+                self._recover()
+            except OSError as error:
+                raise PublishError(f"{self.root}: cannot remove the leftovers of an earlier run ({error})") from None
+            yield
+
+    def folders_with(self, name: str) -> list[str]:
+        """See `Output`."""
+        return sorted(path.parent.name for path in self.root.glob(f"[!.]*/{name}"))
+
+    def open(self, path: str) -> BinaryIO:
+        """See `Output`."""
+        return (self.root / path).open("rb")
+
+    @contextmanager
+    def replacing(self, folder: str, run: str) -> Iterator[Create]:
+        """See `Output`."""
+        target = self.root / folder
+        part, old = (target.with_name(f".{target.name}.{run}{suffix}") for suffix in (PART, OLD))
+        try:
+            part.mkdir(parents=True)
+            yield partial(_created, part)
+            for path, _, _ in os.walk(part, topdown=False):
+                _sync_folder(Path(path))
+            _swap(part, target, old)
+        except OSError as error:
+            raise PublishError(f"{target}: could not be written ({error}); nothing was changed") from None
+        finally:
+            shutil.rmtree(part, ignore_errors=True)
+
+    def _recover(self) -> None:
+        for old in self._hidden(OLD):
+            target = old.with_name(old.name.split(".")[1])
+            if target.exists():
+                shutil.rmtree(old)
+            else:
+                os.rename(old, target)
+        for part in self._hidden(PART):
+            shutil.rmtree(part)
+
+    def _hidden(self, suffix: str) -> list[Path]:
+        return sorted([*self.root.glob(f".*.*{suffix}"), *self.root.glob(f"[!.]*/.*.*{suffix}")])
+
+
+@contextmanager
+def _created(folder: Path, name: str) -> Iterator[BinaryIO]:
+    path = folder / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("wb") as file:
+        yield file
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def _swap(part: Path, target: Path, old: Path) -> None:
+    existed = target.exists()
+    if existed:
+        os.rename(target, old)
+    try:
+        os.rename(part, target)
+    except BaseException:
+        if existed:
+            os.rename(old, target)
+        raise
+    with suppress(OSError):  # the folder is complete; at worst a power failure brings the previous one back
+        _sync_folder(target.parent)
+    shutil.rmtree(old, ignore_errors=True)
+
+
+def _sync_folder(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some file systems cannot sync folders
+            raise
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,74 @@
+"""Folders that are given as paths or URLs, and the file systems that serve them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path, PurePath, PurePosixPath
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from roamcast.transport.url_secrets import shown
+
+PACKAGES = {
+    "s3": "s3fs",
+    "s3a": "s3fs",
+    "gs": "gcsfs",
+    "gcs": "gcsfs",
+    "abfs": "adlfs",
+    "abfss": "adlfs",
+    "az": "adlfs",
+}
+"""The packages that add the common schemes to fsspec."""
+
+
+class UnsupportedLocation(Exception):
+    """No installed package serves a URL. The message names the package to install."""
+
+
+@dataclass(frozen=True, slots=True)
+class Location:
+    """A local path, a `file:` URL, or a URL for fsspec."""
+
+    url: str
+
+    @property
+    def local_path(self) -> str | None:
+        """The path on this machine, or None for a remote location."""
+        if self.url.startswith("file:"):
+            return unquote(urlsplit(self.url).path)
+        return None if "://" in self.url else self.url
+
+    def open(self) -> tuple[Any, str]:
+        """Return the fsspec file system and the path in it. This does not list or read anything.
+
+        Raises:
+            UnsupportedLocation: fsspec does not know the scheme, or its package is not installed.
+        """
+        import fsspec  # type: ignore[import-untyped]
+
+        if self.local_path is not None:
+            return fsspec.filesystem("file"), self.local_path
+        scheme = self.url.partition("://")[0]
+        try:
+            fsspec.get_filesystem_class(scheme)
+        except ImportError as error:
+            remedy = f"pip install {PACKAGES[scheme]}" if scheme in PACKAGES else str(error)
+            raise UnsupportedLocation(f"{shown(self.url)}: {scheme}:// needs another package: {remedy}") from None
+        except ValueError:
+            raise UnsupportedLocation(
+                f"{shown(self.url)}: no installed package serves {scheme}://; install its fsspec implementation"
+            ) from None
+        system, path = fsspec.core.url_to_fs(self.url)
+        return system, path.rstrip("/")
+
+
+def check_apart(logs: str, **others: str | None) -> None:
+    """Raise ValueError if one of the named folders lies inside the logs."""
+    for name, url in others.items():
+        if url is not None and _canonical(url).is_relative_to(_canonical(logs)):
+            raise ValueError(f"--{name} must be outside --logs, or its files would be read as logs")
+
+
+def _canonical(url: str) -> PurePath:
+    path = Location(url).local_path
+    return PurePosixPath(url.partition("://")[2]) if path is None else Path(path).resolve()

@@ -1,0 +1,95 @@
+"""`roamcast-audit --message` and `--host`: timelines from the published tables."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from roamcast.analytics import cli
+from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.report import timeline
+from roamcast.analytics.report.publish import publish
+from roamcast.analytics.report.timeline import Timelines
+from roamcast.analytics.storage.directory import DirectoryOutput
+from tests.unit.analytics.audit_world import B, C, World, story
+from tests.unit.analytics.auditing import engine, run_whole
+from tests.unit.analytics.reports import about, skipped
+from tests.unit.analytics.test_failover import resent_broadcast
+from tests.unit.analytics.topic_world import topics
+
+pytestmark = pytest.mark.usefixtures("without_charts")
+
+
+def published(world: World, out: Path) -> Timelines:
+    publish(DirectoryOutput(out), run_whole(world.segments(size=1000)), about(WHOLE))
+    return Timelines(engine(), DirectoryOutput(out), WHOLE)
+
+
+def events(text: str) -> list[tuple[str, ...]]:
+    """Return the station and the text of each line of the table."""
+    return [tuple(re.split(r"\s{2,}", line)[1:3]) for line in text.splitlines() if line.startswith("2027")]
+
+
+def test_a_direct_message(tmp_path: Path) -> None:
+    text = published(story(), tmp_path).of_message(1, 4)
+    assert events(text) == [
+        ("station1", "1:4 is accepted: a direct message to bob, number 2 of ann, sent at session 1, position 5"),
+        ("station1", "1:4 is ordered at position 6"),
+        ("station2", "1:4 is ordered at position 6"),
+        ("station2", "bob acknowledges it in session 1, position 6"),
+    ]
+    assert "station1-1.log row" in text and "Pending for no host." in text and "No findings." in text
+
+
+def test_a_topic_message_reaches_its_subscribers_only(tmp_path: Path) -> None:
+    timelines = published(topics(), tmp_path)
+    assert re.findall(r"(\w+) acknowledges", timelines.of_message(2, 3)) == ["ann"]
+
+
+def test_a_resent_message_shows_both_entries(tmp_path: Path) -> None:
+    world, first, second = resent_broadcast()
+    text = published(world, tmp_path).of_message(*first)
+    assert "{}:{} is accepted".format(*second) in text and text.count("as a duplicate") == 2
+    assert sorted(re.findall(r"(\w+) acknowledges", text)) == ["ann", "bob", "cid"]
+
+
+def test_a_lost_message_shows_its_finding(tmp_path: Path) -> None:
+    text = published(skipped(story()), tmp_path).of_message(2, 3)
+    assert "missing (violation): host ann never acknowledged 2:3" in text and "ann acknowledges" not in text
+
+
+def test_a_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(timeline, "LINES_MAX", 2)
+    world = story()
+    for sender in (B, C, C):
+        world.send(sender)
+    world.spread()
+    timelines = published(world, tmp_path)
+    text = timelines.of_host("ann")
+    assert [(station, event.partition(": ")[0]) for station, event in events(text)] == [
+        ("station1", "is enrolled"),
+        ("station1", "begins session 1"),
+        ("station1", "has acknowledged session 1 up to position 5"),
+        ("station1", "1:5 is accepted"),
+        ("station1", "is handed off to station2"),
+        ("station2", "begins session 2"),
+        ("station2", "2:4 is accepted"),
+        ("station2", "has acknowledged session 2 up to position 9"),
+    ]
+    assert "Only the last 2 of its 4 messages" in text and "3 messages still pending:\n  2:5" in text
+    assert "Still pending for ann, bob and cid." in timelines.of_message(2, 5)
+
+
+def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    published(story(), tmp_path)
+    for options, code, said in (
+        (["--date", "all", "--message", "1:4"], 0, "Message 1:4: a direct message to bob"),
+        (["--date", "all", "--host", "ann"], 0, "Host ann"),
+        (["--date", "all", "--message", "1:99"], 3, "message 1:99 is not in the tables"),
+        (["--date", "all", "--host", "o'hara"], 3, "no host is named"),
+        (["--host", "ann"], 3, "has no report; the latest is all"),
+    ):
+        assert cli.main(["--out", str(tmp_path), *options]) == code
+        assert said in capsys.readouterr()[bool(code)]
