@@ -48,6 +48,7 @@ from examples.support.cluster import CommandFailed
 
 LIMIT_S = 540
 LONG_LIMIT_S = 1_200
+AUDIT_LIMIT_S = 60 * 60
 CHECK_FAILURES = lan.NotConverged, log_cost.LogGrowsWithHosts, topic_costs.HeadersDiffer
 """Errors that mean a failed check (exit code 1), as opposed to a run that could not finish (exit code 3)."""
 
@@ -59,7 +60,7 @@ exit codes:
   0  success
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
-     8 + 2 x stations bytes; stations did not converge; or the audit exceeded its CPU limit
+     8 + 2 x stations bytes; stations did not converge; or the audit exceeded a limit
   2  usage error
   3  the benchmark could not run
 """
@@ -95,7 +96,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     for flag, description in {
         "--lan": "configuration replication: recovery and propagation; latency cost of the setting `copies`",
         "--log": "CPU and bytes per delivery log event",
-        "--audit": "the audit on Spark and in one process, against a Spark sort and DuckDB",
+        "--audit": "CPU and memory of the audit on both engines, as logs, hosts and stations grow",
         "--topics": "topics, subscriptions, permissions, presence and direct messages",
         "--headers": "causal header size by station count and traffic pattern",
         "--live": "latency and loss of live messages by offered load, and under floods",
@@ -242,8 +243,8 @@ def main(arguments: list[str]) -> int:
     plan = (quick_plan if args.quick else default_plan)(args.hosts)
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    long = args.audit or args.topics or args.live or args.headers or args.clusters or args.failover
-    signal.alarm(LONG_LIMIT_S if long else LIMIT_S)
+    long = args.topics or args.live or args.headers or args.clusters or args.failover
+    signal.alarm(AUDIT_LIMIT_S if args.audit else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
     try:

@@ -2,73 +2,74 @@
 
 from __future__ import annotations
 
-from benchmarks.audit import CPU_LIMITS, FLOOR, TARGETS
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from benchmarks.audit import BUSY_HOST, FEW_HOSTS, LARGE, LOCAL, MANY_HOSTS, MANY_STATIONS, SMALL, SPARK
 from benchmarks.child import Json
 from benchmarks.tables import table
+
+CPU_LIMITED_FROM = 5_000_000
+"""Order events below which the added CPU time is too small against its variation to be limited."""
+
+
+class Limit(NamedTuple):
+    name: str
+    value: float
+    most: float
+
+
+def limits(results: Json) -> Iterator[Limit]:
+    """Yield the figures that must not be exceeded."""
+    cases = results["audit"]
+    small = cases[SMALL][SPARK]
+    for name in (LARGE, BUSY_HOST, MANY_STATIONS):
+        spark = cases[name][SPARK]
+        yield Limit(f"{name}: driver above the small case, MiB", spark["driver_mib"] - small["driver_mib"], 100)
+        yield Limit(f"{name}: worker above the small case, MiB", spark["worker_mib"] - small["worker_mib"], 200)
+        yield Limit(f"{name}: local engine, MiB", cases[name][LOCAL]["driver_mib"], 1024)
+    for engine in (SPARK, LOCAL):
+        ratio = cases[MANY_HOSTS][engine]["cpu_s"] / cases[FEW_HOSTS][engine]["cpu_s"]
+        yield Limit(f"CPU for 30 times the hosts on {engine}, ratio", ratio, 2)
+    if cases[LARGE]["order_events"] >= CPU_LIMITED_FROM:
+        driver, total = (cases[LARGE][SPARK][key] - small[key] for key in ("driver_cpu_s", "cpu_s"))
+        yield Limit("driver's share of the added CPU, %", 100 * driver / total, 10)
 
 
 def report(results: Json) -> str:
     """Format the results."""
-    return "\n".join([*(size(entry) for entry in results["audit"]), hard(results["hard"])])
-
-
-def size(results: Json) -> str:
-    """Format the results for one input size."""
-    methods = results["ways"]
-    floor = methods[FLOOR]
-    rows = []
-    for name, entry in methods.items():
-        ratio = entry["cpu_s"] / floor["cpu_s"]
-        goal = TARGETS.get(name)
-        cells = [
-            f"{entry['wall_s']:.2f}",
-            f"{entry['cpu_s']:.2f}",
-            f"{1e6 * entry['cpu_s'] / results['deliveries']:.2f}",
-        ]
-        rows.append([name, *cells, f"{ratio:.2f} x", "" if goal is None else f"{goal:g} x"])
-    head = ["", "wall, s", "CPU, s", "us/delivery", "CPU / floor", "target"]
-    notes = [
-        f"50 stations, 200 hosts, {results['events']:,} events in files; local[2], 1 GiB heap. CPU time is the sum of "
-        "driver, JVM and workers.",
-        "checks: from tables to verdict, by buckets of hosts. Logs hold deliveries as ranges, so nothing is shuffled.",
-        "from files: decoding, hash chains, ingest and checks. The SQL query checks less than the audit.",
-        f"Peak memory, MiB: {memory(results['peak_mib'])}",
+    head = [
+        "",
+        "engine",
+        "order events",
+        "deliveries",
+        "wall, s",
+        "CPU, s",
+        "of driver",
+        "driver, MiB",
+        "worker",
+        "JVM",
     ]
-    return table(f"Audit of {results['deliveries']:,} deliveries", head, rows, notes)
-
-
-def hard(results: list[Json]) -> str:
-    """Format the results of the stress cases."""
     rows = [
         [
-            entry["name"],
-            f"{entry['deliveries']:,}",
-            f"{entry['files']:,}",
-            f"{entry['wall_s']:.1f}",
-            f"{entry['cpu_s']:.1f}",
-            memory(entry["peak_mib"]),
+            name,
+            engine,
+            f"{case['order_events']:,}",
+            f"{case[engine]['deliveries']:,}",
+            *(f"{case[engine][key]:.1f}" for key in ("wall_s", "cpu_s", "driver_cpu_s")),
+            *(f"{case[engine][key]:,}" for key in ("driver_mib", "worker_mib", "jvm_mib")),
         ]
-        for entry in results
+        for name, case in results["audit"].items()
+        for engine in (SPARK, LOCAL)
     ]
-    head = ["", "deliveries", "files", "wall, s", "CPU, s", "peak memory, MiB"]
-    return table("Stress cases, from files, on Spark with a 1 GiB heap", head, rows)
-
-
-def memory(peaks: Json) -> str:
-    """Format the peak memory of each process, largest first."""
-    return ", ".join(f"{name.split()[0]} {mib:,}" for name, mib in sorted(peaks.items(), key=lambda entry: -entry[1]))
-
-
-LIMITED_FROM = 2_000_000
-"""Deliveries below which fixed costs dominate, so the CPU limits do not apply."""
+    notes = [
+        "From signed files to the published report; local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
+        "10 stations, 200 hosts and 99 % direct messages, unless named otherwise. The host cases have no broadcasts.",
+    ]
+    checked = [[limit.name, f"{limit.value:.1f}", f"{limit.most:g}"] for limit in limits(results)]
+    return table("Audit", head, rows, notes) + "\n" + table("Limits", ["", "measured", "at most"], checked)
 
 
 def passed(results: Json) -> bool:
-    """Return whether the Spark engine is within its CPU limits at every size to which they apply."""
-    return not any(over(entry) for entry in results["audit"] if entry["deliveries"] >= LIMITED_FROM)
-
-
-def over(results: Json) -> list[str]:
-    """Return the methods that exceeded their CPU limit."""
-    methods = results["ways"]
-    return [name for name, gate in CPU_LIMITS.items() if methods[name]["cpu_s"] > gate * methods[FLOOR]["cpu_s"]]
+    """Return whether every figure is within its limit."""
+    return all(limit.value <= limit.most for limit in limits(results))

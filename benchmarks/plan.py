@@ -22,10 +22,8 @@ class Plan:
     """Host counts at which header sizes must be equal."""
     lan_changes: int
     """Number of configuration changes whose propagation is timed."""
-    audit_messages: tuple[int, ...]
-    """Audit sizes, in broadcasts to 200 hosts."""
-    audit_hard: float
-    """Scale of the audit's stress cases; 1 is full size."""
+    audit_order_events: int
+    """The size of the audit's largest cases."""
     topics: tuple[int, ...] = (1, 10, 1_000)
     """Topic counts for the topic fan-out rounds."""
     topic_stations: tuple[int, ...] = (2, 4, 8, 16)
@@ -57,8 +55,7 @@ def default_plan(hosts: tuple[int, ...]) -> Plan:
         moves=160,
         headers_at=(10, 1_000),
         lan_changes=20,
-        audit_messages=(5_000, 50_000),
-        audit_hard=1.0,
+        audit_order_events=5_000_000,
     )
 
 
@@ -72,8 +69,7 @@ def quick_plan(hosts: tuple[int, ...]) -> Plan:
         moves=32,
         headers_at=(10, 1_000),
         lan_changes=5,
-        audit_messages=(5_000,),
-        audit_hard=0.1,
+        audit_order_events=100_000,
         topics=(1, 1_000),
         topic_stations=(2, 8),
         live_stations=(2,),

@@ -1,76 +1,182 @@
 """Synthetic delivery logs of a large, correct group, generated as columns without running the protocol.
 
-Delays between stations obey the triangle inequality, so every station's order is causal. Hosts move a few times.
+Delays between stations obey the triangle inequality, so every station's order is causal. The hour is divided into legs.
+All hosts move between two legs, during a pause in which every message reaches every station.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import numpy as np
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from roamcast.analytics.model.evidence import Columns, Segment
 from roamcast.analytics.model.tables import Ints
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
 from roamcast.transport.segment.format import SegmentHeader
+from roamcast.transport.segment.keys import KEYS_NAME, KeysFile, StationKeys, key_id, keys_text
 from roamcast.transport.segment.writer import SegmentEncoder
 
-BEGIN = 1_800_000_000_000_000
-BLOCK = 1 << 16
-EVERY = 16
-"""Positions between two acknowledgements."""
+GROUP = "synthetic"
+BEGIN = 1_700_000_000_000_000
+HOUR = 3_600_000_000
+PAUSE = 100_000
+"""Microseconds; longer than any delay."""
+ACK_EVERY = 8
+"""A host acknowledges one in so many broadcasts and direct messages, and the end of each session."""
+BLOCK = 1 << 14
 
 
-def logs(messages: int, stations: int, hosts: int, moves: int, seed: int, mails: float = 0.0) -> list[Segment]:
-    """Generate an hour with about `messages` x `hosts` deliveries. The share `mails` goes only to the first host."""
-    rng = np.random.default_rng(seed)
-    at = rng.random((stations, 2)) * 50_000
-    delay = np.sqrt(((at[:, None] - at[None]) ** 2).sum(axis=2)).astype(np.int64) + 1_000
-    np.fill_diagonal(delay, 0)
-    time = np.sort(rng.integers(0, 3_600_000_000 - messages, messages)) + np.arange(messages)
-    workdir = rng.integers(0, stations, (hosts, moves + 1))
-    sender = rng.integers(0, hosts, messages)
-    leg = np.minimum(time * (moves + 1) // 3_600_000_000, moves)
-    origin = workdir[sender, leg]
-    n = _ranks(origin)
-    order = [np.argsort(time + delay[origin, s], kind="stable") for s in range(stations)]
-    arrival = [(time + delay[origin, s])[order[s]] for s in range(stations)]
-    begins = np.arange(moves + 2) * 3_600_000_000 // (moves + 1)
-    taken = np.zeros(messages, np.int64)
-    for s in range(stations):
-        mine = origin == s
-        before = np.searchsorted(arrival[s], time[mine], side="left")
-        taken[mine] = np.where(before > 0, before, -1)
-    mail = (rng.random(messages) < mails).astype(np.int64)
-    facts = {
-        "slot": origin + 1,
-        "n": n,
-        "kind": mail,
-        "host": _host(workdir[sender, 0], sender),
-        "incarnation": (sender + 1).astype(np.uint64),
-        "number": _ranks(sender),
-        "hlc": BEGIN + time,
-        "taken_e": leg + 1,
-        "taken_c": taken,
-        "addressee": mail * _host(workdir[:1, 0], np.zeros(1, np.int64)),
-        "size": np.full(messages, 100),
-    }
-    made = []
-    for s in range(stations):
-        columns = {name: values[order[s]] for name, values in facts.items()}
-        columns |= {"position": np.arange(1, messages + 1), "wall": BEGIN + arrival[s], "seq": np.arange(messages)}
-        columns["stamp_len"], columns["stamp"] = _stamps(origin[order[s]], n[order[s]], s, stations)
-        events = {"order": columns, **_sessions(s, workdir, begins, order, arrival, (origin, n), stations)}
-        header = {"writer": "station", "slot": s + 1, "id": f"s{s}", "seq": 1, "generation": 1, "prev": b""}
-        made.append(Segment(header, events, "closed", f"s{s}", bytes([s]) * 32, BEGIN + 3_700_000_000))
-    return made
+@dataclass(frozen=True)
+class Shape:
+    """The size of a group and its traffic. Its logs have `messages` x `stations` order events."""
+
+    messages: int
+    stations: int = 10
+    hosts: int = 200
+    moves: int = 6
+    direct: float = 0.99
+    """The share of direct messages. The others are broadcasts."""
+    busiest: float = 0.0
+    """The share of messages that the first host sends and receives, beyond its equal part."""
+    seed: int = 7
 
 
-def _host(workdir: Ints, i: Ints) -> Ints:
-    return ((workdir + 1) << 32) | (i + 1)
+class Group:
+    """The history of a group of some shape. Stations and hosts are numbered from 0."""
+
+    def __init__(self, shape: Shape) -> None:
+        self.shape = shape
+        rng = np.random.default_rng(shape.seed)
+        count, legs = shape.messages, shape.moves + 1
+        sites = rng.random((shape.stations, 2)) * 50_000
+        self._delay = np.linalg.norm(sites[:, None] - sites[None], axis=2).astype(np.int64) + 1_000
+        np.fill_diagonal(self._delay, 0)
+        self._route = rng.integers(0, shape.stations, (shape.hosts, legs))
+        self._hosts = (self._route[:, 0] + 1) << 32 | np.arange(1, shape.hosts + 1)
+
+        time = np.sort(rng.integers(0, HOUR - count, count)) + np.arange(count)
+        self._leg = time * legs // HOUR
+        self._time = time + (self._leg + 1) * PAUSE
+        self._leg_ends = np.arange(1, legs + 1) * HOUR // legs + np.arange(1, legs + 1) * PAUSE
+        self._sender, self._addressee = (
+            np.where(rng.random(count) < shape.busiest, 0, rng.integers(0, shape.hosts, count)) for _ in range(2)
+        )
+        self._is_direct = rng.random(count) < shape.direct
+        self._origin = self._route[self._sender, self._leg]
+        self._times_of = [self._time[self._origin == origin] for origin in range(shape.stations)]
+        self._facts = self._message_facts()
+
+    def segments(self) -> list[Segment]:
+        """Return one unsigned segment per station."""
+        return [
+            Segment(
+                {"writer": "station", "slot": station + 1, "id": f"s{station}", "seq": 1, "generation": 1, "prev": b""},
+                self.events(station),
+                path=f"s{station}",
+                end=bytes([station]) * 32,
+                closed=BEGIN + 2 * HOUR,
+            )
+            for station in range(self.shape.stations)
+        ]
+
+    def events(self, station: int) -> dict[str, Columns]:
+        """Return the log of a station."""
+        arrival = self._time + self._delay[self._origin, station]
+        order = np.argsort(arrival, kind="stable")
+        columns = {name: values[order] for name, values in self._facts.items()}
+        columns |= {"position": np.arange(1, len(order) + 1), "wall": BEGIN + arrival[order]}
+        columns["stamp_len"], columns["stamp"] = self._stamps(station, order)
+        return {
+            "member": self._members(station),
+            "session": self._sessions(station),
+            "order": columns,
+            "ack": self._acks(station, order, arrival[order]),
+        }
+
+    def _vectors(self, station: Ints | int, time: Ints) -> Ints:
+        """Return how many entries of each origin a station has ordered before a time."""
+        counts = [np.searchsorted(times, time - self._delay[k, station]) for k, times in enumerate(self._times_of)]
+        return np.stack(counts, axis=1)
+
+    def _message_facts(self) -> dict[str, Ints]:
+        taken = np.zeros(len(self._time), np.int64)
+        for station, times in enumerate(self._times_of):
+            taken[self._origin == station] = self._vectors(station, times).sum(axis=1)
+        return {
+            "slot": self._origin + 1,
+            "n": _ranks(self._origin),
+            "kind": self._is_direct.astype(np.int64),
+            "host": self._hosts[self._sender],
+            "incarnation": self._sender + 1,
+            "number": _ranks(self._sender),
+            "hlc": BEGIN + self._time,
+            "taken_e": self._leg + 1,
+            "taken_c": taken,
+            "addressee": self._is_direct * self._hosts[self._addressee],
+            "size": np.full(len(taken), 100),
+        }
+
+    def _stamps(self, station: int, order: Ints) -> tuple[Ints, Ints]:
+        """Return the changes of the station's own vector timestamps as (lengths, flattened pairs)."""
+        vectors = self._vectors(station, self._times_of[station])
+        changed = np.diff(vectors, axis=0, prepend=0) != 0
+        changed[:, station] = False
+        row, origin = np.nonzero(changed)
+        lengths = np.zeros(len(order), np.int64)
+        lengths[self._origin[order] == station] = 2 * changed.sum(axis=1)
+        return lengths, np.stack((origin + 1, vectors[row, origin]), axis=1).reshape(-1)
+
+    def _identities(self, host: Ints, leg: Ints) -> dict[str, Ints]:
+        return {"host": self._hosts[host], "incarnation": host + 1, "e": leg + 1}
+
+    def _members(self, station: int) -> Columns:
+        hosts = self._hosts[self._route[:, 0] == station]
+        zero = np.zeros_like(hosts)
+        return {
+            "host": hosts,
+            "incarnation": zero,
+            "what": zero,
+            "base": zero[:0],
+            "base_len": zero,
+            "wall": zero + BEGIN,
+        }
+
+    def _sessions(self, station: int) -> Columns:
+        host, leg = np.nonzero(self._route == station)
+        begin = np.append(0, self._leg_ends)[leg]
+        had = self._vectors(self._route[host, leg - 1], begin)
+        zero = np.zeros_like(host)
+        return self._identities(host, leg) | {
+            "at": zero - 1,
+            "le": leg,
+            "c": had.sum(axis=1),
+            "gap": zero,
+            "base": np.column_stack((zero, had)).reshape(-1),
+            "base_len": zero + self.shape.stations + 1,
+            "spool": zero[:0],
+            "spool_len": zero,
+            "wall": BEGIN + begin,
+        }
+
+    def _acks(self, station: int, order: Ints, arrival: Ints) -> Columns:
+        leg = np.searchsorted(self._leg_ends[:-1], arrival, side="right")
+        direct = np.flatnonzero(self._is_direct[order])[::ACK_EVERY]
+        direct = direct[self._route[self._addressee[order[direct]], leg[direct]] == station]
+        parts = [(self._addressee[order[direct]], direct)]
+        broadcasts = np.flatnonzero(~self._is_direct[order])[::ACK_EVERY]
+        for number in np.unique(leg):
+            present = np.flatnonzero(self._route[:, number] == station)
+            rows = np.union1d(broadcasts[leg[broadcasts] == number], np.flatnonzero(leg == number)[-1:])
+            parts.append((np.repeat(present, len(rows)), np.tile(rows, len(present))))
+        host, row = (np.concatenate(column) for column in zip(*parts, strict=True))
+        return self._identities(host, leg[row]) | {"c": row + 1, "wall": BEGIN + arrival[row] + 1_000}
 
 
 def _ranks(group: Ints) -> Ints:
@@ -82,120 +188,55 @@ def _ranks(group: Ints) -> Ints:
     return ranks
 
 
-def _stamps(origin: Ints, n: Ints, s: int, stations: int) -> tuple[Ints, Ints]:
-    """Return the vector timestamps of station `s`'s own log entries as (lengths, flattened pairs)."""
-    own = np.flatnonzero(origin == s)
-    lengths = np.zeros(len(origin), np.int64)
-    vectors = np.zeros((len(own), stations), np.int64)
-    for k in range(stations):
-        rows = np.flatnonzero(origin == k)
-        at = np.searchsorted(rows, own)
-        vectors[:, k] = np.where(at > 0, n[rows[np.maximum(at - 1, 0)]] if len(rows) else 0, 0)
-    changed = np.diff(vectors, axis=0, prepend=0) != 0
-    changed[:, s] = False
-    row, entry = np.nonzero(changed)
-    lengths[own] = 2 * changed.sum(axis=1)
-    return lengths, np.stack((entry + 1, vectors[row, entry]), axis=1).reshape(-1)
-
-
-def _sessions(
-    s: int, workdir: Ints, begins: Ints, order: list[Ints], arrival: list[Ints], ids: tuple[Ints, Ints], stations: int
-) -> dict[str, dict[str, Ints]]:
-    """Return the session, acknowledgement and membership events of station `s`."""
-    origin, n = ids
-    host, leg = np.nonzero(workdir == s)
-    base = np.zeros((len(host), stations + 1), np.int64)
-    had = np.zeros((len(host),), np.int64)
-    for i, (h, part) in enumerate(zip(host.tolist(), leg.tolist(), strict=True)):
-        for earlier in range(part):
-            where = workdir[h, earlier]
-            upto = int(np.searchsorted(arrival[where], begins[earlier + 1], side="left"))
-            rows = order[where][:upto]
-            np.maximum.at(base[i], origin[rows] + 1, n[rows])
-        had[i] = np.searchsorted(arrival[workdir[h, part - 1]], begins[part], side="left") if part else 0
-    who = {"host": _host(workdir[host, 0], host), "incarnation": (host + 1).astype(np.uint64), "e": leg + 1}
-    zero = np.zeros(len(host), np.int64)
-    session = {
-        **who,
-        "at": zero - 1,
-        "le": leg,
-        "c": had,
-        "gap": zero,
-        "base": base.reshape(-1),
-        "base_len": zero + stations + 1,
-        "spool": zero[:0],
-        "spool_len": zero,
-        "wall": BEGIN + begins[leg],
-    }
-    first = np.searchsorted(arrival[s], begins[leg])
-    last = np.searchsorted(arrival[s], begins[leg + 1], side="left")
-    last[leg == workdir.shape[1] - 1] = len(order[s])
-    c = [np.append(np.arange(a + EVERY, b, EVERY), b) for a, b in zip(first.tolist(), last.tolist(), strict=True)]
-    rows = np.repeat(np.arange(len(host)), [len(part) for part in c])
-    position = np.concatenate([*c, zero[:0]])
-    wall = BEGIN + arrival[s][np.maximum(position - 1, 0)] + 1_000
-    ack = {**{name: values[rows] for name, values in who.items()}, "c": position, "wall": wall}
-    mine = np.unique(host[leg == 0])
-    member = {
-        "host": _host(workdir[mine, 0], mine),
-        "incarnation": np.zeros(len(mine), np.uint64),
-        "what": mine * 0,
-        "base": zero[:0],
-        "base_len": mine * 0,
-        "wall": mine * 0 + BEGIN,
-    }
-    return {"session": session, "ack": ack, "member": member}
-
-
-def write(segments: Sequence[Segment], directory: Path, size: int = 1 << 62) -> int:
-    """Write unsigned segment files of at most `size` events each, and return the number of events."""
-    count = 0
-    for segment in segments:
-        rows = [(event, row) for event, columns in segment.events.items() for row in _rows(event, columns)]
+def write(shape: Shape, directory: Path, segment_events: int = 1 << 17) -> None:
+    """Write signed segments and key files as `logs upload` lays them out."""
+    group = Group(shape)
+    secrets = [Ed25519PrivateKey.generate() for _ in range(shape.stations)]
+    publics = [secret.public_key().public_bytes_raw() for secret in secrets]
+    keys = tuple(StationKeys(f"s{station}", station + 1, (key.hex(),)) for station, key in enumerate(publics))
+    for station, own in enumerate(keys):
+        folder = directory / GROUP / f"{own.id}-{1:016x}"
+        folder.mkdir(parents=True)
+        (folder / KEYS_NAME).write_text(keys_text(KeysFile(GROUP, own.id, BEGIN, keys)))
         prev = b""
-        for seq, at in enumerate(range(0, len(rows), size), 1):
-            about = {"id": segment.header["id"], "slot": segment.station, "seq": seq, "prev": prev}
-            header = SegmentHeader(writer="station", group="g", opened=BEGIN, generation=1, **about)
-            path = directory / f"{about['id']}-{seq:06d}.rclog"
-            prev = _write(path, SegmentEncoder(header), rows[at : at + size], segment.closed)
-        count += len(rows)
-    return count
+        for seq, rows in enumerate(_chunks(group.events(station), segment_events), 1):
+            about = {"id": own.id, "slot": own.slot, "seq": seq, "prev": prev, "key": key_id(publics[station])}
+            encoder = SegmentEncoder(SegmentHeader(writer="station", group=GROUP, opened=BEGIN, generation=1, **about))
+            (folder / f"{seq:08d}.rclog").write_bytes(_encoded(encoder, rows, secrets[station]))
+            prev = encoder.end
 
 
-def _write(path: Path, encoder: SegmentEncoder, rows: Sequence[tuple[str, Any]], closed: int) -> bytes:
-    """Write one segment file and return its final chain hash."""
-    with path.open("wb") as file:
-
-        def keep(data: bytes) -> None:
-            file.write(data)
-            encoder.accept(data)
-
-        keep(encoder.head())
-        for at in range(0, len(rows), BLOCK):
-            groups: dict[str, list[Any]] = {}
-            for seq, (event, row) in enumerate(rows[at : at + BLOCK], encoder.events):
-                groups.setdefault(event, []).append((seq, *row))
-            keep(encoder.data(groups))
-        file.write(encoder.trailer(closed))
-    return encoder.end
+def _encoded(encoder: SegmentEncoder, rows: list[tuple[str, Any]], secret: Ed25519PrivateKey) -> bytes:
+    parts = [encoder.head()]
+    encoder.accept(parts[-1])
+    for start in range(0, len(rows), BLOCK):
+        block: dict[str, list[Any]] = defaultdict(list)
+        for seq, (event, row) in enumerate(rows[start : start + BLOCK], start):
+            block[event].append((seq, *row))
+        parts.append(encoder.data(block))
+        encoder.accept(parts[-1])
+    return b"".join(parts) + encoder.trailer(BEGIN + 2 * HOUR, secret.sign)
 
 
-def _rows(event: str, columns: Columns) -> Iterator[tuple[Any, ...]]:
-    return zip(*_listed(event, columns), strict=True)
+def _chunks(events: dict[str, Columns], size: int) -> Iterator[list[tuple[str, Any]]]:
+    """Yield (event, (wall, *values)) of all events, at most `size` at a time."""
+    waiting: list[tuple[str, Any]] = []
+    for event, columns in events.items():
+        for start in range(0, len(columns["wall"]), BLOCK):
+            values = [_values(columns, name, kind, start) for name, kind in {"wall": "", **EVENTS[event]}.items()]
+            waiting += ((event, row) for row in zip(*values, strict=True))
+            while len(waiting) >= size:
+                yield waiting[:size]
+                del waiting[:size]
+    if waiting:
+        yield waiting
 
 
-def _listed(event: str, columns: Columns) -> list[list[Any]]:
-    """Return the `wall` column and the event's other columns as Python lists."""
-    made = [columns["wall"].tolist()]
-    for name, kind in EVENTS[event].items():
-        values = columns.get(name)
-        if values is None:
-            values = np.zeros(len(made[0]), np.int64)
-        if kind == INTS:
-            length = columns.get(name + "_len")
-            ends = np.cumsum(length if length is not None else np.zeros(len(made[0]), np.int64)).tolist()
-            flat = values.tolist()
-            made.append([flat[a:b] for a, b in pairwise([0, *ends])])
-        else:
-            made.append(values.tolist())
-    return made
+def _values(columns: Columns, name: str, kind: str, start: int) -> list[Any]:
+    """Return one block of a column as Python values."""
+    if kind != INTS:
+        return list(columns[name][start : start + BLOCK].tolist())
+    lengths = columns[name + "_len"]
+    offsets = np.append(0, np.cumsum(lengths[start : start + BLOCK]))
+    flat = columns[name][lengths[:start].sum() :][: offsets[-1]].tolist()
+    return [flat[low:high] for low, high in pairwise(offsets.tolist())]

@@ -23,9 +23,10 @@ FROM handed_events h JOIN files f ON f.file = h.file LEFT JOIN accepted a ON a.s
 
 -- table heard if any('heard_events')
 -- The deliveries in journals.
-SELECT h.client, h.log, {{ place('h.e', 'h.c') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall, c.host,
+SELECT h.client, h.log, {{ place('h.e', 'h.c') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall, listener.host,
     a.client AS sender, a.host AS sender_host, a.number, a.kind, a.addressee, a.floor
-FROM heard_rows h JOIN clients c ON c.client = h.client LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
+FROM heard_rows h JOIN clients listener ON listener.client = h.client
+LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
 WHERE h.is_usable
 
 -- check live_untold if any('untold_events')
@@ -66,10 +67,11 @@ WITH probes AS (
 merged AS (
     SELECT station, client, number, log, is_sender, CAST(NULL AS BIGINT) AS position FROM probes
     UNION ALL
-    SELECT k.station, m.client, m.number, NULL, NULL, {{ pick('m.p', 'k.station') }}
-    FROM messages m CROSS JOIN {{ all_slots('k', 'station') }}
+    SELECT k.station, m.client, m.number, NULL, NULL, min({{ pick('m.p', 'k.station') }})
+    FROM entries m CROSS JOIN {{ all_slots('k', 'station') }}
     SEMI JOIN probes p ON p.client = m.client
-    WHERE {{ among('m.kind', SENT_KINDS) }})
+    WHERE m.is_sent AND NOT m.repeats_settled
+    GROUP BY k.station, m.client, m.number)
 SELECT log, max(earlier) AS earlier, min(later) AS later
 FROM (
     SELECT log, earlier, CAST(NULL AS BIGINT) AS later

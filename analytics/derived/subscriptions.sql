@@ -63,12 +63,12 @@ GROUP BY h.session, c.client, c.topic, c.change
 -- host's last session, and then applies before the next one. One is stale if the station had handed the host over, and
 -- unconfirmed if the host failed over from that session, which the station may not have noticed.
 WITH logged AS (
-    SELECT x.file, x.off, c.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall,
+    SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall,
         coalesce(bool_or(s.seen) FILTER (WHERE s.e = x.e), true) AS is_seen,
         max_by(s.station, s.session) FILTER (WHERE s.seen AND s.e < x.e) AS holder
     FROM ended_events x
-    JOIN clients c ON c.host = x.host AND c.incarnation = x.incarnation
-    LEFT JOIN logged_sessions s ON s.client = c.client AND s.e <= x.e
+    JOIN clients h ON h.host = x.host AND h.incarnation = x.incarnation
+    LEFT JOIN logged_sessions s ON s.client = h.client AND s.e <= x.e
     GROUP BY ALL),
 departures AS (
     SELECT h.client, h.station, h.e, h.wall
@@ -132,7 +132,7 @@ GROUP BY ALL
 -- A change is the last one passed for the positions in (`low`, `high`] of `station`, which is the session's own station
 -- or a successor. Messages up to `required` must be delivered, and those up to `allowed` may be.
 WITH passed AS (
-    SELECT s.session, s.client, s.e, o.station, o.depth, c.topic, c.change, c.turn, c.is_sub,
+    SELECT s.session, s.client, s.e, o.station, o.depth, sc.topic, sc.change, c.turn, c.is_sub,
         CASE
             WHEN sc.is_covered THEN 0
             WHEN {{ pick('c.p', 'o.station') }} IS NOT NULL THEN {{ pick('c.p', 'o.station') }}

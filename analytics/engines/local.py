@@ -13,7 +13,7 @@ import pyarrow as pa  # type: ignore[import-untyped]
 from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
 from roamcast.analytics.engines.staging import Staging
 
-MEMORY_LIMIT = "500MB"
+MEMORY_LIMIT = "400MB"
 """What DuckDB may hold before it spills to the staging directory."""
 
 THREADS_MAX = 2
@@ -99,7 +99,7 @@ class LocalEngine:
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`."""
         with _failing(), self._database.cursor() as cursor:
-            yield from cursor.execute(sql).to_arrow_reader(BATCH_ROWS)
+            yield from cursor.sql(sql).to_arrow_reader(BATCH_ROWS)
 
     def drop(self, name: str) -> None:
         """See `Engine`."""

@@ -1,31 +1,35 @@
-"""`mss-station logs`: verify and upload the delivery log of a running or stopped station."""
+"""`mss-station logs`: verify, upload and show the delivery log of a running or stopped station."""
 
 from __future__ import annotations
 
 import argparse
 import json
+import re
 import sys
 from dataclasses import asdict
 from pathlib import Path
 
+from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.heads import read_heads
+from roamcast.mss_station.log.listing import describe, format_listing, list_events
 from roamcast.mss_station.log.public_keys import keys_json_text
-from roamcast.mss_station.log.upload import COPIED, NOT_CLOSED, upload
+from roamcast.mss_station.log.upload import COPIED, NOT_CLOSED, REPAIRED, upload
 from roamcast.mss_station.log.verify import verify_log
 from roamcast.mss_station.store import STORE_NAME, read_tail
 from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import write_new
 from roamcast.transport.errors import DecodeError
+from roamcast.transport.segment import read_segment
 from roamcast.transport.segment.tail import decode_tail
 
 
 def add_parsers(commands: Commands) -> None:
     """Add the `logs` commands."""
-    group = add_group(commands, "logs", "Verify and upload the delivery log of a station.")
+    group = add_group(commands, "logs", "Verify, upload and show the delivery log of a station.")
     add_command(
         group,
         "verify",
@@ -45,6 +49,21 @@ def add_parsers(commands: Commands) -> None:
         example="/var/lib/s1 s3://bucket/logs",
     )
     parser.add_argument("dest", metavar="DEST", help="Destination: a directory, or a URL that fsspec supports.")
+    parser.add_argument(
+        "--repair", action="store_true", help="Read the segments that are already there, and replace damaged ones."
+    )
+    parser = add_command(
+        group,
+        "show",
+        show_segment,
+        "Print the events of one segment file, of a station or a journal.",
+        "The first column is the row that the audit's report cites. The signature is not checked. The exit code is 1 "
+        "if the file is torn or damaged; its intact events are printed.",
+        example="/mnt/logs/fleet/s1-0000000000000001/00000007.rclog --rows 120-130",
+        directory=None,
+    )
+    parser.add_argument("file", type=Path, metavar="FILE", help="A segment file.")
+    parser.add_argument("--rows", type=_row_range, metavar="N[-M]", help="Print only this row or range of rows.")
     parser = add_command(
         group,
         "keys",
@@ -89,14 +108,35 @@ def upload_segments(options: argparse.Namespace) -> str:
     """Copy the closed segments that the destination lacks."""
     config, _, registry = read_configuration(options.dir)
     keys = keys_json_text(config.info, registry, Clock().wall())
-    segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress))
+    segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress, repair=options.repair))
     if options.json:
         return json.dumps([asdict(segment) for segment in segments], indent=1)
     copied = [segment.bytes for segment in segments if segment.state == COPIED]
     not_closed = sum(segment.state == NOT_CLOSED for segment in segments)
-    present = len(segments) - len(copied) - not_closed
+    repaired = sum(segment.state == REPAIRED for segment in segments)
+    present = len(segments) - len(copied) - not_closed - repaired
     report = f"{counted(len(copied), 'segment')} copied ({sum(copied):,} bytes), {present} already present"
+    report += f", {repaired} repaired" if repaired else ""
     return report + (f", {not_closed} not closed yet" if not_closed else "")
+
+
+def show_segment(options: argparse.Namespace) -> Result:
+    """Return the header and the events of a segment file."""
+    try:
+        segment = read_segment(options.file.read_bytes(), None)
+    except DecodeError as error:
+        raise Error(f"{options.file} is not a log segment: {error.reason}") from None
+    events = list_events(segment, options.rows or range(segment.events))
+    code = ExitCode.PROBLEM_FOUND if segment.reason else ExitCode.OK
+    if options.json:
+        return Result(json.dumps({**describe(segment), "events": events}, indent=1), code)
+    return Result(format_listing(segment, events), code)
+
+
+def _row_range(text: str) -> range:
+    if not (match := re.fullmatch(r"([0-9]+)(?:-([0-9]+))?", text)):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a row or a range of rows, such as 120 or 120-130")
+    return range(int(match[1]), int(match[2] or match[1]) + 1)
 
 
 def show_keys(options: argparse.Namespace) -> str:

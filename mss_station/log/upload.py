@@ -34,6 +34,7 @@ class ConflictingFile(UploadError):
 
 COPIED: Final = "copied"
 THERE: Final = "there"
+REPAIRED: Final = "repaired"
 NOT_CLOSED: Final = "not closed"
 
 
@@ -43,16 +44,22 @@ class Uploaded:
 
     seq: int
     state: str
-    """COPIED, THERE (already present) or NOT_CLOSED."""
+    """COPIED, THERE (already present), REPAIRED or NOT_CLOSED."""
     bytes: int
 
 
 def upload(
-    directory: Path, info: StationInfo, destination: str, keys: str, progress: Callable[[str], None]
+    directory: Path,
+    info: StationInfo,
+    destination: str,
+    keys: str,
+    progress: Callable[[str], None],
+    *,
+    repair: bool = False,
 ) -> Iterator[Uploaded]:
     """Copy missing closed segments to DEST/GROUP/ID-GENERATION/SEQ.rclog, oldest first, and then write keys.json.
 
-    A segment that is already present is compared by size only.
+    A segment that is already present is compared by size only, unless `repair` is set.
 
     Args:
         directory: The station's directory.
@@ -60,6 +67,8 @@ def upload(
         destination: A directory or an fsspec URL. Passwords in it are hidden in errors.
         keys: The new content of keys.json.
         progress: Called with a line of progress before each segment.
+        repair: Compare the content of present segments, and replace those that differ from an intact original. The
+            replaced file is kept under a hidden name, as evidence.
 
     Raises:
         UploadError: The destination cannot be written.
@@ -67,7 +76,7 @@ def upload(
         OSError: A segment cannot be read.
     """
     try:
-        yield from _upload(directory, info, destination, keys, progress)
+        yield from _upload(directory, info, destination, keys, progress, repair)
         return
     except Exception as error:
         if not secrets_of(destination):
@@ -78,7 +87,7 @@ def upload(
 
 
 def _upload(
-    directory: Path, info: StationInfo, destination: str, keys: str, progress: Callable[[str], None]
+    directory: Path, info: StationInfo, destination: str, keys: str, progress: Callable[[str], None], repair: bool
 ) -> Iterator[Uploaded]:
     if not destination:
         raise UploadError("the destination is empty")
@@ -95,7 +104,10 @@ def _upload(
     for index, seq in enumerate(seqs, 1):
         progress(f"{index} of {len(seqs)} segments")
         try:
-            done = _copy(system, folder, segment_path(directory, seq), sizes)
+            path = segment_path(directory, seq)
+            done = (
+                _repair(system, folder, path) if repair and path.name in sizes else _copy(system, folder, path, sizes)
+            )
         except ConflictingFile as error:
             conflicts.append(error)
             continue
@@ -114,7 +126,8 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
     if path.name in sizes:
         if sizes[path.name] != size:
             raise ConflictingFile(
-                f"{target}: a different file has this name; closed segments never change, so move it away"
+                f"{target}: a different file has this name; closed segments never change, so move it away "
+                "or use `logs upload --repair`"
             )
         return THERE, size
     data = path.read_bytes()
@@ -122,6 +135,23 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
         return NOT_CLOSED, len(data)
     _put(system, data, target)
     return COPIED, len(data)
+
+
+def _repair(system: Any, folder: str, path: Path) -> tuple[str, int]:
+    """Replace the copy of a segment if it differs, and return its state and size in bytes."""
+    target = f"{folder}/{path.name}"
+    data = path.read_bytes()
+    try:
+        copy = system.cat_file(target)
+    except OSError as error:
+        raise UploadError(f"{target}: cannot be read ({shown(str(error))})") from error
+    if copy == data:
+        return THERE, len(data)
+    if not end_of(data)[2]:
+        raise ConflictingFile(f"{target}: differs from {path}, which is damaged or not closed; the copy was kept")
+    _put(system, copy, f"{folder}/.{path.name}.replaced-{hashlib.sha256(copy).hexdigest()[:8]}")
+    _put(system, data, target)
+    return REPAIRED, len(data)
 
 
 def _put(system: Any, data: bytes, target: str) -> None:

@@ -122,14 +122,14 @@ class SparkEngine:
 
         tasks = max(1, min(count, TASKS_MIN), count // FILES_PER_TASK)
         with failing("reading failed"):
-            self._keep(name, self.session.range(0, count, 1, tasks).mapInArrow(run, _ddl(schema)))
+            self._keep(name, self.session.range(0, count, 1, tasks).mapInArrow(run, ddl(schema)))
 
     def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
             frame = self.session.sql(sql)
             grouped = frame.repartition(frame.columns[0]).sortWithinPartitions(frame.columns[0])
-            self._keep(name, grouped.mapInArrow(lambda batches: apply_to_groups(batches, task), _ddl(schema)))
+            self._keep(name, grouped.mapInArrow(lambda batches: apply_to_groups(batches, task), ddl(schema)))
 
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
@@ -188,7 +188,7 @@ class SparkEngine:
 
         with failing("reading failed"), self._configured(READING):
             files = self._files([f"{root}/{path}" for path in paths]).where(f"length <= {FILE_BYTES_MAX}")
-            self._keep(name, files.select("path", "content").mapInArrow(run, _ddl(schema)))
+            self._keep(name, files.select("path", "content").mapInArrow(run, ddl(schema)))
 
     def _files(self, urls: str | list[str]) -> DataFrame:
         reader = self.session.read.format("binaryFile").options(recursiveFileLookup="true", __globPaths__="false")
@@ -215,7 +215,8 @@ class SparkEngine:
                 conf.set(name, str(old))
 
 
-def _ddl(schema: pa.Schema) -> str:
+def ddl(schema: pa.Schema) -> str:
+    """Return an Arrow schema in Spark's notation."""
     return ", ".join(f"`{field.name}` {_DDL[field.type]}" for field in schema)
 
 

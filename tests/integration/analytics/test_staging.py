@@ -10,20 +10,20 @@ DIES = """
 import os, sys
 from roamcast.analytics.engines.staging import Staging
 staging = Staging(sys.argv[1])
-staging.folder.put("thing", 1)
+(staging.path / "thing").touch()
 os._exit(9)
 """
 
 
 def test_a_new_run_removes_the_files_of_dead_runs_only(tmp_path: Path) -> None:
     alive = Staging(str(tmp_path))
-    alive.folder.put("thing", 1)
-    assert alive.local is not None and alive.local.stat().st_mode & 0o777 == 0o700
+    (alive.path / "thing").touch()
+    assert alive.path.stat().st_mode & 0o777 == 0o700
     (tmp_path / "other").mkdir()
     subprocess.run([sys.executable, "-c", DIES, str(tmp_path)], check=False)
     assert len(list(tmp_path.iterdir())) == 5
-    third = Staging(f"file://{tmp_path}")
+    third = Staging(str(tmp_path))
     third.close()
-    assert alive.folder.get("thing") == 1 and len(list(tmp_path.iterdir())) == 3
+    assert (alive.path / "thing").exists() and len(list(tmp_path.iterdir())) == 3
     alive.close()
     assert [path.name for path in tmp_path.iterdir()] == ["other"]

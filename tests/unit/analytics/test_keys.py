@@ -39,18 +39,22 @@ def tell(logs: Path, slot: int, **lists: tuple[str, ...]) -> None:
 
 @pytest.fixture
 def logs(tmp_path: Path) -> Path:
-    """The story of two stations, signed and uploaded."""
+    return upload(tmp_path)
+
+
+def upload(root: Path) -> Path:
+    """Write the story of two stations, signed and as `logs upload` lays it out."""
     for slot, log in story().logs.items():
-        folder(tmp_path, slot).mkdir(parents=True)
+        folder(root, slot).mkdir(parents=True)
         header = SegmentHeader(
             writer="station", group="g", id=f"s{slot}", seq=1, prev=b"", opened=log[0][0], slot=slot, generation=slot,
             key=key_id(bytes.fromhex(PUBLICS[slot])),
         )  # fmt: skip
         data = encode(log, header, MIDNIGHT, SECRETS[slot].sign)
-        (folder(tmp_path, slot) / "00000001.rclog").write_bytes(data)
+        (folder(root, slot) / "00000001.rclog").write_bytes(data)
     for slot in (1, 2):
-        tell(tmp_path, slot, s1=(PUBLICS[1],), s2=(PUBLICS[2],))
-    return tmp_path
+        tell(root, slot, s1=(PUBLICS[1],), s2=(PUBLICS[2],))
+    return root
 
 
 def load(logs: Path, pinned: Path | None = None) -> tuple[keys.Keys, list[dict[str, Any]]]:

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from benchmarks import synthetic_logs
+from benchmarks.synthetic_logs import Group, Shape
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
@@ -110,7 +110,12 @@ def test_an_empty_night_has_no_broken_plots() -> None:
 
 
 def test_a_busy_night_has_all_plots() -> None:
-    made = page(summary(Night(audit(synthetic_logs.logs(300, 3, 10, 2, 1)), Carried(WHOLE)), about(WHOLE)))
+    made = page(
+        summary(
+            Night(audit(Group(Shape(300, stations=3, hosts=10, moves=2, direct=0.0)).segments()), Carried(WHOLE)),
+            about(WHOLE),
+        )
+    )
     checked(made)
     assert len(SVG.findall(made)) == 9
 

@@ -12,10 +12,10 @@ import pytest
 
 from roamcast.analytics.engines.interface import apply_to_groups
 from roamcast.analytics.engines.local import LocalEngine
-from roamcast.analytics.nightly.nights import audit_whole
 from roamcast.analytics.engines.steps import all_steps, parse
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.options import Sizes
+from roamcast.analytics.nightly.nights import audit_whole
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import audit, engine, source
 

@@ -15,6 +15,8 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.log.files import segment_path
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.segment.keys import StationKeys, read_keys
+from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.test_files import write
 
 Run = Callable[..., tuple[int, Any, str]]
 
@@ -79,6 +81,56 @@ def test_an_upload_is_complete_and_resumes(run: Run, home: Path, tmp_path: Path)
     copies[1].write_bytes(b"something else")
     code, _, err = run("upload", tmp_path / "to")
     assert code == 3 and "closed segments never change" in err
+
+
+def flip_a_bit(path: Path) -> bytes:
+    data = bytearray(path.read_bytes())
+    data[-100] ^= 1
+    path.write_bytes(data)
+    return bytes(data)
+
+
+def test_a_repair_replaces_a_damaged_copy_and_keeps_it(run: Run, home: Path, tmp_path: Path) -> None:
+    run("upload", tmp_path / "to")
+    [copy] = (tmp_path / "to").rglob("00000002.rclog")
+    damaged = flip_a_bit(copy)
+    assert [item["state"] for item in run("upload", tmp_path / "to", "--repair")[1]] == ["there", "repaired", "there"]
+    assert copy.read_bytes() == segment_path(home, 2).read_bytes()
+    assert [path.read_bytes() for path in copy.parent.glob(".*")] == [damaged]
+
+
+def test_a_repair_keeps_the_copy_of_a_damaged_original(run: Run, home: Path, tmp_path: Path) -> None:
+    run("upload", tmp_path / "to")
+    [copy] = (tmp_path / "to").rglob("00000002.rclog")
+    intact = copy.read_bytes()
+    flip_a_bit(segment_path(home, 2))
+    code, _, err = run("upload", tmp_path / "to", "--repair")
+    assert code == 3 and "the copy was kept" in err and copy.read_bytes() == intact
+
+
+def test_a_segment_is_shown_row_by_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    world = story()
+    path = write(world, tmp_path)[0]
+    assert main(["logs", "show", str(path), "--json"]) == 0
+    events = json.loads(capsys.readouterr().out)["events"]
+    logged = world.logs[1][: len(world.logs[1]) // 2]
+    assert [list(event.values()) for event in events] == [
+        [row, wall, event, *values] for row, (wall, event, values) in enumerate(logged)
+    ]
+    assert main(["logs", "show", str(path), "--rows", "1-2"]) == 0
+    title, _, member, order = capsys.readouterr().out.splitlines()
+    assert title.startswith("segment 1 of station s1 (slot 1) in group g: ")
+    assert member.split()[:5] == ["1", "2027-01-15", "12:00:02.000000", "member", "host=ann"] and "kind=ENROL" in order
+
+
+def test_showing_a_bad_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = write(story(), tmp_path)[0]
+    flip_a_bit(path)
+    assert main(["logs", "show", str(path)]) == 1
+    assert "host=ann" in capsys.readouterr().out
+    path.write_text("no segment")
+    assert main(["logs", "show", str(path)]) == 3
+    assert "is not a log segment" in capsys.readouterr().err
 
 
 def test_the_public_keys_go_with_the_segments(run: Run, home: Path, tmp_path: Path) -> None:

@@ -1,0 +1,66 @@
+"""One history that exercises most of the audit, because each audit on Spark is slow."""
+
+from __future__ import annotations
+
+from roamcast.analytics.model.evidence import Segment
+from roamcast.middleware.model.delivery_log import BEFORE
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import A, B, C
+from tests.unit.analytics.live_world import LiveWorld
+from tests.unit.analytics.test_failover import resume
+from tests.unit.analytics.test_topics import again, positions
+from tests.unit.analytics.topic_world import DAY, TopicWorld
+
+DAYS = ("2027-01-15", "2027-01-16")
+
+
+class EventfulWorld(TopicWorld, LiveWorld):
+    """Hosts that use topics and live messages."""
+
+
+def eventful() -> list[Segment]:
+    """Return a clean day, and one with a failover, a spool, live messages, station mail, a journal and several faults."""
+    world = EventfulWorld()
+    for host in (A, C, B):
+        world.enrol(host)
+    world.spread()
+    for host, station in ((A, 1), (C, 1), (B, 2)):
+        world.attach(host, station)
+    subscription = world.say(A, Kind.SUB)
+    world.everybody()
+
+    world.now += DAY
+    first = world.send(C)
+    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    world.number[C] -= 1
+    second = world.send(C)
+    world.spread()
+    for station, entry in ((1, second), (2, first)):
+        world.log(station, "duplicate", len(world.order[station]), *entry)
+    world.everybody()
+
+    cause = world.send(A)
+    world.everybody()
+    world.send(C, to=B)
+    world.everybody()
+    effect = world.say(B, Kind.TOPIC)
+    world.everybody()
+    positions(world, 1, cause, effect)
+
+    question = world.live(A)
+    world.hand(question, 2, B)
+    world.hand(world.live(B), 1, A)
+    world.hand(question, 1)
+    for number in (1, 2):
+        world.log(1, "posted", number, 2, 0, 9, [])
+    for position, number in enumerate((2, 1), 1):
+        world.log(2, "arrived", position, 1, number)
+
+    again(world, C, *effect)
+    world.ended(A, subscription, 2, BEFORE, BEFORE)
+    skipped = world.send(B)
+    world.spread()
+    world.attach(A, 2)
+    world.change(2, "session", {"host": A, "e": 2}, base=[0, world.vector[2][1], skipped[1]])
+    journal = [segment for segment in world.segments(size=1000, journals=(B,)) if not segment.is_station]
+    return world.days(2) + journal

@@ -1,0 +1,113 @@
+"""Spark accepts every SQL step.
+
+Running a step on Spark takes about a second, so these audits run on DuckDB while Spark only analyses their statements.
+test_spark.py compares results.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pyarrow as pa
+import pytest
+
+from roamcast.analytics.checks import findings
+from roamcast.analytics.checks.report import SCHEMAS
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.spark.engine import SparkEngine, ddl
+from roamcast.analytics.engines.steps import Step, all_steps
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.model.days import DAY
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.report.summary import summary
+from tests.integration.analytics.histories import DAYS, eventful
+from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.auditing import run_night, run_whole
+from tests.unit.analytics.reports import about
+
+
+class Mirrored(LocalEngine):
+    """A local engine that also lets Spark analyse each statement, on empty relations."""
+
+    def __init__(self, spark: SparkEngine) -> None:
+        super().__init__()
+        self._spark = spark.session
+        self._schemas: dict[str, str] = {}
+        self._mirrored: dict[str, str] = {}
+
+    def keep(self, name: str, sql: str) -> None:
+        if "incoming" not in sql:
+            self._declare(name, self._analysed(sql))
+        super().keep(name, sql)
+
+    def view(self, name: str, sql: str) -> None:
+        self._declare(name, self._analysed(sql))
+        super().view(name, sql)
+
+    def generate(self, name: str, count: int, task: Callable[..., Any], schema: pa.Schema) -> None:
+        self._declare(name, ddl(schema))
+        super().generate(name, count, task, schema)
+
+    def map_groups(self, name: str, sql: str, task: Callable[..., Any], schema: pa.Schema) -> None:
+        self._declare(name, ddl(schema))
+        super().map_groups(name, sql, task, schema)
+
+    def rows(self, sql: str) -> list[dict[str, Any]]:
+        self._analysed(sql)
+        return super().rows(sql)
+
+    def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
+        self._analysed(sql)
+        return super().batches(sql)
+
+    def _declare(self, name: str, columns: str) -> None:
+        name = _without_run(name)
+        if self._mirrored.get(name) != columns:
+            self._mirrored[name] = columns
+            self._spark.sql(f"SELECT inline(from_json('[]', 'array<struct<{columns}>>'))").createOrReplaceTempView(name)
+
+    def _analysed(self, sql: str) -> str:
+        sql = _without_run(sql)
+        if sql not in self._schemas:
+            print(sql)  # the last statement shown is the one that failed
+            fields = self._spark.sql(sql).schema
+            self._schemas[sql] = ", ".join(f"`{field.name}` {field.dataType.simpleString()}" for field in fields)
+        return self._schemas[sql]
+
+
+def _without_run(sql: str) -> str:
+    return re.sub(r"audit_[0-9a-f]{8}_", "mirror_", sql)
+
+
+def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    engine = Mirrored(spark)
+    summary(run_whole(story().segments(), engine=engine), about())
+
+    segments = eventful()
+    state = run_night(segments, DAYS[0], Carried(), margin=DAY // 6).state
+    assert state.floor
+    rendered: set[Step] = set()
+    render = Workspace.render
+
+    def recorded(workspace: Workspace, step: Step, **variables: Any) -> str:
+        rendered.add(step)
+        return render(workspace, step, **variables)
+
+    # With every condition true, no step and no optional clause is left out.
+    monkeypatch.setattr(Workspace, "render", recorded)
+    monkeypatch.setattr(Workspace, "applies", lambda workspace, step: True)
+    monkeypatch.setattr(
+        Workspace, "any", lambda workspace, name, where="": workspace._has_row(name, where or "true") or True
+    )
+    monkeypatch.setattr(findings, "ROWS_MAX", 0)
+    night = run_night(segments, DAYS[1], state, margin=DAY // 6, engine=engine)
+    summary(night, about())
+    for name in SCHEMAS:
+        night.report.table(name)
+    for step in all_steps():
+        if step.file == "positions":
+            night.report.workspace.fetch(step.name)
+    night.report.workspace.fetch("active_clients")
+    assert [step.name for step in all_steps() if step not in rendered and step.file != "timeline"] == []
