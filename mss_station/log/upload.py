@@ -95,8 +95,7 @@ def _upload(
         system, root = fsspec.core.url_to_fs(destination)
         folder = f"{root.rstrip('/')}/{info.group}/{info.id}-{info.generation:016x}"
         system.makedirs(folder, exist_ok=True)
-        system.invalidate_cache()
-        sizes = {listed["name"].rpartition("/")[2]: listed["size"] for listed in system.ls(folder, detail=True)}
+        sizes = _sizes(system, folder)
     except (OSError, ValueError, ImportError) as error:
         raise UploadError(f"{shown(destination)}: cannot be written ({shown(str(error))})") from error
     seqs = segments(directory)
@@ -117,6 +116,15 @@ def _upload(
     _put(system, keys.encode(), f"{folder}/{KEYS_NAME}")
     if conflicts:
         raise conflicts[0]
+
+
+def _sizes(system: Any, folder: str) -> dict[str, int]:
+    """Return the size of each file in a folder."""
+    system.invalidate_cache()
+    try:
+        return {listed["name"].rpartition("/")[2]: listed["size"] for listed in system.ls(folder, detail=True)}
+    except FileNotFoundError:  # an object store has no empty folders
+        return {}
 
 
 def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tuple[str, int]:
