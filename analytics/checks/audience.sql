@@ -3,7 +3,7 @@
 -- Deliveries from a station's order are derived from the audience, so only spools and journals can show another one.
 
 -- check not_owed
--- says host {host} was given {message} of before it was enrolled
+-- says host {host} received {message}, which was sent before it was enrolled
 SELECT d.client, d.station, d.id AS message, d.place, d.wall
 FROM deliveries d JOIN lifetimes l ON l.client = d.client JOIN entries x ON x.id = d.id
 WHERE l.is_enrolled AND l.turn = 1 AND d.position > 0 AND x.kind = {{ Kind.BROADCAST }}
@@ -19,13 +19,13 @@ LEFT JOIN clients sender ON sender.client = x.client
 WHERE d.position < 0 OR d.station = 0
 
 -- check invented if any('listed', 'message IS NULL')
--- says host {host} was given {message} by station {station}, but no station tells of that message
+-- says host {host} received {message} by station {station}, but no station has logged that message
 SELECT client, station, id AS message, place, wall
 FROM listed
 WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }}
 
 -- check below_window if floor and any('listed', 'message IS NULL')
--- says host {host} was given {count} messages, from {message} on, of which an earlier night has kept nothing: their order cannot be told
+-- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
 SELECT 'undecided' AS severity, d.client, min_by(d.station, d.place) AS station, min_by(d.id, d.place) AS message,
     min(d.place) AS place, min_by(d.wall, d.place) AS wall, count(*) AS count
 FROM listed d JOIN logged_sessions s ON s.client = d.client AND s.e = d.e
@@ -33,10 +33,11 @@ WHERE d.message IS NULL AND {{ n_of('d.id') }} < {{ lookup(slot_of('d.id'), floo
 GROUP BY d.client
 
 -- check not_meant if any('listed')
--- says host {host} was given {message}, which is not for it
+-- says host {host} received {message}, which is not for it
 SELECT client, station, id AS message, place, wall
 FROM listed
-WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host) OR (scope = {{ TO_SENDER }} AND sender_host <> host)
+WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host)
+    OR (scope = {{ TO_SENDER }} AND sender_host <> host)
 
 -- table unsubscribed if any('listed', 'scope = ' ~ TO_TOPIC)
 -- Topic messages that no subscription allowed. If no change on the topic is known and the host's history begins before
@@ -91,9 +92,9 @@ LEFT JOIN rulings r ON r.client = d.client AND r.place = d.place AND r.id = d.id
 WHERE NOT coalesce(r.is_allowed, false)
 
 -- check not_subscribed if any('unsubscribed')
--- says host {host} was given {message} on {topic:topic} at {place:place} ({station:source}), where it was not subscribed to it
+-- says host {host} received {message} on {topic:topic} at {place:place} ({station:source}), where it was not subscribed to it
 SELECT * FROM unsubscribed WHERE NOT is_unknown
 
 -- check subscription_unknown if any('unsubscribed')
--- says host {host} was given {message} on {topic:topic} at {place:place} ({station:source}), and its earlier subscriptions are unknown
+-- says host {host} received {message} on {topic:topic} at {place:place} ({station:source}), and its earlier subscriptions are unknown
 SELECT 'undecided' AS severity, * FROM unsubscribed WHERE is_unknown

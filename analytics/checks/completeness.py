@@ -161,7 +161,7 @@ def journals(found: pa.Table, broken: Iterable[int], names: Sequence[str]) -> li
     for client in sorted(broken):
         text = (
             f"the journal of {names[client]} lacks segments, or has damaged ones, or two of one number: it is not "
-            "used, and the stations' word is taken"
+            "used, and the host is checked by the stations' logs"
         )
         made.append(_finding("journal_broken", 0, text, client=client, host=names[client]))
     for row in found.to_pylist():

@@ -15,7 +15,8 @@ UNION SELECT slot FROM handoff_events
 WITH beginnings AS (SELECT station, min(wall) AS wall FROM orders GROUP BY station)
 SELECT 'undecided' AS severity, g.station, g.low + 1 AS place, g.high - 1 AS other_place, high.wall,
     g.high - g.low - 1 AS count,
-    if(g.high = g.low + 2, concat('position ', g.low + 1), concat('positions ', g.low + 1, ' to ', g.high - 1)) AS positions
+    if(g.high = g.low + 2, concat('position ', g.low + 1), concat('positions ', g.low + 1, ' to ', g.high - 1))
+    AS positions
 FROM position_gaps g
 JOIN orders low ON low.station = g.station AND low.position = g.low
 JOIN orders high ON high.station = g.station AND high.position = g.high
@@ -23,7 +24,7 @@ JOIN beginnings b ON b.station = g.station
 WHERE low.seg <> 1 OR low.wall <> b.wall
 
 -- check order_short if not floor
--- says hosts of station {station} have acknowledged its order up to position {place}, and its log tells of it up to {logged}
+-- says hosts of station {station} have acknowledged its order up to position {place}, but its log ends at {logged}
 SELECT 'undecided' AS severity, s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM logged_sessions s LEFT JOIN order_extents x ON x.station = s.station
 GROUP BY s.station

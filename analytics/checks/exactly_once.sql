@@ -49,7 +49,8 @@ WHERE turn = 2
 -- table host_progress
 -- Per client and origin: the highest entry that it is past, that a gap notice gave up, and that is covered by the base
 -- of a session whose predecessor is in no log. `claimed` is `passed` without the journal.
-SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up, max(unverified) AS unverified
+SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up,
+    max(unverified) AS unverified
 FROM (
     SELECT b.client, b.slot, b.final_base AS passed, b.final_base AS claimed, 0 AS given_up,
         if(b.le <> 0 AND p.e IS NULL, b.final_base, 0) AS unverified
@@ -62,13 +63,14 @@ FROM (
     FROM deliveries WHERE acked AND message IS NOT NULL
     {% if any('journals') %}
     UNION ALL
-    SELECT client, {{ slot_of('id') }}, 0, {{ n_of('id') }}, 0, 0 FROM journal_claims WHERE acked AND message IS NOT NULL
+    SELECT client, {{ slot_of('id') }}, 0, {{ n_of('id') }}, 0, 0 FROM journal_claims
+    WHERE acked AND message IS NOT NULL
     {% endif %})
 GROUP BY client, slot
 
 -- table undelivered if any('imbalances', 'is_owed AND (acks = 0 OR claimed = 0)')
--- The `fate` of each message that a client must receive and has not acknowledged. `by_journal` marks those that only its
--- journal has. A vector covers a resent message if it covers any of its entries.
+-- The `fate` of each message that a client must receive and has not acknowledged. `by_journal` marks those that only
+-- its journal has. A vector covers a resent message if it covers any of its entries.
 WITH unpaid AS (
     SELECT b.client, b.message, b.acks > 0 AS by_journal
     FROM imbalances b
@@ -111,7 +113,8 @@ FROM covered c
 LEFT JOIN (
     SELECT DISTINCT p.client, p.message
     FROM spooled p
-    JOIN (SELECT coalesce(max(if(seen, session, NULL)), max(session)) AS session FROM logged_sessions GROUP BY client) latest
+    JOIN (SELECT coalesce(max(if(seen, session, NULL)), max(session)) AS session FROM logged_sessions
+        GROUP BY client) latest
         ON latest.session = p.session
     JOIN sessions s ON s.session = p.session
     WHERE p.position > s.acked) w ON w.client = c.client AND w.message = c.message
@@ -146,21 +149,24 @@ FROM skipped WHERE fate = 'unverified' AND NOT by_journal
 
 -- check given_unclaimed if any('journals') and any('skipped')
 -- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM skipped WHERE fate = 'missing' AND by_journal
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM skipped
+WHERE fate = 'missing' AND by_journal
 
 -- table regressions
 -- The sessions whose base is below what the client's sessions so far marked as delivered for good.
 SELECT client, e, slot, marked
 FROM (
-    SELECT client, e, slot, base, max(if(seen, final_base, 0)) OVER (PARTITION BY client, slot ORDER BY session) AS marked
+    SELECT client, e, slot, base,
+        max(if(seen, final_base, 0)) OVER (PARTITION BY client, slot ORDER BY session) AS marked
     FROM bases)
 WHERE base < marked
 
 -- check base_unearned if any('regressions')
--- says session {marking_e} of host {host} at station {station} marks {message} as delivered, but it was given in session {e}
+-- says session {marking_e} of host {host} at station {station} marks {message} as delivered, but it was delivered in session {e}
 SELECT d.client, d.id AS message, d.e, d.place, d.wall, min(b.e) AS marking_e, min_by(b.station, b.session) AS station
 FROM deliveries d
-JOIN regressions r ON r.client = d.client AND r.e = d.e AND r.slot = {{ slot_of('d.id') }} AND {{ n_of('d.id') }} <= r.marked
+JOIN regressions r ON r.client = d.client AND r.e = d.e AND r.slot = {{ slot_of('d.id') }}
+    AND {{ n_of('d.id') }} <= r.marked
 JOIN bases b ON b.client = r.client AND b.slot = r.slot AND b.seen AND b.final_base >= {{ n_of('d.id') }}
 WHERE d.acked AND d.position > 0 AND d.message IS NOT NULL
 GROUP BY d.client, d.id, d.e, d.place, d.wall
@@ -187,13 +193,14 @@ SELECT n.client, n.station, n.place, n.wall, if(n.turn = 1, coalesce(u.given_up,
         {% if lost %}ELSE 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
-LEFT JOIN (SELECT client, count(*) AS given_up FROM undelivered WHERE fate = 'given up' AND NOT by_journal GROUP BY client) u
+LEFT JOIN (SELECT client, count(*) AS given_up FROM undelivered WHERE fate = 'given up' AND NOT by_journal
+    GROUP BY client) u
     ON u.client = n.client
 
 -- check discontinuity if any('gap_notices')
--- says host {host} was told of a gap in session {place} at station {station}: {reason}; {given_up} messages given up
+-- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {given_up} messages discarded
 SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM gap_notices WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')
--- says host {host} was told of a gap in session {place} at station {station}, and its custody had not ended
+-- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
 SELECT client, station, place, wall FROM gap_notices WHERE reason IS NULL

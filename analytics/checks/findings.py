@@ -1,9 +1,9 @@
 """The conversion of a check's rows into findings.
 
 A check may select the columns of `tables.VIOLATIONS`, and `message` and `other` as ids in place of (slot, n) and
-(other_slot, other_n). Its `says` line is a format string over all its columns and `{host}`, `{receiver}`, `{message}` and
-`{other}`. The format `host` names a client, `message` an id, `place` a place, `topic` a topic, `source` a station or
-journal, and `at` a place of the receiver.
+(other_slot, other_n). Its `says` line is a format string over all its columns and `{host}`, `{receiver}`, `{message}`
+and `{other}`. The format `host` names a client, `message` an id, `place` a place, `topic` a topic, `source` a station
+or journal, and `at` a place of the receiver.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ EVIDENCE_FILE = "evidence"
 RESTS_ON_ABSENCE = frozenset(
     {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
 )
-"""The findings that rest on something being absent from a log. They are undecided for a host with incomplete evidence."""
+"""The findings that rest on an absence from a log. They are undecided for a host with incomplete evidence."""
 
 
 def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequence[Mapping[str, Any]] = ()) -> Report:

@@ -13,7 +13,8 @@ FROM heard_events h JOIN files f ON f.file = h.file
 WHERE f.client IS NOT NULL
 
 -- table accepted if any('live_events')
-SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY slot, stamp ORDER BY log) AS turn FROM live_rows) WHERE turn = 1
+SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY slot, stamp ORDER BY log) AS turn FROM live_rows)
+WHERE turn = 1
 
 -- table handed if any('handed_events')
 -- The deliveries by stations. The columns from `accepted` are null if no log has the acceptance.
@@ -23,29 +24,30 @@ FROM handed_events h JOIN files f ON f.file = h.file LEFT JOIN accepted a ON a.s
 
 -- table heard if any('heard_events')
 -- The deliveries in journals.
-SELECT h.client, h.log, {{ place('h.e', 'h.c') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall, listener.host,
+SELECT h.client, h.log, {{ place('h.e', 'h.c') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall,
+    listener.host,
     a.client AS sender, a.host AS sender_host, a.number, a.kind, a.addressee, a.floor
 FROM heard_rows h JOIN clients listener ON listener.client = h.client
 LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
 WHERE h.is_usable
 
 -- check live_untold if any('untold_events')
--- says station {station} had more live messages than its log tells of one by one
+-- says station {station} had more live messages than its log lists
 SELECT 'info' AS severity, station, sum(taken + handed) AS count, max(wall) AS wall FROM untold_events GROUP BY station
 
 -- check live_late if any('handed')
--- says station {station} handed live message {message} down {excess} us after its deadline, by its own clock
+-- says station {station} delivered live message {message} {excess} us after its deadline, by its own clock
 SELECT station, slot, stamp AS n, position AS place, wall, reading - stamp - deadline AS excess
 FROM handed WHERE reading > stamp + deadline
 
 -- check live_twice if any('handed')
--- says station {station} handed live message {message} down again
+-- says station {station} delivered live message {message} again
 SELECT station, slot, stamp AS n, position AS place, wall
 FROM (SELECT *, row_number() OVER (PARTITION BY station, slot, stamp ORDER BY log) AS turn FROM handed)
 WHERE turn > 1
 
 -- check live_early if any('handed')
--- says station {station} handed live message {message} down before it had ordered {other}, which comes before it
+-- says station {station} delivered live message {message} before it had ordered {other}, which comes before it
 -- The floor lists the log entries that precede the message. It counts only as far back as the station's log goes.
 WITH probes AS (
     SELECT station, log, pair_slot AS slot, least(pair_value, {{ lookup('pair_slot', cuts, NEVER) }}) - 1 AS had
@@ -54,7 +56,8 @@ SELECT if({{ among('h.station', incomplete) }}, 'undecided', 'violation') AS sev
     h.position AS place, h.wall, {{ id('b.slot', 'b.had + 1') }} AS other
 FROM {{ first_beyond('probes', 'station, log, slot, had') }} b
 JOIN handed h ON h.log = b.log
-JOIN (SELECT station, slot, min(n) AS lowest FROM runs GROUP BY station, slot) r ON r.station = b.station AND r.slot = b.slot
+JOIN (SELECT station, slot, min(n) AS lowest FROM runs GROUP BY station, slot) r ON r.station = b.station
+    AND r.slot = b.slot
 WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
 
 -- table live_neighbours if any('handed')
@@ -63,7 +66,8 @@ WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
 WITH probes AS (
     SELECT station, sender AS client, number, log, true AS is_sender FROM handed WHERE sender IS NOT NULL
     UNION ALL
-    SELECT h.station, j.client, j.after, h.log, false FROM handed h JOIN heard j ON j.slot = h.slot AND j.stamp = h.stamp),
+    SELECT h.station, j.client, j.after, h.log, false FROM handed h
+    JOIN heard j ON j.slot = h.slot AND j.stamp = h.stamp),
 merged AS (
     SELECT station, client, number, log, is_sender, CAST(NULL AS BIGINT) AS position FROM probes
     UNION ALL
@@ -84,29 +88,29 @@ FROM (
 GROUP BY log
 
 -- check live_early if any('live_neighbours')
--- says station {station} handed live message {message} down before a message that its sender had sent before
+-- says station {station} delivered live message {message} before a message that its sender had sent before
 SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
 FROM handed h JOIN live_neighbours b ON b.log = h.log JOIN orders o ON o.station = h.station AND o.position = b.earlier
 WHERE b.earlier > h.position
 
 -- check live_overtaken if any('live_neighbours')
--- says station {station} handed live message {message} down after a message that comes after it
+-- says station {station} delivered live message {message} after a message that comes after it
 SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
 FROM handed h JOIN live_neighbours b ON b.log = h.log JOIN orders o ON o.station = h.station AND o.position = b.later
 WHERE b.later <= h.position
 
 -- check live_twice if any('heard')
--- says {host} was given live message {message} again, at {place:place}
+-- says {host} received live message {message} again, at {place:place}
 SELECT client, slot, stamp AS n, place, wall
 FROM (SELECT *, row_number() OVER (PARTITION BY client, slot, stamp ORDER BY log) AS turn FROM heard)
 WHERE turn > 1
 
 -- check live_late if any('heard')
--- says {host} was given live message {message} after its deadline, at {place:place}
+-- says {host} received live message {message} after its deadline, at {place:place}
 SELECT client, slot, stamp AS n, place, wall FROM heard WHERE remaining < 0
 
 -- check live_not_meant if any('heard')
--- says {host} was given live message {message} though it was not for it, at {place:place}
+-- says {host} received live message {message} though it was not for it, at {place:place}
 SELECT client, slot, stamp AS n, place, wall
 FROM heard WHERE sender_host = host OR (kind = {{ Kind.MAIL }} AND addressee <> host)
 
@@ -117,7 +121,7 @@ FROM journal_rows g JOIN entries x ON x.id = g.id
 GROUP BY g.client, x.slot, x.n, x.client, x.number
 
 -- check live_early if any('heard') and any('journal_rows')
--- says {host} was given live message {message} before a message that comes before it, at {place:place}
+-- says {host} received live message {message} before a message that comes before it, at {place:place}
 WITH merged AS (
     SELECT client, pair_slot AS origin, place, log, pair_value AS needed, CAST(NULL AS BIGINT) AS given
     FROM {{ pairs('heard', 'floor') }}
@@ -129,14 +133,15 @@ SEMI JOIN {{ scan('merged', 'client, origin', 'place', ties='log IS NULL', min={
     ON m.log = h.log AND m.later <= m.needed
 
 -- check live_overtaken if any('heard') and any('journal_rows')
--- says {host} was given live message {message} after a message that its sender sent later, at {place:place}
+-- says {host} received live message {message} after a message that its sender sent later, at {place:place}
 WITH merged AS (
     SELECT client, sender, place, log, CAST(NULL AS BIGINT) AS given FROM heard WHERE sender IS NOT NULL
     UNION ALL
     SELECT client, sender, place, NULL, number FROM journaled_entries WHERE sender IS NOT NULL)
 SELECT h.client, h.slot, h.stamp AS n, h.place, h.wall
 FROM heard h
-JOIN {{ scan('merged', 'client, sender', 'place', ties='log IS NOT NULL', max={'highest': 'given'}) }} m ON m.log = h.log
+JOIN {{ scan('merged', 'client, sender', 'place', ties='log IS NOT NULL', max={'highest': 'given'}) }} m
+    ON m.log = h.log
 WHERE m.highest > h.number
 
 -- groups live_inversions if any('handed') or any('heard')
@@ -156,15 +161,16 @@ sizes AS (
 SELECT part * width AS part, event, owner, log, slot, stamp, client, e, number, delta, past, place, wall
 FROM (
     SELECT m.*, s.width,
-        explode(sequence(CAST(floor(m.stamp / s.width) AS BIGINT), CAST(floor((m.stamp + s.overlap) / s.width) AS BIGINT))) AS part
+        explode(sequence(CAST(floor(m.stamp / s.width) AS BIGINT),
+        CAST(floor((m.stamp + s.overlap) / s.width) AS BIGINT))) AS part
     FROM merged m CROSS JOIN sizes s)
 
 -- check live_causal if any('live_inversions')
--- says station {station} handed live message {message} down after live message {other}, which comes after it
+-- says station {station} delivered live message {message} after live message {other}, which comes after it
 SELECT owner AS station, slot, n, other_slot, other_n, place, other_place, wall
 FROM live_inversions WHERE event = {{ LIVE_HANDED }}
 
 -- check live_causal if any('live_inversions')
--- says {host} was given live message {message} after live message {other}, which comes after it, at {place:place}
+-- says {host} received live message {message} after live message {other}, which comes after it, at {place:place}
 SELECT owner AS client, slot, n, other_slot, other_n, place, other_place, wall
 FROM live_inversions WHERE event = {{ LIVE_HEARD }}

@@ -1,7 +1,7 @@
 -- Checks that each of a host's sequence numbers stands for exactly one message.
 
 -- check sent_twice if any('sends', 'copies > 1 AND NOT is_resent')
--- says own number {number} of host {host} is {other} and {message}
+-- says sequence number {number} of host {host} is {other} and {message}
 SELECT x.client, x.number, x.id AS message, s.id AS other, x.wall
 FROM sends s JOIN entries x ON x.client = s.client AND x.number = s.number AND x.is_sent AND x.id <> s.id
 WHERE NOT s.is_resent
@@ -16,7 +16,7 @@ WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
 GROUP BY x.client, x.number, x.id
 
 -- check send_lost if any('sends', 'number > previous + 1')
--- says host {host}: own number {previous} is {other} and {number} is {message}, but nothing is known of what is between
+-- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between
 SELECT {{ lost_send_severity }} AS severity, s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall,
     s.number - s.previous - 1 AS count
 FROM sends s JOIN sends b ON b.client = s.client AND b.number = s.previous JOIN entries x ON x.id = s.id
@@ -24,7 +24,7 @@ JOIN clients c ON c.client = s.client
 WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
 -- check send_lost if floor
--- says host {host}: nothing is known of own numbers {low} to {high}
+-- says host {host}: nothing is known of sequence numbers {low} to {high}
 SELECT {{ lost_send_severity }} AS severity, s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
     s.number - 1 AS high, s.number - c.settled_number - 1 AS count
 FROM sends s JOIN clients c ON c.client = s.client JOIN entries x ON x.id = s.id

@@ -4,8 +4,8 @@
 --    hosts that received only ranges of such orders inherit the proof.
 -- 2. For the other receivers, close the links into one vector per entry that bounds its past. A message is late if the
 --    vector of an earlier delivery covers it.
--- 3. A vector also covers unrelated messages, so a late message is only a suspect. Follow its real effects, from host to
---    host, among the entries that could lie between it and the earlier deliveries.
+-- 3. A vector also covers unrelated messages, so a late message is only a suspect. Follow its real effects, from host
+--    to host, among the entries that could lie between it and the earlier deliveries.
 --
 -- Vector timestamps only add links. A false one can cause more work, but can neither hide a violation nor cause one.
 
@@ -32,6 +32,14 @@ FROM (
     WHERE {{ n_of('l.cause') }} >= {{ lookup(slot_of('l.cause'), floor, 0) }})
 CROSS JOIN {{ all_slots('k', 'station') }}
 WHERE {{ pick('early', 'station') }}
+{% if any('duplicate_events') %}
+UNION
+-- A station that suppresses the first entry of a message does not deliver in its own order.
+SELECT d.station
+FROM suppressed d JOIN entries x ON x.id = d.id JOIN messages m ON m.message = x.message
+WHERE {{ pick('x.p', 'd.station') }} = {{ pick('m.p', 'd.station') }}
+    AND x.kind <> {{ Kind.REFUSED }} AND NOT x.is_contested
+{% endif %}
 
 -- table unproved_clients if any('unproved_stations') or any('regressions') or any('spools') or any('journals')
 SELECT client FROM logged_sessions WHERE size(spool) > 0 OR station IN (SELECT station FROM unproved_stations)
@@ -139,11 +147,13 @@ WHERE message IN (SELECT message FROM candidates UNION SELECT message FROM suspe
 GROUP BY client, message
 
 -- fixpoint effects
--- The candidates that a suspect really precedes. Their sender had `via` at `via_place`, which is the suspect or one of its
--- effects. Both are null for a later message of the suspect's own sender. Each round follows the chains to one more host.
+-- The candidates that a suspect really precedes. Their sender had `via` at `via_place`, which is the suspect or one of
+-- its effects. Both are null for a later message of the suspect's own sender. Each round follows the chains to one more
+-- host.
 {% if round == 0 %}
 WITH received AS (SELECT s.message AS suspect, r.* FROM suspects s JOIN relevant_receipts r ON r.message = s.message)
-SELECT c.suspect, c.message, if(s.client = c.client AND s.number < c.number, NULL, r.message) AS via, r.place AS via_place,
+SELECT c.suspect, c.message, if(s.client = c.client AND s.number < c.number, NULL, r.message) AS via,
+    r.place AS via_place,
     true AS has_changed
 FROM candidates c
 JOIN suspects s ON s.message = c.suspect
@@ -204,27 +214,27 @@ WHERE i.rank = 1
 GROUP BY ALL
 
 -- check fifo_origin if any('inversions')
--- says {receiver} got {other} {other_place:at}, before {message} {place:at}: both of station {slot}
+-- says {receiver} received {other} {other_place:at}, before {message} {place:at}: both of station {slot}
 SELECT * FROM inversions WHERE rule = 'fifo_origin'
 
 -- check fifo_sender if any('inversions')
--- says {receiver} got {other} {other_place:at}, before {message} {place:at}: both of host {sender:host}, numbers {other_number} and {number}
+-- says {receiver} received {other} {other_place:at}, before {message} {place:at}: both of host {sender:host}, numbers {other_number} and {number}
 SELECT * FROM inversions WHERE rule = 'fifo_sender'
 
 -- check causal if any('inversions')
--- says {receiver} got {other} {other_place:at} and {message} {place:at}; {sender:host} sent both, {message} first
+-- says {receiver} received {other} {other_place:at} and {message} {place:at}; {sender:host} sent both, {message} first
 SELECT * FROM inversions WHERE rule = 'causal' AND via IS NULL
 
 -- check causal if any('inversions')
--- says {receiver} got {other} {other_place:at} and {message} {place:at}; {sender:host}, who sent {other} at {sent_place:place}, had {message} at {via_place:place}
+-- says {receiver} received {other} {other_place:at} and {message} {place:at}; {sender:host}, who sent {other} at {sent_place:place}, had {message} at {via_place:place}
 SELECT i.* FROM inversions i JOIN entries x ON x.id = i.message WHERE i.rule = 'causal' AND i.via = x.message
 
 -- check causal if any('inversions')
--- says {receiver} got {other} {other_place:at} and {message} {place:at}; {sender:host} had message {via:message}, sent after {message}, at {via_place:place} and sent at {sent_place:place}
+-- says {receiver} received {other} {other_place:at} and {message} {place:at}; {sender:host} had message {via:message}, sent after {message}, at {via_place:place} and sent at {sent_place:place}
 SELECT i.* FROM inversions i JOIN entries x ON x.id = i.message WHERE i.rule = 'causal' AND i.via <> x.message
 
 -- check causal_stamp if any('inversions')
--- says {receiver} got {other} {other_place:at} and {message} {place:at}; only the stamp of {other} says that it came first
+-- says {receiver} received {other} {other_place:at} and {message} {place:at}; only the stamp of {other} says that it came first
 SELECT 'info' AS severity, * FROM inversions WHERE rule = 'causal_stamp'
 
 -- check history_cycle if any('suspects')
@@ -235,8 +245,9 @@ WHERE f.suspect = f.message
 HAVING count(*) > 0
 
 -- check order_unverified if any('late')
--- says {receiver} got {count} messages, from {message} on, after others that may follow them; there are too many to examine
-SELECT 'undecided' AS severity, if(receiver < 0, NULL, receiver) AS client, if(receiver < 0, -1 - receiver, 0) AS station,
+-- says {receiver} received {count} messages, from {message} on, after others that may follow them; there are too many to examine
+SELECT 'undecided' AS severity, if(receiver < 0, NULL, receiver) AS client,
+    if(receiver < 0, -1 - receiver, 0) AS station,
     min(id) AS message, count(*) AS count
 FROM late ANTI JOIN suspects USING (message)
 GROUP BY receiver

@@ -6,11 +6,13 @@
 
 -- table posts if any('posted_events')
 -- Rows that the last night carried replace those that are read again. It carries a settled post with addressee 0.
-SELECT p.station AS slot, p.number AS n, {{ id('p.station', 'p.number') }} AS id, p.addressee, p.after, p.size, p.vector,
+SELECT p.station AS slot, p.number AS n, {{ id('p.station', 'p.number') }} AS id, p.addressee, p.after, p.size,
+    p.vector,
     p.wall, p.seg, p.off, f.log + p.off AS log, p.seg = 0 AS is_carried
 FROM posted_events p
 JOIN files f ON f.file = p.file
-LEFT JOIN (SELECT station, max(number) AS number FROM posted_events WHERE seg = 0 GROUP BY station) c ON c.station = p.station
+LEFT JOIN (SELECT station, max(number) AS number FROM posted_events WHERE seg = 0 GROUP BY station) c
+    ON c.station = p.station
 WHERE p.seg = 0 OR p.number > coalesce(c.number, -1)
 
 -- view first_posts
@@ -59,10 +61,12 @@ WITH merged AS (
     SELECT addressee, slot, n, NULL, log FROM posts),
 successors AS (
     SELECT post, successor
-    FROM {{ scan('merged', 'station, origin', 'value', ties='post IS NOT NULL', min={'successor': 'position'}, backward=true) }}
+    FROM {{ scan('merged', 'station, origin', 'value', ties='post IS NOT NULL',
+                 min={'successor': 'position'}, backward=true) }}
     WHERE post IS NOT NULL),
 arrived AS (
-    SELECT id, min(position) AS position, min_by(wall, position) AS wall FROM arrivals WHERE station = addressee GROUP BY id),
+    SELECT id, min(position) AS position, min_by(wall, position) AS wall FROM arrivals WHERE station = addressee
+    GROUP BY id),
 fates AS (
     SELECT p.*, a.position AS arrived_at, a.wall AS arrival_wall,
         if(s.successor < coalesce(a.position, {{ NEVER }}), s.successor, NULL) AS overtaken_at,
@@ -76,15 +80,18 @@ WITH numbered AS (
     SELECT slot AS station, 'number' AS what, n AS number, log, wall, is_carried FROM posts
     UNION ALL
     SELECT station, 'inbox position', position, log, wall, is_carried FROM arrivals)
-SELECT {{ mail_severity('station') }} AS severity, station, what, number, previous, wall, if(what = 'number', 0, number) AS place
-FROM {{ scan('numbered', 'station, what', 'number', ties='log', max={'previous': 'number', 'previous_log': 'log'}, exclusive=true) }}
+SELECT {{ mail_severity('station') }} AS severity, station, what, number, previous, wall,
+    if(what = 'number', 0, number) AS place
+FROM {{ scan('numbered', 'station, what', 'number', ties='log',
+             max={'previous': 'number', 'previous_log': 'log'}, exclusive=true) }}
 WHERE NOT is_carried AND (number <> previous + 1 OR log < previous_log)
 
 -- check mail_invented if any('arrivals')
 -- says mail {message} arrived at station {station}, and station {slot} {reason}
 -- Mail that its sender's log lacks is undecided until that log continues with a higher number or for the grace period.
-SELECT if(is_certain, {{ mail_severity('slot') }}, 'undecided') AS severity, station, id AS message, position AS place, wall,
-    if(post IS NULL, 'does not tell of it', concat('had posted it to station ', addressee)) AS reason
+SELECT if(is_certain, {{ mail_severity('slot') }}, 'undecided') AS severity, station, id AS message, position AS place,
+    wall,
+    if(post IS NULL, 'has not logged it', concat('had posted it to station ', addressee)) AS reason
 FROM (
     SELECT a.*, a.post IS NOT NULL OR a.n < o.highest OR a.wall + {{ grace }} < o.reach AS is_certain
     FROM arrivals a JOIN mail_origins o ON o.slot = a.slot
@@ -107,11 +114,11 @@ SELECT {{ mail_severity('p.addressee', 'p.slot') }} AS severity, p.addressee AS 
 FROM mail_fates p JOIN arrivals a ON a.station = p.addressee AND a.position = p.overtaken_at
 
 -- check mail_causal if any('overtaken_mail')
--- says station {station} was delivered mail {other} at {other_place}, which has mail {message} in its past; that came at {place}
+-- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that came at {place}
 SELECT * FROM overtaken_mail WHERE place IS NOT NULL
 
 -- check mail_lost if any('overtaken_mail')
--- says station {station} was delivered mail {other} at {other_place}, which has mail {message} in its past; that never came
+-- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that never came
 SELECT * FROM overtaken_mail WHERE place IS NULL AND NOT is_excused
 
 -- check mail_waiting if any('mail_fates', 'is_in_flight')
@@ -119,7 +126,8 @@ SELECT * FROM overtaken_mail WHERE place IS NULL AND NOT is_excused
 -- Mail may wait for a full inbox, so it is only undecided, once both logs continue for the grace period.
 SELECT if(is_overdue, 'undecided', 'info') AS severity, addressee AS station, id AS message, wall
 FROM (
-    SELECT *, wall + {{ grace }} < least({{ lookup('slot', reach, 0) }}, {{ lookup('addressee', reach, 0) }}) AS is_overdue
+    SELECT *, wall + {{ grace }} < least({{ lookup('slot', reach, 0) }}, {{ lookup('addressee', reach, 0) }})
+        AS is_overdue
     FROM mail_fates WHERE is_in_flight)
 WHERE is_overdue OR {{ until }} = 0
 

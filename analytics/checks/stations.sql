@@ -5,7 +5,7 @@
 SELECT station, holder AS message, id AS other, position AS place, wall FROM displaced WHERE id <> holder
 
 -- check facts_differ if any('testimonies')
--- says stations {station} and {other_station} tell different facts of message {message}: {differences}
+-- says stations {station} and {other_station} disagree about message {message}: {differences}
 SELECT station, other_station, message, wall, differences, count
 FROM (
     SELECT *, count(*) OVER (PARTITION BY message) AS count,
@@ -81,15 +81,15 @@ FROM graded
 GROUP BY slot, severity
 
 -- check invented if any('disowned')
--- says station {station} does not tell of its message {message}{more}, but another station does
+-- says the log of station {station} lacks its message {message}{more}, which another station has ordered
 SELECT * FROM disowned WHERE severity = 'violation'
 
 -- check origin_log_missing if any('disowned')
--- says station {station} does not tell of its message {message}{more}, but another station does
+-- says the log of station {station} lacks its message {message}{more}, which another station has ordered
 SELECT * FROM disowned WHERE severity <> 'violation'
 
 -- check messages_unknown
--- says of station {station}'s messages {n} to {highest} {count} are in no log
+-- says no log has {count} of station {station}'s messages {n} to {highest}
 SELECT 'undecided' AS severity, slot AS station, slot, lowest AS n, highest, highest - lowest + 1 - known AS count
 FROM (
     SELECT t.slot, t.lowest, t.known, greatest(t.highest, b.claimed) AS highest

@@ -1,12 +1,15 @@
 -- Checks that the clock and the vector timestamp of each message exceed everything that its sender had received.
 
 -- table outdated
--- The entries that fail either check. d# and `clock` are the highest entry of origin # and the highest clock before them.
+-- The entries that fail either check. d# and `clock` are the highest entry of origin # and the highest clock before
+-- them.
 WITH fresh AS (
     SELECT client, number, max(hlc) AS hlc, {{ each('max(if(slot = #, n, NULL)) AS n#') }}
-    FROM (SELECT client, number, slot, n, hlc FROM causes UNION ALL SELECT client, number, NULL, NULL, previous_clock FROM sends)
+    FROM (SELECT client, number, slot, n, hlc FROM causes UNION ALL SELECT client, number, NULL, NULL, previous_clock
+        FROM sends)
     GROUP BY client, number)
-SELECT x.id, x.slot, x.n, x.client, x.number, x.hlc, x.wall, x.has_origin, x.is_within_cut, p.clock, {{ each('p.d#, t.t#') }}
+SELECT x.id, x.slot, x.n, x.client, x.number, x.hlc, x.wall, x.has_origin, x.is_within_cut, p.clock,
+    {{ each('p.d#, t.t#') }}
 FROM {{ scan('fresh', 'client', 'number', max=dict(vector('d#', 'n#'), clock='hlc')) }} p
 JOIN entries x ON x.client = p.client AND x.number = p.number AND x.is_sent
 JOIN stamps t ON t.id = x.id

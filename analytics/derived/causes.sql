@@ -17,7 +17,8 @@ WITH numbered AS (
     {% endif %}
     WHERE x.is_sent
     GROUP BY x.client, x.number)
-SELECT client, number, id, copies, is_resent, hlc, greatest(own_place, previous_place) AS place, previous, previous_clock
+SELECT client, number, id, copies, is_resent, hlc, greatest(own_place, previous_place) AS place, previous,
+    previous_clock
 FROM {{ scan('numbered', 'client', 'number', exclusive=true,
              max={'previous_place': 'own_place', 'previous': 'number', 'previous_clock': 'hlc'}) }}
 

@@ -69,7 +69,8 @@ WHERE NOT p.repeats_settled
 -- What the stations claim to have delivered. `id` is the entry, and `message` is null if no log has it. A claim that is
 -- not `acked` is known from a send. One that is not `reported` is known from a later token, and the application may
 -- still hold it.
-SELECT d.client, d.e, d.station, d.position, {{ place('d.e', 'd.position') }} AS place, d.id, d.message, d.hlc, d.sent_at,
+SELECT d.client, d.e, d.station, d.position, {{ place('d.e', 'd.position') }} AS place, d.id, d.message, d.hlc,
+    d.sent_at,
     d.position <= d.acked AS acked, d.position <= d.reported AS reported, d.left_at
 FROM in_ranges d
 {% if any('covered_by_alias') %}ANTI JOIN covered_by_alias a ON a.session = d.session AND a.id = d.id{% endif %}

@@ -2,7 +2,8 @@
 
 -- view given_rows
 -- `log` is the order of a journal's events.
-SELECT f.client, f.log + g.off AS log, g.e, g.c, g.slot, g.n, g.host32, g.number, g.wall, g.seg, g.off, f.path, f.is_usable
+SELECT f.client, f.log + g.off AS log, g.e, g.c, g.slot, g.n, g.host32, g.number, g.wall, g.seg, g.off, f.path,
+    f.is_usable
 FROM given_events g JOIN files f ON f.file = g.file
 WHERE f.client IS NOT NULL
 
@@ -21,7 +22,8 @@ SELECT client, log, e, c, place, id, message, hlc, number, wall, seg, off, path
 FROM {{ scan('unsettled', 'client', 'log', max={'place': place('e', 'c')}) }}
 
 -- view journal_sends
-SELECT client, number, min_by({{ place('e', 'c') }}, log) AS place FROM sent_rows WHERE is_usable GROUP BY client, number
+SELECT client, number, min_by({{ place('e', 'c') }}, log) AS place FROM sent_rows WHERE is_usable
+GROUP BY client, number
 
 -- table journals if any('given_events') or any('sent_events')
 -- The clients that are judged by their journals, and the places at which those begin and end.
@@ -64,7 +66,8 @@ JOIN entries newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic AN
     AND (newer.number > a.number OR (newer.number = a.number AND newer.kind > a.kind))
 LEFT JOIN journal_rows g ON g.client = a.client AND g.message = newer.message
 WHERE a.kind >= {{ Kind.ONLINE }} AND (
-    g.client IS NOT NULL OR {{ pick('newer.p', 'a.station') }} < a.position OR newer.n <= {{ item('a.base', 'newer.slot') }})
+    g.client IS NOT NULL OR {{ pick('newer.p', 'a.station') }} < a.position
+    OR newer.n <= {{ item('a.base', 'newer.slot') }})
 UNION
 -- A message that precedes, at this station, an unsubscription which the application saw in an earlier session.
 SELECT a.client, a.session, a.e, a.message
@@ -76,11 +79,14 @@ WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 
 -- table journal_claims if any('journals')
 -- The stations' claims about clients with journals. `log` is the first row of the journal with that message.
-WITH journaled AS (SELECT client, message, min(log) AS log, min_by(e, log) AS e FROM journal_rows GROUP BY client, message)
-SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journal, c.place > j.last_place AS is_after_journal,
+WITH journaled AS (SELECT client, message, min(log) AS log, min_by(e, log) AS e FROM journal_rows
+    GROUP BY client, message)
+SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journal,
+    c.place > j.last_place AS is_after_journal,
     g.log IS NULL AND c.acked AND {{ 'h.client IS NOT NULL' if any('holes') else 'false' }} AS is_in_hole,
     g.log IS NULL AND coalesce(
-        (c.acked AND NOT c.reported) OR x.kind = {{ Kind.REFUSED }} OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
+        (c.acked AND NOT c.reported) OR x.kind = {{ Kind.REFUSED }}
+        OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM timed_claims c
 JOIN journals j ON j.client = c.client
@@ -91,5 +97,6 @@ LEFT JOIN (SELECT DISTINCT k.client, k.place FROM claims k JOIN holes o ON o.cli
            WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
 {% endif %}
 {% if any('withheld') %}
-LEFT JOIN (SELECT DISTINCT client, e, message FROM withheld) w ON w.client = c.client AND w.e = c.e AND w.message = c.message
+LEFT JOIN (SELECT DISTINCT client, e, message FROM withheld) w ON w.client = c.client AND w.e = c.e
+    AND w.message = c.message
 {% endif %}

@@ -16,7 +16,8 @@ GROUP BY client
 -- A host that never had a session is represented by incarnation 0. An incarnation without a JOIN entry is either the
 -- first one, or the last one, whose entry has not been ordered yet.
 WITH attendance AS (
-    SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall, min_by(gap, session) AS first_gap,
+    SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall,
+        min_by(gap, session) AS first_gap,
         max_by(wall, session) AS last_wall
     FROM logged_sessions GROUP BY client),
 known AS (

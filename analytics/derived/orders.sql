@@ -1,7 +1,7 @@
 -- Each station's order, and the log entries with their position at every station.
 --
--- There is one `order` event per entry and station. Only this file reads them all; other steps read `entries`, which has
--- one row per entry and a column per station.
+-- There is one `order` event per entry and station. Only this file reads them all; other steps read `entries`, which
+-- has one row per entry and a column per station.
 
 -- table order_words
 -- The positions that occur, as bit sets of 32. Counting bits finds repeated and missing positions without a sort.
@@ -68,7 +68,8 @@ FROM tallies t
 
 -- table all_entries
 -- `message` identifies a message: the entry's id, or the lowest id of a message that was resent (see resends.sql).
--- (`scope`, `target`) is the audience. For presence, which has no sender, `place` is the rank of the host's incarnation.
+-- (`scope`, `target`) is the audience. For presence, which has no sender, `place` is the rank of the host's
+-- incarnation.
 SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.placings,
     {{ each('f.p#, f.w#') }},
     c.client,

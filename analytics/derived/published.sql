@@ -12,10 +12,12 @@ FROM entries ORDER BY slot, n
 SELECT DISTINCT slot, entry, n, value FROM stamp_changes ORDER BY slot, entry, n, value
 
 -- query published_orders if any('order_events')
-SELECT station, position, slot, n, wall, seg, off FROM orders WHERE n >= {{ lookup('slot', floor, 0) }} ORDER BY station, position
+SELECT station, position, slot, n, wall, seg, off FROM orders WHERE n >= {{ lookup('slot', floor, 0) }}
+ORDER BY station, position
 
 -- query published_sessions if any('session_events')
-SELECT client, station, e, opening, le, c, gap, base, spool, reported, given, wall, seg, off FROM logged_sessions ORDER BY session
+SELECT client, station, e, opening, le, c, gap, base, spool, reported, given, wall, seg, off FROM logged_sessions
+ORDER BY session
 
 -- query published_acks if any('acks')
 SELECT client, e, c, station, wall, seg, off FROM acks ORDER BY client, e, c
@@ -86,7 +88,8 @@ SELECT station, taken, handed, wall FROM untold_events ORDER BY station, seg, of
 SELECT client, log, e, c, slot, stamp, after, remaining, wall FROM heard_rows ORDER BY client, log
 
 -- query published_ranges
-SELECT DISTINCT client, station, e, scope, target, low, high, acked FROM ranges ORDER BY client, e, station, scope, target, low
+SELECT DISTINCT client, station, e, scope, target, low, high, acked FROM ranges
+ORDER BY client, e, station, scope, target, low
 
 -- query published_pending if any('pending')
 SELECT client, {{ slot_of('message') }} AS slot, {{ n_of('message') }} AS n FROM pending ORDER BY client, slot, n
@@ -99,7 +102,8 @@ SELECT client, e, former, station, began, ended, ended AS wall FROM gaps ORDER B
 
 -- query published_deliveries
 -- Those that were acknowledged during the day, and those that are not acknowledged yet.
-SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.e, d.position,
+SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.e,
+    d.position,
     d.wall, d.acked
 FROM timed_claims d JOIN clients c ON c.client = d.client
 WHERE d.wall >= {{ since }} OR d.wall = 0

@@ -10,11 +10,13 @@ SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM duplicate_events
 -- table aliases if any('duplicate_events') or any('resumed_events', 'alone <> 0')
 -- The entries of messages that were resent and correctly suppressed. Other entries with one number are `sent_twice`.
 --
--- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut of
--- a lost station, which no other station has seen. A message is contested if one station accepted it and one refused it.
+-- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut
+-- of a lost station, which no other station has seen. A message is contested if one station accepted it and one refused
+-- it.
 WITH marks AS (SELECT id, {{ each('bool_or(station = #) AS m#') }} FROM suppressed GROUP BY id),
 sent AS (
-    SELECT f.*, m.id IS NOT NULL AS is_marked, {{ each('f.p# IS NOT NULL AND NOT coalesce(m.m#, false) AS delivers#') }},
+    SELECT f.*, m.id IS NOT NULL AS is_marked,
+        {{ each('f.p# IS NOT NULL AND NOT coalesce(m.m#, false) AS delivers#') }},
         f.kind IN ({{ Kind.REFUSED }}, {{ Kind.NOSUB }}) AS is_refused,
         f.kind = {{ Kind.REFUSED }} OR f.n > {{ lookup('f.slot', cuts, NEVER) }} AS is_separate
     FROM facts f LEFT JOIN marks m ON m.id = f.id

@@ -11,14 +11,16 @@ UNION SELECT station, slot FROM {{ event }}_events
 
 -- query logged_clients
 SELECT DISTINCT host, incarnation FROM order_events WHERE host <> 0
-{% for event in ('session', 'ack', 'member', 'handoff', 'ended', 'subscribed', 'live', 'resumed') if any(event ~ '_events') %}
+{% for event in ('session', 'ack', 'member', 'handoff', 'ended', 'subscribed', 'live', 'resumed')
+    if any(event ~ '_events') %}
 UNION SELECT host, incarnation FROM {{ event }}_events
 {% endfor %}
 
 -- query logged_names if any('host_events')
 -- The last name of each host.
 SELECT host, name
-FROM (SELECT *, row_number() OVER (PARTITION BY host ORDER BY seg > 0 DESC, station DESC, seg DESC, off DESC, name) AS turn
+FROM (SELECT *, row_number() OVER (PARTITION BY host ORDER BY seg > 0 DESC, station DESC, seg DESC, off DESC, name)
+    AS turn
       FROM host_events)
 WHERE turn = 1
 

@@ -1,11 +1,11 @@
 -- The subscriptions in force at each position of each session (docs/reference/delivery-log.md, "Topics").
 --
--- A change is a SUB, UNSUB or NOSUB. What counts for a message is the host's last change on its topic that the session's
--- base covers or that precedes the message in the station's order.
+-- A change is a SUB, UNSUB or NOSUB. What counts for a message is the host's last change on its topic that the
+-- session's base covers or that precedes the message in the station's order.
 
 -- table logged_changes if any('subscribed_events') or any('tallies', among('kind', SUBSCRIPTION_KINDS))
--- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it. A change that
--- every station suppressed repeats one that an earlier night has settled.
+-- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it. A change
+-- that every station suppressed repeats one that an earlier night has settled.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, {{ each('x.p#') }}
@@ -85,8 +85,8 @@ LEFT JOIN departures d ON d.client = x.client AND d.station = x.station AND d.e 
 GROUP BY x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, x.is_seen, o.slot, f.client
 
 -- table ends if any('changes') and (any('cancellations') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
--- The SUBs that a station ended. Delivery is required up to the first end, at (`e`, `c`), and allowed up to `last` of the
--- first certain end, at (`final_e`, `final_c`). `last_seen` is the last session with the host before the first end.
+-- The SUBs that a station ended. Delivery is required up to the first end, at (`e`, `c`), and allowed up to `last` of
+-- the first certain end, at (`final_e`, `final_c`). `last_seen` is the last session with the host before the first end.
 WITH wipes AS (
     SELECT session, e FROM logged_sessions WHERE gap AND seen
     {% if any('cancellations') %}
@@ -106,7 +106,8 @@ endings AS (
     {% if any('cancellations') %}
     UNION ALL
     -- The end of a SUB also ends the host's earlier SUBs on that topic.
-    SELECT c.client, c.topic, c.change, x.e, if(x.is_seen, x.c, {{ BEFORE }}), if(x.is_seen, x.last, {{ BEFORE }}), false,
+    SELECT c.client, c.topic, c.change, x.e, if(x.is_seen, x.c, {{ BEFORE }}), if(x.is_seen, x.last, {{ BEFORE }}),
+        false,
         false, NOT x.is_unconfirmed
     FROM cancellations x
     JOIN change_ids i ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
@@ -122,7 +123,8 @@ firsts AS (
     SELECT client, topic, change, min_by(e, turn) AS e, min_by(c, turn) AS c, min_by(is_wipe, turn) AS is_wipe,
         if(min_by(is_in_transit, turn), NULL, min(if(is_certain, turn, NULL))) AS final_turn
     FROM ranked GROUP BY client, topic, change)
-SELECT f.client, f.topic, f.change, f.e, f.c, f.is_wipe, r.e AS final_e, r.c AS final_c, r.last, max(s.session) AS last_seen
+SELECT f.client, f.topic, f.change, f.e, f.c, f.is_wipe, r.e AS final_e, r.c AS final_c, r.last,
+    max(s.session) AS last_seen
 FROM firsts f
 LEFT JOIN ranked r ON r.client = f.client AND r.topic = f.topic AND r.change = f.change AND r.turn = f.final_turn
 LEFT JOIN logged_sessions s ON s.client = f.client AND s.seen AND s.e < f.e + if(f.c = {{ BEFORE }}, 0, 1)

@@ -3,7 +3,8 @@
 -- table latencies
 -- Histograms, as model/tables.py describes them. A delivery's latency ends with its acknowledgement.
 WITH timed AS (
-    SELECT client, station, CAST(floor(wall / {{ HOUR }}) AS BIGINT) AS hour, {{ histogram_bucket('wall - sent_at') }} AS bucket
+    SELECT client, station, CAST(floor(wall / {{ HOUR }}) AS BIGINT) AS hour,
+        {{ histogram_bucket('wall - sent_at') }} AS bucket
     FROM timed_claims
     WHERE acked AND message IS NOT NULL AND wall >= {{ [since, 1] | max }})
 SELECT CASE WHEN client IS NOT NULL THEN 'client' WHEN hour IS NOT NULL THEN 'hour' ELSE 'home' END AS subject,

@@ -1,4 +1,4 @@
-{#- Macros that every step may use. Steps are written in Spark SQL; local.py defines the functions that DuckDB lacks. -#}
+{#- Macros that every step may use. Steps are Spark SQL; local.py defines the functions that DuckDB lacks. -#}
 
 {#- A log entry's id is one integer that sorts by (slot, n). -#}
 {% macro id(slot, n) %}({{ slot }} * {{ N_LIMIT }} + {{ n }}){% endmacro %}
@@ -35,7 +35,7 @@
     ELSE {{ default }} END{% else %}{{ default }}{% endif %} AS BIGINT)
 {%- endmacro %}
 
-{#- One row per pair of a flat array [slot, value, slot, value, ...], with `pair_index`, `pair_slot` and `pair_value`. -#}
+{#- One row per pair of a flat array [slot, value, slot, value, ...]: `pair_index`, `pair_slot` and `pair_value`. -#}
 {% macro pairs(source, array) -%}
     (SELECT *, {{ item(array, '2 * pair_index') }} AS pair_slot, {{ item(array, '2 * pair_index + 1') }} AS pair_value
      FROM (SELECT *, explode(sequence(0, shiftright(size({{ array }}), 1) - 1)) AS pair_index
@@ -46,13 +46,14 @@
     Bucket numbers wrap around, so an absurd range in a log is repeated no more often than the longest real one. -#}
 {% macro buckets(low, high) -%}
     explode(sequence(shiftright({{ low }}, {{ bucket_bits }}),
-        least(shiftright({{ high }}, {{ bucket_bits }}), shiftright({{ low }}, {{ bucket_bits }}) + {{ bucket_count - 1 }})))
+        least(shiftright({{ high }}, {{ bucket_bits }}),
+              shiftright({{ low }}, {{ bucket_bits }}) + {{ bucket_count - 1 }})))
 {%- endmacro %}
 {% macro in_bucket(point, bucket) -%}
     shiftright({{ point }}, {{ bucket_bits }}) % {{ bucket_count }} = {{ bucket }} % {{ bucket_count }}
 {%- endmacro %}
 
-{#- The rows of `source` with running maxima and minima ({column: expression}) per `keys`, ordered by `along` and `ties`.
+{#- The rows of `source` with running maxima and minima ({column: expression}) per `keys`, by `along` and `ties`.
     One key can have most of a night's rows, so no window spans a key: a window covers one block of `along`, and a
     second one carries the blocks' totals forward. `exclusive` leaves out the current row. -#}
 {% macro scan(source, keys, along, ties=none, max={}, min={}, backward=false, exclusive=false) -%}
@@ -108,5 +109,6 @@
 
 {#- The severity of a finding about station mail that rests on the logs of the given stations. -#}
 {% macro mail_severity() -%}
-    if({% for station in varargs %}{{ among(station, mail_unsure) }}{{ ' OR ' if not loop.last }}{% endfor %}, 'undecided', 'violation')
+    if({% for station in varargs %}{{ among(station, mail_unsure) }}{{ ' OR ' if not loop.last }}{% endfor %},
+       'undecided', 'violation')
 {%- endmacro %}

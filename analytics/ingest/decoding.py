@@ -125,7 +125,7 @@ def event_batches(file: int, segment: Segment, seq: int) -> Iterator[pa.RecordBa
     for event, columns in segment.events.items():
         if event not in LAYOUTS or not (count := rows(columns)):
             continue
-        values = {"file": file, "station": segment.station, "seg": seq, "event": EVENT_CODES[event]}
+        values: dict[str, Any] = {"file": file, "station": segment.station, "seg": seq, "event": EVENT_CODES[event]}
         values["off"] = np.arange(count) if columns.get("seq") is None else _numbers(columns, "seq")
         values["wall"] = _numbers(columns, "wall")
         for name, column in LAYOUTS[event].items():

@@ -165,8 +165,8 @@ RANGES = _schema(
     ("client", _i32), ("station", _i32), ("e", _i64), ("scope", _i8), ("target", _i64), ("low", _i64), ("high", _i64),
     ("acked", _i64),
 )  # fmt: skip
-"""Session `e` delivered the entries for an audience at positions `low` to `high` of its station's order, unless its base
-covers them. The audience is everybody (`scope` 1), the host `target` (2), the topic `target` (3), or the client itself,
+"""Session `e` delivered the entries for an audience at positions `low` to `high` of its station's order, unless its
+base covers them. The audience is everybody (`scope` 1), the host `target` (2), the topic `target` (3), or the client
 for its subscription changes (4). `acked`: the acknowledged position, also by a later resume token."""
 
 PENDING = _schema(("client", _i32), ("slot", _i32), ("n", _i64))

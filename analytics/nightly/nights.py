@@ -160,8 +160,8 @@ def _about_state(report: Report, carried: Carried, day: str) -> Iterator[dict[st
             "client": client,
             "host": name,
             "wall": report.options.since,
-            "witness": f"host {name} was away for so long that earlier nights have settled without it what it was "
-            "given now: its order is not known",
+            "witness": f"host {name} was away for so long that earlier nights have settled the messages that it has "
+            "now received; their order cannot be checked",
         }
     if report.incomplete and given_up(carried, day):
         stations = ", ".join(map(str, sorted(report.incomplete)))

@@ -32,7 +32,8 @@ FROM entries WHERE is_sent AND is_within_cut AND n < {{ lookup('slot', settled, 
 GROUP BY client
 
 -- query left_behind if any('pending')
-SELECT DISTINCT p.client FROM pending p JOIN entries x ON x.message = p.message WHERE x.n < {{ lookup('x.slot', settled, 0) }}
+SELECT DISTINCT p.client FROM pending p JOIN entries x ON x.message = p.message
+WHERE x.n < {{ lookup('x.slot', settled, 0) }}
 
 -- query active_clients
 SELECT DISTINCT client FROM acks WHERE wall >= {{ since }}
@@ -41,7 +42,8 @@ SELECT DISTINCT client FROM acks WHERE wall >= {{ since }}
 -- A session is kept unless the base of the next one that the host saw covers only settled entries. A base that is too
 -- high is the evidence for `base_unearned`, so it keeps its own session and all later ones for a while.
 WITH marked AS (
-    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, ' ~ lookup('#', settled, 0) ~ ')', ' OR ') }} AS covers_unsettled
+    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, ' ~ lookup('#', settled, 0) ~ ')', ' OR ') }}
+        AS covers_unsettled
     FROM logged_sessions),
 linked AS (
     SELECT *, min(if(seen, session, NULL)) OVER later AS next_seen,
@@ -101,11 +103,13 @@ LEFT JOIN (SELECT client, min(e) AS e FROM kept_sessions GROUP BY client) k ON k
 {% endif %}
 WHERE NOT c.is_old OR (c.turn = c.last_old AND c.is_sub
     {% if any('ends') %}
-    AND NOT coalesce(x.final_e < coalesce(k.e, {{ NEVER }}) + if(x.final_c = {{ BEFORE }} AND k.e IS NOT NULL, 1, 0), false)
+    AND NOT coalesce(x.final_e < coalesce(k.e, {{ NEVER }}) + if(x.final_c = {{ BEFORE }} AND k.e IS NOT NULL, 1, 0),
+    false)
     {% endif %})
 
 -- query carried_subscribed if any('needed_changes')
-SELECT {{ slot_of('change') }} AS station, 0 AS wall, client, topic, {{ slot_of('change') }} AS slot, {{ n_of('change') }} AS n
+SELECT {{ slot_of('change') }} AS station, 0 AS wall, client, topic, {{ slot_of('change') }} AS slot,
+    {{ n_of('change') }} AS n
 FROM needed_changes WHERE is_old
 ORDER BY client, topic
 
@@ -120,7 +124,8 @@ FROM (
         ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
     WHERE NOT x.is_stale AND (x.slot = 0 OR i.id IS NOT NULL)
     UNION ALL
-    SELECT {{ slot_of('x.change') }}, 0, x.client, x.topic, {{ slot_of('x.change') }}, {{ n_of('x.change') }}, x.final_e,
+    SELECT {{ slot_of('x.change') }}, 0, x.client, x.topic, {{ slot_of('x.change') }}, {{ n_of('x.change') }},
+        x.final_e,
         x.final_c, x.last, 1
     FROM ends x
     SEMI JOIN needed_changes USING (client, topic, change)

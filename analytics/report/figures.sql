@@ -41,4 +41,5 @@ WHERE wall >= {{ since }}
 GROUP BY station
 
 -- query missed_counts if any('missed_events')
-SELECT station, cause, sum(count) AS count FROM missed_events WHERE wall >= {{ since }} GROUP BY station, cause ORDER BY cause
+SELECT station, cause, sum(count) AS count FROM missed_events WHERE wall >= {{ since }} GROUP BY station, cause
+ORDER BY cause

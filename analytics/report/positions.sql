@@ -11,7 +11,8 @@ FROM wanted w JOIN orders o ON o.id = {{ id('w.slot', 'w.n') }}
 WHERE w.what = 'entry' AND w.station IN (0, o.station)
 
 -- query located_senders
-SELECT w.request, x.client FROM wanted w JOIN entries x ON x.id = {{ id('w.slot', 'w.n') }} WHERE w.what = 'sender' AND x.is_sent
+SELECT w.request, x.client FROM wanted w JOIN entries x ON x.id = {{ id('w.slot', 'w.n') }}
+WHERE w.what = 'sender' AND x.is_sent
 
 -- query located_sessions
 SELECT w.request, s.station, s.seg, s.off, s.wall
@@ -19,8 +20,8 @@ FROM wanted w JOIN logged_sessions s ON s.client = w.client AND s.e = w.place
 WHERE w.what = 'session'
 
 -- query located_receipts
--- What shows that a client received an entry at a place, or for the first time if `place` is 0: a row of its journal, or
--- a row of an order or a spool with the acknowledgement. For a `cause`, the client is the sender of the later entry.
+-- What shows that a client received an entry at a place, or for the first time if `place` is 0: a row of its journal,
+-- or a row of an order or a spool with the acknowledgement. For a `cause`, the client is the sender of the later entry.
 WITH asked AS (
     SELECT request, client, slot, n, place FROM wanted WHERE what = 'receipt'
     UNION ALL
@@ -39,7 +40,8 @@ UNION ALL
 SELECT c.request, c.client, 'order', c.place, o.station, o.seg, o.off, o.wall, ''
 FROM claimed c JOIN orders o ON o.station = c.station AND o.position = c.position
 UNION ALL
-SELECT c.request, c.client, 'ack', {{ place('c.e', 'min(a.c)') }}, min_by(a.station, a.c), min_by(a.seg, a.c), min_by(a.off, a.c),
+SELECT c.request, c.client, 'ack', {{ place('c.e', 'min(a.c)') }}, min_by(a.station, a.c), min_by(a.seg, a.c),
+    min_by(a.off, a.c),
     min_by(a.wall, a.c), ''
 FROM claimed c JOIN acks a ON a.client = c.client AND a.e = c.e AND a.c >= c.position
 GROUP BY c.request, c.client, c.e
@@ -50,7 +52,8 @@ FROM received r JOIN journal_rows g ON g.client = r.client AND g.id = r.id AND g
 {% endif %}
 
 -- query located_mail
-SELECT w.request, p.slot AS station, p.seg, p.off, p.wall, 0 AS step, concat('posted to station ', p.addressee) AS happening
+SELECT w.request, p.slot AS station, p.seg, p.off, p.wall, 0 AS step,
+    concat('posted to station ', p.addressee) AS happening
 FROM wanted w JOIN posts p ON p.slot = w.slot AND p.n = w.n
 WHERE w.what = 'mail'
 UNION ALL

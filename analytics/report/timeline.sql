@@ -1,4 +1,5 @@
--- The history of one message or host, from the published tables of a day (`stored_NAME`). These run on the local engine.
+-- The history of one message or host, from the published tables of a day (`stored_NAME`). These run on the local
+-- engine.
 
 -- view stored_entries
 -- Each entry with its audience, as in derived/orders.sql.
@@ -9,7 +10,8 @@ SELECT m.*, c.name AS sender,
         WHEN {{ among('kind', PUBLISHED_KINDS) }} THEN {{ TO_TOPIC }}
         WHEN {{ among('kind', SUBSCRIPTION_KINDS) }} THEN {{ TO_SENDER }}
     END AS scope,
-    CASE WHEN kind = {{ Kind.BROADCAST }} THEN 0 WHEN {{ among('kind', SUBSCRIPTION_KINDS) }} THEN m.client ELSE addressee END
+    CASE WHEN kind = {{ Kind.BROADCAST }} THEN 0 WHEN {{ among('kind', SUBSCRIPTION_KINDS) }}
+    THEN m.client ELSE addressee END
         AS target
 FROM stored_messages m LEFT JOIN stored_clients c ON c.client = m.client
 
@@ -42,7 +44,8 @@ WITH delivered AS (
     WHERE o.position BETWEEN r.low AND r.high AND (NOT o.is_duplicate OR o.kind = {{ Kind.REFUSED }})
     UNION ALL
     SELECT s.client, s.e, s.station, s.pair_index - shiftright(size(s.spool), 1) AS position, s.acked
-    FROM {{ pairs('stored_sessions', 'spool') }} s SEMI JOIN chosen_entries x ON x.slot = s.pair_slot AND x.n = s.pair_value
+    FROM {{ pairs('stored_sessions', 'spool') }} s
+    SEMI JOIN chosen_entries x ON x.slot = s.pair_slot AND x.n = s.pair_value
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given)
 SELECT c.name, d.e, d.station, d.position, d.position <= d.acked AS is_acked, min(a.wall) AS wall
 FROM delivered d
@@ -52,7 +55,8 @@ GROUP BY ALL
 ORDER BY c.name, d.e
 
 -- query message_pending
-SELECT DISTINCT c.name FROM stored_pending p SEMI JOIN chosen_entries USING (slot, n) JOIN stored_clients c USING (client)
+SELECT DISTINCT c.name FROM stored_pending p SEMI JOIN chosen_entries USING (slot, n)
+JOIN stored_clients c USING (client)
 ORDER BY c.name
 
 -- query message_findings

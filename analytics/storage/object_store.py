@@ -1,7 +1,7 @@
 """An `Output` on an object store, which can neither rename a folder nor lock one.
 
-A folder is uploaded under a hidden prefix, followed by a manifest that commits it. Its objects are then copied into place
-in their order of creation. The next run repeats that copy if it finds a manifest, and discards a prefix without one.
+A folder is uploaded under a hidden prefix, followed by a manifest that commits it. Its objects are then copied into
+place in their order of creation. The next run repeats the copy if it finds a manifest, and discards other prefixes.
 """
 
 from __future__ import annotations

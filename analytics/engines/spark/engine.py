@@ -1,4 +1,4 @@
-"""The engine that runs the audit's SQL on Spark. It uses only the DataFrame API, so it also works over Spark Connect."""
+"""The engine that runs the audit's SQL on Spark. It uses only the DataFrame API, so Spark Connect works too."""
 
 from __future__ import annotations
 

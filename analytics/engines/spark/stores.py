@@ -68,7 +68,8 @@ class ExecutorStore:
 
     def save(self, name: str, frame: DataFrame) -> DataFrame:
         """See `Store`."""
-        return frame.localCheckpoint()
+        # Renaming gives the columns new identities. Spark 3.5 confuses them with those of the source tables otherwise.
+        return frame.toDF(*frame.columns).localCheckpoint()
 
     def remove(self, name: str) -> None:
         """See `Store`."""

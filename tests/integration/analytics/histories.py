@@ -19,7 +19,7 @@ class EventfulWorld(TopicWorld, LiveWorld):
 
 
 def eventful() -> list[Segment]:
-    """Return a clean day, and one with a failover, a spool, live messages, station mail, a journal and several faults."""
+    """Return a clean day, and one with a failover, a spool, live messages, station mail, a journal and faults."""
     world = EventfulWorld()
     for host in (A, C, B):
         world.enrol(host)

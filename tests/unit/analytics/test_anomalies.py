@@ -150,15 +150,15 @@ CASES: dict[str, Case] = {
         lambda w: (w.change(2, "session", {"host": A, "e": 2}, le=7, base=[0, 5, 3])), {"unverified"},
         "session 7 before it is in no log", UNDECIDED, {"ann"},
     ),
-    "invented": Case(spool(1, 99), {"invented"}, "was given 1:99 by station 2, but no station", hosts={"ann"}),
-    "not meant": Case(spool(1, 4), {"not_meant"}, "ann was given 1:4, which is not for it", hosts={"ann"}),
+    "invented": Case(spool(1, 99), {"invented"}, "received 1:99 by station 2, but no station", hosts={"ann"}),
+    "not meant": Case(spool(1, 4), {"not_meant"}, "ann received 1:4, which is not for it", hosts={"ann"}),
     "not owed": Case(
-        lambda w: w.change(1, "member", {"host": C}, base=[0, 3, 1]), {"not_owed"}, "cid was given 1:3 of before",
+        lambda w: w.change(1, "member", {"host": C}, base=[0, 3, 1]), {"not_owed"}, "cid received 1:3, which was sent before",
         hosts={"cid"},
     ),
     "gap": Case(
         lambda w: w.change(2, "session", {"host": A, "e": 2}, gap=True), {"gap_unexplained"},
-        "ann was told of a gap in session 2 at station 2, and its custody had not ended", hosts={"ann"},
+        "ann was notified of a gap in session 2 at station 2, and its custody had not ended", hosts={"ann"},
     ),
     "facts": Case(
         lambda w: w.change(2, "order", {"slot": 1, "n": 5}, size=41), {"facts_differ"}, "message 1:5: size 41 and 40"
@@ -177,7 +177,7 @@ CASES: dict[str, Case] = {
     ),
     "ordered twice": Case(again, {"ordered_twice"}, "station 2 ordered 1:5 again at 10"),
     "fifo": Case(
-        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob got 1:5 at", hosts={"bob"}
+        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob received 1:5 at", hosts={"bob"}
     ),
     "causal": Case(
         lambda w: positions(w, 1, (1, 3), (2, 2)), {"causal"}, "; bob, who sent 2:2 at", hosts={"ann", "cid"}
@@ -191,27 +191,27 @@ CASES: dict[str, Case] = {
     ),
     "cycle": Case(cycle, {"clock_not_extension", "history_cycle", "stamp_understated"}, "logs contradict each other",
                   hosts={"ann"}),
-    "sent twice": Case(sent_twice, {"sent_twice", "send_lost"}, "own number 2 of host ann is 1:4 and 1:5",
+    "sent twice": Case(sent_twice, {"sent_twice", "send_lost"}, "sequence number 2 of host ann is 1:4 and 1:5",
                        hosts={"ann"}),
-    "send lost": Case(send_lost, {"send_lost"}, "own number 2 is 1:4 and 4 is 1:5", hosts={"ann"}),
+    "send lost": Case(send_lost, {"send_lost"}, "sequence number 2 is 1:4 and 4 is 1:5", hosts={"ann"}),
     "beyond the cut": Case(
         lambda w: w.log(1, "closed", 2, 1, 3), {"beyond_cut"}, "2:4 was ordered, but the stream of station 2 was cut"
     ),
     "foreign": Case(foreign, {"invented", "messages_unknown", "order_hole"},
-                    "station 1 does not tell of its message 1:9"),
+                    "the log of station 1 lacks its message 1:9"),
     "journal lacks": Case(
         journal_lacks, {"claim_not_given", "missing"}, "counts 2:2 as acknowledged by cid", hosts={"cid"}, journals=(C,)
     ),
     "journal order": Case(
-        journal_order, {"claim_order_differs", "fifo_sender", "fifo_origin"}, "bob was given", hosts={"bob"},
+        journal_order, {"claim_order_differs", "fifo_sender", "fifo_origin"}, "bob received", hosts={"bob"},
         journals=(B,),
     ),
     "journal twice": Case(journal_again, {"duplicate"}, "cid acknowledged 1:3 2 times", hosts={"cid"}, journals=(C,)),
     "journal number": Case(
-        journal_number, {"journal_facts_differ"}, "cid was given 1:3 as number 2", hosts={"cid"}, journals=(C,)
+        journal_number, {"journal_facts_differ"}, "cid received 1:3 as number 2", hosts={"cid"}, journals=(C,)
     ),
     "taken": Case(
-        lambda w: everywhere(w, 2, 2, taken_c=-1), {"taken_differs"}, "bob had been given session 1, position",
+        lambda w: everywhere(w, 2, 2, taken_c=-1), {"taken_differs"}, "bob had received session 1, position",
         hosts={"bob"}, journals=(B,),
     ),
 }  # fmt: skip
@@ -252,7 +252,7 @@ def test_an_expiry_explains_a_gap() -> None:
     report = audit(world.segments())
     assert report.verdict == CLEAN
     (row,) = report.findings.to_pylist()
-    assert row["kind"] == "discontinuity" and "2 messages given up" in row["witness"]
+    assert row["kind"] == "discontinuity" and "2 messages discarded" in row["witness"]
 
 
 def test_what_only_stamps_order_is_told_and_no_violation() -> None:

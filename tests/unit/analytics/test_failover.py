@@ -186,6 +186,18 @@ def test_a_station_that_suppresses_both_entries_loses_the_message() -> None:
     assert found(world) == {("missing", "cid")}
 
 
+def test_an_answer_to_a_message_that_the_station_wrongly_suppressed_is_out_of_order() -> None:
+    world = story()
+    question = world.send(C)
+    world.spread()
+    world.log(1, "duplicate", len(world.order[1]), *question)
+    world.ack(B)
+    world.send(B)
+    world.spread()
+    world.ack(C)
+    assert found(world) == {("causal", "cid")}
+
+
 @pytest.mark.parametrize("overtakes", ["nothing", "one entry", "both entries"])
 def test_an_answer_must_follow_some_entry_of_a_resent_message(overtakes: str) -> None:
     """Ann receives the message at station 2 and answers it. Station 1 has both entries, and then the answer."""

@@ -38,7 +38,7 @@ def test_what_an_agent_had_not_written_when_it_was_killed_the_stations_tell(kill
     told = [row["witness"] for row in of_severity(report, "info") if row["kind"] == "journal_hole"]
     assert (
         told
-        == ["the journal of cid has a hole where its agent was killed: of 2 messages the stations' word is taken"][
+        == ["the journal of cid has a hole where its agent was killed: the stations' logs are used for 2 messages"][
             : len(told)
         ]
     )

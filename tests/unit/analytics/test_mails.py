@@ -102,7 +102,7 @@ def test_the_relay_is_clean() -> None:
 
 CASES: dict[str, tuple[World, set[str], str]] = {
     "missing": (relay((2, 1)), {"mail_lost"}, "which has mail 1:1 in its past; that never came"),
-    "swapped": (relay((2, 1), (1, 1)), {"mail_causal"}, "station 3 was delivered mail 2:1 at 1, which has mail 1:1"),
+    "swapped": (relay((2, 1), (1, 1)), {"mail_causal"}, "station 3 received mail 2:1 at 1, which has mail 1:1"),
     "twice": (relay((1, 1), (2, 1), (1, 1)), {"mail_twice"}, "mail 1:1 arrived at station 3 again"),
     "meant for another": (relay((1, 1), (1, 2), (2, 1)), {"mail_invented"}, "had posted it to station 2"),
 }

@@ -81,7 +81,7 @@ def test_one_violation_is_the_sentence() -> None:
     world.change(2, "order", {"slot": 1, "n": 5}, size=41)
     made = told(world)
     assert made["sentence"] == (
-        "On 2027-01-15 there was 1 violation: stations 2 and 1 tell different facts of message 1:5: size 41 and 40."
+        "On 2027-01-15 there was 1 violation: stations 2 and 1 disagree about message 1:5: size 41 and 40."
     )
 
 

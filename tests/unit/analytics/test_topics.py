@@ -118,34 +118,34 @@ CASES: dict[str, Case] = {
         lambda w: lacks(w, 1, 3), {"claim_not_given", "missing"}, "counts 1:3 as acknowledged by ann", {"ann"}, (A,)
     ),
     "not subscribed, by a journal": Case(
-        lambda w: gives(w, C, (2, 3), 1), {"not_subscribed"}, "cid was given 2:3 on topic 7 at session 1", {"cid"}, (C,)
+        lambda w: gives(w, C, (2, 3), 1), {"not_subscribed"}, "cid received 2:3 on topic 7 at session 1", {"cid"}, (C,)
     ),
     "presence of another": Case(
         lambda w: gives(w, C, (2, 8), 1), {"not_subscribed"}, "on the presence of host 4294967297", {"cid"}, (C,)
     ),
     "before its SUB": Case(
-        lambda w: gives(w, A, (2, 2), 1), {"not_subscribed"}, "ann was given 2:2 on topic 7 at session 1", {"ann"}, (A,)
+        lambda w: gives(w, A, (2, 2), 1), {"not_subscribed"}, "ann received 2:2 on topic 7 at session 1", {"ann"}, (A,)
     ),
     "behind its UNSUB": Case(
-        lambda w: gives(w, A, (2, 6), 2), {"not_subscribed"}, "was given 2:6 on topic 7 at session 2", {"ann"}, (A,)
+        lambda w: gives(w, A, (2, 6), 2), {"not_subscribed"}, "received 2:6 on topic 7 at session 2", {"ann"}, (A,)
     ),
     "not subscribed, by a spool": Case(
-        lambda w: again(w, C, 2, 6), {"not_subscribed"}, "cid was given 2:6 on topic 7 at session 2, position -1",
+        lambda w: again(w, C, 2, 6), {"not_subscribed"}, "cid received 2:6 on topic 7 at session 2, position -1",
         {"cid"},
     ),
     "another's SUB": Case(
-        lambda w: again(w, C, 2, 7), {"not_meant"}, "cid was given 2:7, which is not for it", {"cid"}
+        lambda w: again(w, C, 2, 7), {"not_meant"}, "cid received 2:7, which is not for it", {"cid"}
     ),
     "twice": Case(lambda w: base(w, [0, 3, 2]), {"duplicate"}, "ann acknowledged 2:3 2 times", {"ann"}),
     "out of order": Case(
-        lambda w: positions(w, 1, (2, 2), (2, 3)), {"fifo_sender", "fifo_origin"}, "host ann got 2:3 at", {"ann"},
+        lambda w: positions(w, 1, (2, 2), (2, 3)), {"fifo_sender", "fifo_origin"}, "host ann received 2:3 at", {"ann"},
         story=spoken,
     ),
     "an end that was ignored": Case(
-        ended_and_given, {"not_subscribed"}, "ann was given 2:4 on topic 7 at session 2", {"ann"}, (A,)
+        ended_and_given, {"not_subscribed"}, "ann received 2:4 on topic 7 at session 2", {"ann"}, (A,)
     ),
     "an end before a spool": Case(
-        ended_and_spooled, {"not_subscribed"}, "bob was given 2:9 on the presence", {"bob"}
+        ended_and_spooled, {"not_subscribed"}, "bob received 2:9 on the presence", {"bob"}
     ),
 }  # fmt: skip
 
