@@ -75,9 +75,10 @@ class Group:
 
     def segments(self) -> list[Segment]:
         """Return one unsigned segment per station."""
+        header = {"writer": "station", "group": GROUP, "seq": 1, "generation": 1}
         return [
             Segment(
-                {"writer": "station", "slot": station + 1, "id": f"s{station}", "seq": 1, "generation": 1, "prev": b""},
+                header | {"slot": station + 1, "id": f"s{station}"},
                 self.events(station),
                 path=f"s{station}",
                 end=bytes([station]) * 32,

@@ -59,7 +59,7 @@ def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
         [*map(str, command), "--date", DAY], capture_output=True, text=True, timeout=180, env=environment
     )
     assert done.returncode == 4, done.stdout + done.stderr
-    assert "notes.txt" in done.stdout
+    assert "notes.txt is not a log segment" in done.stdout
     report = json.loads((tmp_path / "out" / DAY / "report.json").read_text())
     assert report["verdict"] == "undecided" and report["run"]["engine"].startswith("spark")
 

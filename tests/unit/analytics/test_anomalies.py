@@ -153,8 +153,8 @@ CASES: dict[str, Case] = {
     "invented": Case(spool(1, 99), {"invented"}, "received 1:99 by station 2, but no station", hosts={"ann"}),
     "not meant": Case(spool(1, 4), {"not_meant"}, "ann received 1:4, which is not for it", hosts={"ann"}),
     "not owed": Case(
-        lambda w: w.change(1, "member", {"host": C}, base=[0, 3, 1]), {"not_owed"}, "cid received 1:3, which was sent before",
-        hosts={"cid"},
+        lambda w: w.change(1, "member", {"host": C}, base=[0, 3, 1]), {"not_owed"},
+        "cid received 1:3, which was sent before", hosts={"cid"},
     ),
     "gap": Case(
         lambda w: w.change(2, "session", {"host": A, "e": 2}, gap=True), {"gap_unexplained"},
@@ -177,7 +177,8 @@ CASES: dict[str, Case] = {
     ),
     "ordered twice": Case(again, {"ordered_twice"}, "station 2 ordered 1:5 again at 10"),
     "fifo": Case(
-        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob received 1:5 at", hosts={"bob"}
+        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob received 1:5 at",
+        hosts={"bob"}
     ),
     "causal": Case(
         lambda w: positions(w, 1, (1, 3), (2, 2)), {"causal"}, "; bob, who sent 2:2 at", hosts={"ann", "cid"}

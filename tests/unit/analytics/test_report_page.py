@@ -91,15 +91,15 @@ def test_each_verdict_has_its_word_and_its_shape() -> None:
 @pytest.mark.usefixtures("without_charts")
 def test_a_violation_is_told_with_its_rows() -> None:
     words = "".join(checked(page(told(skipped(story())))).words)
-    assert "Host ann never acknowledged 1:5, and session 2 at station 2 counts it as had" in words
-    assert "A message that the host is owed was skipped" in words
+    assert "Host ann never acknowledged 1:5, and session 2 at station 2 (station2) marks it as delivered" in words
+    assert "A host went past one of its messages" in words
     assert "session 2 of ann begins" in words and "station2-2.log" in words
 
 
 def test_missing_logs_are_told_before_the_plots() -> None:
     made = page(told(whole=False))
     assert 0 < made.index("What is missing") < made.index("The day")
-    assert "The log of station 1 ends before the end of the day" in made and "Provisional" in made
+    assert "The log of station 1 (station1) ends before the end of the day" in made and "Provisional" in made
 
 
 def test_an_empty_night_has_no_broken_plots() -> None:
@@ -151,7 +151,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     spot = {"what": bad, "station": 1, "segment": 1, "row": 1, "wall": 1_800_000_000_000_000, "file": bad}
     example = {
         "host": bad, "station": 1, "wall": 1, "count": 9, "witness": bad, "message": "1:1", "other": "",
-        "place": None, "other_place": None, "log": [spot] * 10,
+        "place": None, "other_place": None, "sender": bad, "log": [spot] * 10,
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,
