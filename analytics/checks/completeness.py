@@ -106,11 +106,12 @@ def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | N
             text = f"segment {expected} of station {slot} is not there" if seq == expected + 1 else text
             wall = same[0]["wall_first"]
             yield _finding("segment_missing", slot, text, place=expected, other_place=seq - 1, wall=wall)
-        elif not any(row["prev"].hex() in ends for row in same):
+        elif ends and not any(row["prev"].hex() in ends for row in same):
             text = f"segment {seq} of station {slot} does not continue segment {seq - 1}"
             yield _finding("chain_broken", slot, text, place=seq, wall=same[0]["wall_first"])
         expected = seq + 1
-        ends = {row["end"].hex() for row in same}
+        # The end of a damaged segment is unknown, and its own finding explains the break.
+        ends = {row["end"].hex() for row in same if row["status"] in (CLOSED_STATUS, UNSIGNED_STATUS)}
 
 
 def _heads(

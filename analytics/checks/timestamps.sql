@@ -29,12 +29,13 @@ GROUP BY y.client, y.slot, y.id, s.place, y.wall, y.hlc, y.clock
 -- says host {host} had {other} at {other_place:place} when it sent {message} at {place:place}, but its stamp says {stamped} of station {origin}
 -- Stamps are logged as changes, so a component is known only if the origin's log is unbroken since its start or since
 -- the last change. A station that knows of another one's end leaves it out, because everybody has its whole stream.
+-- An incomplete log may lack the event of such an end, and a station that joined later never logs it.
 WITH understated AS (
     SELECT y.id, y.slot, y.n, y.client, y.number, y.wall, k.origin, {{ pick('y.t', 'k.origin') }} AS stamped,
         {{ pick('y.d', 'k.origin') }} AS had, max(r.n) AS unbroken_from
     FROM outdated y CROSS JOIN {{ all_slots('k', 'origin') }}
     JOIN runs r ON r.station = y.slot AND r.slot = y.slot AND r.follows_gap AND r.n <= y.n
-    WHERE {{ pick('y.t', 'k.origin') }} < {{ pick('y.d', 'k.origin') }}
+    WHERE y.has_origin AND {{ pick('y.t', 'k.origin') }} < {{ pick('y.d', 'k.origin') }}
     GROUP BY ALL),
 known AS (
     SELECT * FROM understated WHERE origin = slot OR unbroken_from = {{ lookup('slot', floor, 1) }}
@@ -42,7 +43,8 @@ known AS (
     SELECT y.* FROM understated y
     SEMI JOIN stamp_changes c ON c.slot = y.slot AND c.entry = y.origin AND c.n BETWEEN y.unbroken_from AND y.n)
 SELECT y.client, y.slot AS station, y.id AS message, x.id AS other, s.place, min(x.place) AS other_place, y.wall,
-    y.stamped, y.origin
+    y.stamped, y.origin,
+    if({{ among('y.slot', incomplete) }} {{ 'OR y.stamped = 0' if incomplete }}, 'undecided', 'violation') AS severity
 FROM known y
 JOIN sends s ON s.client = y.client AND s.number = y.number
 JOIN receipts x ON x.client = y.client AND x.id = {{ id('y.origin', 'y.had') }}

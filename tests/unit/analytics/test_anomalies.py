@@ -334,6 +334,14 @@ def test_missing_evidence_is_named_and_never_clean(name: str) -> None:
     assert report.verdict == UNDECIDED
 
 
+def test_no_missing_segment_of_a_correct_log_causes_a_violation() -> None:
+    line = story().segments(size=4)
+    for gone in line:
+        report = audit([segment for segment in line if segment is not gone])
+        assert report.verdict == UNDECIDED, (gone.path, of_severity(report, "violation"))
+        assert "stamp_understated" not in report.findings.column("kind").to_pylist(), gone.path
+
+
 def test_the_same_file_under_two_names_changes_nothing() -> None:
     line = story().segments()
     twice = [*line, Segment(line[0].header, line[0].events, line[0].status, "copy", line[0].end, 0, line[0].count)]

@@ -92,6 +92,7 @@ def test_the_report_leads_with_the_damaged_file_and_its_remedy(logs: Path, capsy
         (logs.parent / "out" / DAY / "report.html").read_text().split('<details class="consequences">')
     )
     assert "<code>segment_damaged</code>" in causes and "<code>evidence</code>" in consequences
+    assert "chain_broken" not in causes
 
 
 @pytest.mark.parametrize(("argument", "day"), [("yesterday", "2027-01-19"), ("20270115", DAY)])
