@@ -80,7 +80,7 @@ def parse_options(arguments: list[str]) -> tuple[Options, Path | None]:
         choices=("spark", "local"),
         metavar="ENGINE",
         help="also audit the delivery logs and the agents' journals, and keep the HTML report; "
-        "ENGINE is spark (default) or local; failover stays off, because the audit cannot check resent messages",
+        "ENGINE is spark (default) or local",
     )
     parsed = parser.parse_args(arguments)
     if parsed.seconds is None:

@@ -74,8 +74,8 @@ class Options:
 
     @property
     def failover(self) -> bool:
-        """Whether to turn failover on. An audited run leaves it off: the audit cannot check resent messages."""
-        return self.stations >= FAILOVER_STATIONS_MIN and self.audit is None
+        """Whether to turn failover on."""
+        return self.stations >= FAILOVER_STATIONS_MIN
 
 
 @dataclass(slots=True)

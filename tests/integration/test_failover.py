@@ -83,14 +83,14 @@ def drain(bench: Bench) -> None:
     until(drained, "the logs and backlogs are empty")
 
 
-def finish(bench: Bench) -> None:
-    """Assert that no host has missed a message, and that neither the checker nor the audit finds a violation."""
+def finish(bench: Bench, verdicts: tuple[str, ...] = ("clean",)) -> None:
+    """Assert that no host has missed a message, and that the audit reaches one of the verdicts."""
     verdict = bench.settle()
     assert (verdict.gaps, verdict.gone, verdict.missed, verdict.repeated) == (0, 0, 0, 0)
     uploaded = bench.home / "uploaded"
     upload(bench.cluster.members, bench.home / "journals", uploaded)
     found, _ = audit(uploaded, bench.home / "audit", "local", print)
-    assert found in ("clean", "undecided")  # the audit cannot check resent messages or a destroyed log
+    assert found in verdicts
 
 
 def test_hosts_continue_while_their_station_is_dead(make_bench: Callable[..., Bench]) -> None:
@@ -173,7 +173,7 @@ def test_a_destroyed_disk_loses_nothing(make_bench: Callable[..., Bench]) -> Non
     station_command("stations", "retire", bench.station("s2").directory, "s1", "--lost")
     until(lambda: all(len(station.status()["peers"]) == 1 for station in bench.cluster.members), "s1 is removed")
     drain(bench)
-    finish(bench)
+    finish(bench, ("clean", "undecided"))  # the destroyed station's log is missing
 
 
 def test_failover_is_turned_on_in_a_running_group(make_bench: Callable[..., Bench]) -> None:
