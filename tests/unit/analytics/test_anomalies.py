@@ -7,16 +7,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from roamcast.analytics.checks.case import Options
-from roamcast.analytics.checks.derived import membership
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
-from roamcast.analytics.model import history, tables
+from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Options, Sizes
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.middleware.model import delivery_log
-from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
+from tests.unit.analytics.auditing import audit, deliveries
 
 UNDECIDED = "undecided"
 DAY = 86_400_000_000
@@ -149,20 +145,20 @@ CASES: dict[str, Case] = {
     ),
     "duplicate": Case(lambda w: base_of_second(w, [0, 3, 1]), {"duplicate"}, "ann acknowledged 2:2 2 times",
                       hosts={"ann"}),
-    "unearned": Case(third_session, {"base_unearned"}, "session 2 of host bob at station 2 counts 2:5", hosts={"bob"}),
+    "unearned": Case(third_session, {"base_unearned"}, "session 2 of host bob at station 2 marks 2:5", hosts={"bob"}),
     "unverified": Case(
         lambda w: (w.change(2, "session", {"host": A, "e": 2}, le=7, base=[0, 5, 3])), {"unverified"},
         "session 7 before it is in no log", UNDECIDED, {"ann"},
     ),
-    "invented": Case(spool(1, 99), {"invented"}, "was given 1:99 by station 2, but no station", hosts={"ann"}),
-    "not meant": Case(spool(1, 4), {"not_meant"}, "ann was given 1:4, which is not for it", hosts={"ann"}),
+    "invented": Case(spool(1, 99), {"invented"}, "received 1:99 by station 2, but no station", hosts={"ann"}),
+    "not meant": Case(spool(1, 4), {"not_meant"}, "ann received 1:4, which is not for it", hosts={"ann"}),
     "not owed": Case(
-        lambda w: w.change(1, "member", {"host": C}, base=[0, 3, 1]), {"not_owed"}, "cid was given 1:3 of before",
-        hosts={"cid"},
+        lambda w: w.change(1, "member", {"host": C}, base=[0, 3, 1]), {"not_owed"},
+        "cid received 1:3, which was sent before", hosts={"cid"},
     ),
     "gap": Case(
         lambda w: w.change(2, "session", {"host": A, "e": 2}, gap=True), {"gap_unexplained"},
-        "ann was told of a gap in session 2 at station 2, and its custody had not ended", hosts={"ann"},
+        "ann was notified of a gap in session 2 at station 2, and its custody had not ended", hosts={"ann"},
     ),
     "facts": Case(
         lambda w: w.change(2, "order", {"slot": 1, "n": 5}, size=41), {"facts_differ"}, "message 1:5: size 41 and 40"
@@ -181,7 +177,8 @@ CASES: dict[str, Case] = {
     ),
     "ordered twice": Case(again, {"ordered_twice"}, "station 2 ordered 1:5 again at 10"),
     "fifo": Case(
-        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob got 1:5 at", hosts={"bob"}
+        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob received 1:5 at",
+        hosts={"bob"}
     ),
     "causal": Case(
         lambda w: positions(w, 1, (1, 3), (2, 2)), {"causal"}, "; bob, who sent 2:2 at", hosts={"ann", "cid"}
@@ -195,37 +192,37 @@ CASES: dict[str, Case] = {
     ),
     "cycle": Case(cycle, {"clock_not_extension", "history_cycle", "stamp_understated"}, "logs contradict each other",
                   hosts={"ann"}),
-    "sent twice": Case(sent_twice, {"sent_twice", "send_lost"}, "own number 2 of host ann is 1:4 and 1:5",
+    "sent twice": Case(sent_twice, {"sent_twice", "send_lost"}, "sequence number 2 of host ann is 1:4 and 1:5",
                        hosts={"ann"}),
-    "send lost": Case(send_lost, {"send_lost"}, "own number 2 is 1:4 and 4 is 1:5", hosts={"ann"}),
+    "send lost": Case(send_lost, {"send_lost"}, "sequence number 2 is 1:4 and 4 is 1:5", hosts={"ann"}),
     "beyond the cut": Case(
         lambda w: w.log(1, "closed", 2, 1, 3), {"beyond_cut"}, "2:4 was ordered, but the stream of station 2 was cut"
     ),
     "foreign": Case(foreign, {"invented", "messages_unknown", "order_hole"},
-                    "station 1 does not tell of its message 1:9"),
+                    "the log of station 1 lacks its message 1:9"),
     "journal lacks": Case(
         journal_lacks, {"claim_not_given", "missing"}, "counts 2:2 as acknowledged by cid", hosts={"cid"}, journals=(C,)
     ),
     "journal order": Case(
-        journal_order, {"claim_order_differs", "fifo_sender", "fifo_origin"}, "bob was given", hosts={"bob"},
+        journal_order, {"claim_order_differs", "fifo_sender", "fifo_origin"}, "bob received", hosts={"bob"},
         journals=(B,),
     ),
     "journal twice": Case(journal_again, {"duplicate"}, "cid acknowledged 1:3 2 times", hosts={"cid"}, journals=(C,)),
     "journal number": Case(
-        journal_number, {"journal_facts_differ"}, "cid was given 1:3 as number 2", hosts={"cid"}, journals=(C,)
+        journal_number, {"journal_facts_differ"}, "cid received 1:3 as number 2", hosts={"cid"}, journals=(C,)
     ),
     "taken": Case(
-        lambda w: everywhere(w, 2, 2, taken_c=-1), {"taken_differs"}, "bob had been given session 1, position",
+        lambda w: everywhere(w, 2, 2, taken_c=-1), {"taken_differs"}, "bob had received session 1, position",
         hosts={"bob"}, journals=(B,),
     ),
 }  # fmt: skip
 
 
 def test_the_honest_one_is_clean() -> None:
-    report = audit(story().segments(), rows_max=1)
+    report = audit(story().segments())
     assert report.findings.to_pylist() == []
     assert report.verdict == CLEAN and not not_clean(report)
-    assert report.outcome.deliveries == 3 * 5 + 1  # five broadcasts for three, one mail
+    assert deliveries(report) == 3 * 5 + 1  # five broadcasts for three, one mail
 
 
 def test_the_honest_one_is_clean_by_its_journals() -> None:
@@ -239,7 +236,7 @@ def test_one_thing_is_wrong(name: str) -> None:
     case = CASES[name]
     world = story({2: case.left_out})
     case.change(world)
-    report = audit(world.segments(journals=case.journals), rows_max=1)
+    report = audit(world.segments(journals=case.journals))
     found = of_severity(report, "violation", UNDECIDED)
     print(*(f"{row['kind']}: {row['witness']}" for row in found), sep="\n")
     assert {str(row["kind"]) for row in found} == case.kinds
@@ -256,7 +253,7 @@ def test_an_expiry_explains_a_gap() -> None:
     report = audit(world.segments())
     assert report.verdict == CLEAN
     (row,) = report.findings.to_pylist()
-    assert row["kind"] == "discontinuity" and "2 messages given up" in row["witness"]
+    assert row["kind"] == "discontinuity" and "2 messages discarded" in row["witness"]
 
 
 def test_what_only_stamps_order_is_told_and_no_violation() -> None:
@@ -272,13 +269,6 @@ def test_what_only_stamps_order_is_told_and_no_violation() -> None:
     assert report.verdict == CLEAN
     assert {row["kind"] for row in of_severity(report, "info")} == {"causal_stamp"}
     assert {row["host"] for row in of_severity(report, "info")} == {"", "ann", "bob"}
-
-
-def test_the_numbers_of_the_log_are_those_of_the_audit() -> None:
-    assert (tables.PLACE_SHIFT, tables.PLACE_ZERO) == (delivery_log.PLACE_SHIFT, delivery_log.PLACE_ZERO)
-    ends = (membership.ENROLLED, membership.EXPIRED, membership.LEFT)
-    assert ends == (delivery_log.ENROLLED, delivery_log.EXPIRED, delivery_log.LEFT)
-    assert (history.BROADCAST, history.MAIL, history.REFUSED) == (Kind.BROADCAST, Kind.MAIL, Kind.REFUSED)
 
 
 def test_what_is_not_acknowledged_yet_is_pending() -> None:
@@ -344,18 +334,26 @@ def test_missing_evidence_is_named_and_never_clean(name: str) -> None:
     assert report.verdict == UNDECIDED
 
 
+def test_no_missing_segment_of_a_correct_log_causes_a_violation() -> None:
+    line = story().segments(size=4)
+    for gone in line:
+        report = audit([segment for segment in line if segment is not gone])
+        assert report.verdict == UNDECIDED, (gone.path, of_severity(report, "violation"))
+        assert "stamp_understated" not in report.findings.column("kind").to_pylist(), gone.path
+
+
 def test_the_same_file_under_two_names_changes_nothing() -> None:
     line = story().segments()
     twice = [*line, Segment(line[0].header, line[0].events, line[0].status, "copy", line[0].end, 0, line[0].count)]
     assert audit(twice).findings.to_pylist() == []
-    assert audit(twice).tables["orders"].equals(audit(line).tables["orders"])
+    assert audit(twice).table("orders").equals(audit(line).table("orders"))
 
 
 def test_the_result_does_not_depend_on_buckets_or_the_order_of_files() -> None:
     world = story()
     positions(world, 1, (1, 3), (2, 2))
     line = world.segments()
-    assert audit(line, rows_max=1).findings.equals(audit(list(reversed(line)), rows_max=10**6).findings)
+    assert audit(line).findings.equals(audit(list(reversed(line)), sizes=Sizes()).findings)
 
 
 def test_a_message_that_only_just_came_is_not_invented() -> None:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.unit.analytics.audit_world import A, B, C, of_severity, story
+from tests.unit.analytics.auditing import audit
 
 
 def test_what_a_journal_has_and_no_station_claims_is_told() -> None:
@@ -38,7 +38,7 @@ def test_what_an_agent_had_not_written_when_it_was_killed_the_stations_tell(kill
     told = [row["witness"] for row in of_severity(report, "info") if row["kind"] == "journal_hole"]
     assert (
         told
-        == ["the journal of cid has a hole where its agent was killed: of 2 messages the stations' word is taken"][
+        == ["the journal of cid has a hole where its agent was killed: the stations' logs are used for 2 messages"][
             : len(told)
         ]
     )

@@ -7,17 +7,16 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.checks.case import Options
-from roamcast.analytics.checks.completeness import Before
-from roamcast.analytics.engines.local import audit
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, run_night
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.positions import Positions
 from tests.unit.analytics import audit_events, simulated, simulated_mails
 from tests.unit.analytics.audit_world import NOON, of_severity, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.simulated_mails import Rows
 
 SECOND = 1_000_000
@@ -103,7 +102,7 @@ def test_the_relay_is_clean() -> None:
 
 CASES: dict[str, tuple[World, set[str], str]] = {
     "missing": (relay((2, 1)), {"mail_lost"}, "which has mail 1:1 in its past; that never came"),
-    "swapped": (relay((2, 1), (1, 1)), {"mail_causal"}, "station 3 was delivered mail 2:1 at 1, which has mail 1:1"),
+    "swapped": (relay((2, 1), (1, 1)), {"mail_causal"}, "station 3 received mail 2:1 at 1, which has mail 1:1"),
     "twice": (relay((1, 1), (2, 1), (1, 1)), {"mail_twice"}, "mail 1:1 arrived at station 3 again"),
     "meant for another": (relay((1, 1), (1, 2), (2, 1)), {"mail_invented"}, "had posted it to station 2"),
 }
@@ -116,7 +115,7 @@ def test_one_thing_wrong(name: str) -> None:
     found = of_severity(report, "violation", "undecided")
     assert {row["kind"] for row in found} == kinds <= set(KINDS), found
     assert any(witness in str(row["witness"]) for row in found), found
-    spots = Positions(report).of(found[0])
+    spots = Positions(report, found).of(found[0])
     assert {spot["station"] for spot in spots} >= {1, 3} and all(spot["file"] for spot in spots), spots
 
 
@@ -185,7 +184,7 @@ def test_a_log_that_is_not_whole_accuses_nobody() -> None:
 
 def test_a_group_without_station_mail() -> None:
     report = audit(story().segments())
-    assert report.verdict == CLEAN and not report.tables["posts"].num_rows and not report.tables["arrivals"].num_rows
+    assert report.verdict == CLEAN and not report.table("posts").num_rows and not report.table("arrivals").num_rows
 
 
 @pytest.mark.parametrize("value", [-1, 0, 1 << 10, 1 << 33, (1 << 63) - 1])

@@ -9,17 +9,17 @@ from xml.etree import ElementTree
 
 import pytest
 
-from benchmarks import synthetic_logs
-from roamcast.analytics.engines.local import audit
+from benchmarks.synthetic_logs import Group, Shape
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night, run_night
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.page import BYTES_MAX, page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
 from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.reports import DAY, about, night, skipped, told
 
 VOID = {"meta", "br", "link", "img"}
@@ -91,15 +91,15 @@ def test_each_verdict_has_its_word_and_its_shape() -> None:
 @pytest.mark.usefixtures("without_charts")
 def test_a_violation_is_told_with_its_rows() -> None:
     words = "".join(checked(page(told(skipped(story())))).words)
-    assert "Host ann never acknowledged 1:5, and session 2 at station 2 counts it as had" in words
-    assert "A message that the host is owed was skipped" in words
+    assert "Host ann never acknowledged 1:5, and session 2 at station 2 (station2) marks it as delivered" in words
+    assert "A host went past one of its messages" in words
     assert "session 2 of ann begins" in words and "station2-2.log" in words
 
 
 def test_missing_logs_are_told_before_the_plots() -> None:
     made = page(told(whole=False))
     assert 0 < made.index("What is missing") < made.index("The day")
-    assert "The log of station 1 ends before the end of the day" in made and "Provisional" in made
+    assert "The log of station 1 (station1) ends before the end of the day" in made and "Provisional" in made
 
 
 def test_an_empty_night_has_no_broken_plots() -> None:
@@ -110,7 +110,12 @@ def test_an_empty_night_has_no_broken_plots() -> None:
 
 
 def test_a_busy_night_has_all_plots() -> None:
-    made = page(summary(Night(audit(synthetic_logs.logs(300, 3, 10, 2, 1)), Carried(WHOLE)), about(WHOLE)))
+    made = page(
+        summary(
+            Night(audit(Group(Shape(300, stations=3, hosts=10, moves=2, direct=0.0)).segments()), Carried(WHOLE)),
+            about(WHOLE),
+        )
+    )
     checked(made)
     assert len(SVG.findall(made)) == 9
 
@@ -146,7 +151,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     spot = {"what": bad, "station": 1, "segment": 1, "row": 1, "wall": 1_800_000_000_000_000, "file": bad}
     example = {
         "host": bad, "station": 1, "wall": 1, "count": 9, "witness": bad, "message": "1:1", "other": "",
-        "place": None, "other_place": None, "log": [spot] * 10,
+        "place": None, "other_place": None, "sender": bad, "log": [spot] * 10,
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,
