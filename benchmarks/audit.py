@@ -1,35 +1,28 @@
-"""CPU time and peak memory of the audit as the logs grow, on both engines.
-
-Each case is generated in one fresh process and audited in another, from signed files to the published report, so that
-peak memory belongs to that audit alone.
-"""
+"""CPU time and peak memory of `roamcast-audit` as the logs grow, on both engines and against the released version."""
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
+import subprocess
+import sys
 import time
-from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from pathlib import Path
-from typing import Any
 
 from benchmarks import synthetic_logs
 from benchmarks.child import Json
-from benchmarks.cpu import cpu_s, peak_mib
+from benchmarks.cpu import watch
 from benchmarks.plan import Plan
+from benchmarks.release import RELEASE, export
 from benchmarks.synthetic_logs import Shape
-from roamcast.analytics.command import Audit, Request
-from roamcast.analytics.engines.local import LocalEngine
-from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.model.verdict import CLEAN
-from roamcast.analytics.storage.directory import DirectoryOutput
 
 SPARK = "spark"
 LOCAL = "local"
-CONF = {"spark.driver.memory": "1g"}
+ENGINES = (SPARK, LOCAL)
+SUBMIT_ARGUMENTS = "--driver-memory 1g pyspark-shell"
 MASTER = "local[2,4]"
 
 SMALL = "small"
@@ -38,10 +31,11 @@ FEW_HOSTS = "100 hosts"
 MANY_HOSTS = "3,000 hosts"
 BUSY_HOST = "one host has half"
 MANY_STATIONS = "50 stations"
+RELEASED = "large, version 0.1.0"
 
 
 class NotClean(Exception):
-    """The audit reported findings on correct logs."""
+    """The audit failed, or reported findings on correct logs."""
 
 
 def shapes(order_events: int) -> dict[str, Shape]:
@@ -56,48 +50,57 @@ def shapes(order_events: int) -> dict[str, Shape]:
     }
 
 
-def audit(logs: Path, engine_name: str) -> Json:
-    """Audit the logs in this process, and return the cost."""
-    out = logs.with_name(f"{logs.name}-{engine_name}")
-    staging = str(out / ".staging")
+def audit(logs: Path, engine: str, code: Path | None = None) -> Json:
+    """Run the command on the logs, and return its cost. `code` is an export of another version."""
+    out, printed = logs.with_name(f"{logs.name}-{engine}"), logs.with_name(f"{logs.name}-{engine}.txt")
+    command = [sys.executable, "-m", "roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", "--date=all"]
+    command += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
+    variables = {"PYSPARK_SUBMIT_ARGS": SUBMIT_ARGUMENTS} | ({"PYTHONPATH": str(code)} if code else {})
     begin = time.monotonic()
     with (
-        SparkEngine.started(staging, master=MASTER, conf=CONF)
-        if engine_name == SPARK
-        else LocalEngine(staging) as engine
+        printed.open("wb") as output,
+        subprocess.Popen(command, env=os.environ | variables, stdout=output, stderr=output) as process,
     ):
-        report = Audit(engine, DirectoryOutput(out), Request(logs=str(logs), day=WHOLE)).run()
-        peaks, total = peak_mib(), cpu_s()
+        try:
+            used = watch(process)
+        finally:
+            process.terminate()
+    wall_s = time.monotonic() - begin
+    if process.returncode:
+        raise NotClean(printed.read_text())
+    report = json.loads((out / "all" / "report.json").read_text())
     shutil.rmtree(out)
-    if report["verdict"] != CLEAN:
-        raise NotClean(report["sentence"])
-    driver = next(name for name in peaks if name.endswith(f" {os.getpid()}"))
+    driver = used.pop(process.pid)
     return {
         "deliveries": report["counts"]["deliveries"],
-        "wall_s": time.monotonic() - begin,
-        "cpu_s": total,
-        "driver_cpu_s": time.process_time(),
-        "driver_mib": peaks.pop(driver),
-        "worker_mib": max((mib for name, mib in peaks.items() if name.startswith("python")), default=0),
-        "jvm_mib": max((mib for name, mib in peaks.items() if name.startswith("java")), default=0),
+        "wall_s": wall_s,
+        "cpu_s": driver.cpu_s + sum(each.cpu_s for each in used.values()),
+        "driver_cpu_s": driver.cpu_s,
+        "driver_mib": driver.peak_mib,
+        "worker_mib": max((each.peak_mib for each in used.values() if each.name.startswith("python")), default=0),
+        "jvm_mib": max((each.peak_mib for each in used.values() if each.name == "java"), default=0),
     }
 
 
-def in_fresh_process(work: Callable[..., Any], *arguments: Any) -> Any:
-    """Call `work` in a fresh process and return its result."""
-    with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:
-        return pool.submit(work, *arguments).result()
-
-
 def measure(workdir: Path, plan: Plan) -> Json:
-    """Measure every case on both engines."""
+    """Measure every case on both engines. The released version is left out if the git history lacks it."""
+    logs = workdir / "logs"
     cases = {}
-    for name, shape in shapes(plan.audit_order_events).items():
-        logs = workdir / "logs"
-        in_fresh_process(synthetic_logs.write, shape, logs)
+
+    def run(name: str, shape: Shape, code: Path | None = None) -> None:
         cases[name] = {"order_events": shape.messages * shape.stations}
-        for engine in (SPARK, LOCAL):
-            cases[name][engine] = in_fresh_process(audit, logs, engine)
+        for engine in ENGINES:
+            cases[name][engine] = audit(logs, engine, code)
             plan.progress(f"{name} on {engine}: {cases[name][engine]['wall_s']:.0f} s")
+
+    for name, shape in shapes(plan.audit_order_events).items():
+        with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:  # so that its memory is returned
+            pool.submit(synthetic_logs.write, shape, logs).result()
+        run(name, shape)
+        if name == LARGE:
+            try:
+                run(RELEASED, shape, export(RELEASE, workdir / "release"))
+            except (subprocess.CalledProcessError, FileNotFoundError):
+                plan.progress(f"{RELEASED}: left out, because git does not find commit {RELEASE}")
         shutil.rmtree(logs)
     return {"audit": cases}

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import os
+import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 TICK_S = 1 / os.sysconf("SC_CLK_TCK")
+SAMPLE_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,14 +22,23 @@ class Cost:
     cpu_s: float
 
 
-def process_tree() -> list[int]:
-    """Return the ids of this process and its running descendants."""
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """What one process has used so far, without its children."""
+
+    name: str
+    cpu_s: float
+    peak_mib: int
+
+
+def process_tree(root: int | None = None) -> list[int]:
+    """Return the ids of a process and its running descendants. The default is this process."""
     parents: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             with contextlib.suppress(OSError):
                 parents.setdefault(int(_stat(int(entry.name))[1]), []).append(int(entry.name))
-    results = [os.getpid()]
+    results = [root or os.getpid()]
     for pid in results:
         results += parents.get(pid, [])
     return results
@@ -42,13 +53,24 @@ def cpu_s() -> float:
     return total * TICK_S
 
 
-def peak_mib() -> dict[str, int]:
-    """Return the peak resident memory in MiB of each running process in the tree, keyed by "name pid"."""
+def tree_usage(root: int | None = None) -> dict[int, Usage]:
+    """Return the usage of each running process in a tree, by its id."""
     results = {}
-    for pid in process_tree():
+    for pid in process_tree(root):
         with contextlib.suppress(OSError):
             lines = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
-            results[f"{lines['Name'].strip()} {pid}"] = int(lines.get("VmHWM", "0 kB").split()[0]) >> 10
+            ticks = sum(int(value) for value in _stat(pid)[11:13])
+            results[pid] = Usage(lines["Name"].strip(), ticks * TICK_S, int(lines.get("VmHWM", "0").split()[0]) >> 10)
+    return results
+
+
+def watch(process: subprocess.Popen[bytes]) -> dict[int, Usage]:
+    """Wait for a process, and return the last usage that was seen of it and of each descendant."""
+    results: dict[int, Usage] = {}
+    while process.poll() is None:
+        # A process that is exiting has released its memory and reports no peak.
+        results |= {pid: used for pid, used in tree_usage(process.pid).items() if used.peak_mib}
+        time.sleep(SAMPLE_S)
     return results
 
 

@@ -13,7 +13,7 @@ import time
 from typing import Any
 
 from benchmarks.child import Json, percentile, serve_in_background, usage
-from benchmarks.cpu import peak_mib
+from benchmarks.cpu import tree_usage
 from benchmarks.lan_meter import LanMeter
 from benchmarks.split import DECODE_PEER, PeerFrames, Split
 from benchmarks.ticks import TickMeter
@@ -99,7 +99,7 @@ def main(arguments: list[str]) -> None:
             "live": meter.live,
             "log": meter.log,
             "ticks": TickMeter().take,
-            "peak": lambda: {"mib": max(peak_mib().values())},
+            "peak": lambda: {"mib": max(used.peak_mib for used in tree_usage().values())},
             "split": meter.split,
             "profile": meter.profile,
             "peer_frames": meter.peer_frames,

@@ -5,35 +5,22 @@ Keys and ports are random, so each recording differs. Record again only to cover
 
 from __future__ import annotations
 
-import io
 import shutil
-import subprocess
 import sys
-import tarfile
 import tempfile
 from datetime import timedelta
 from pathlib import Path
 
+from benchmarks.release import RELEASE, export
 from examples.support.relay import Relay
 from tests.compat import interrupted_group, output_surface
 from tests.compat.archives import RECORDED_AT, pack, save
 from tests.compat.deployment import Deployment, endpoint_options, wait
 
-ROOT = Path(__file__).resolve().parents[2]
-
-RELEASE = "e38aff0"
 STORE_FORMATS = {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}
 """Commits that write each older format. Earlier schemas were also numbered 1, but no release can open those."""
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
-
-
-def export(commit: str, target: Path) -> Path:
-    """Make the packages of a commit importable from `target`."""
-    archive = subprocess.check_output(["git", "archive", "--prefix=roamcast/", commit], cwd=ROOT)
-    with tarfile.open(fileobj=io.BytesIO(archive)) as content:
-        content.extractall(target)
-    return target
 
 
 def pack_home(name: str, home: Path) -> None:
