@@ -77,6 +77,11 @@ SELECT receiver, message, min(place) AS place, min_by(turn, place) AS turn, min_
 FROM (
     SELECT -1 - station AS receiver, message, position AS place, 0 AS turn, id
     FROM placements SEMI JOIN unproved_stations USING (station)
+    {% if any('duplicate_events') %}
+    ANTI JOIN (
+        SELECT d.station, d.id FROM suppressed d JOIN entries x ON x.id = d.id
+        WHERE x.kind <> {{ Kind.REFUSED }}) undelivered_entries USING (station, id)
+    {% endif %}
     WHERE scope <> {{ TO_NOBODY }} AND NOT repeats_settled
     UNION ALL
     SELECT -1 - station, message, {{ NEVER }}, 0, message
@@ -89,6 +94,10 @@ FROM (
     SELECT client, message, {{ NEVER }}, 0, message FROM pending SEMI JOIN unproved_clients USING (client)
     {% if any('unsure_clients') %}ANTI JOIN unsure_clients USING (client){% endif %}
     {% endif %}) delivered
+{% if any('aliases') %}
+-- Each entry of a resent message that was refused is a message of its own, and they have no order.
+ANTI JOIN (SELECT id FROM entries WHERE is_resent AND kind = {{ Kind.REFUSED }}) refusals USING (id)
+{% endif %}
 GROUP BY receiver, message
 
 -- table late if any('sequences')
