@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
@@ -59,6 +60,8 @@ def _define_options(workspace: Workspace, options: Options) -> None:
         LIVE_HEARD=live_order.HEARD,
         LIVE_OVERLAP_MAX=live_order.OVERLAP_MAX,
         bucket_count=(workspace.count("order_events") >> options.sizes.bucket_bits) + 2,
+        hash_function=workspace.engine.hash_function,
+        salt=secrets.randbits(62),
         since=options.since,
         until=options.until,
         margin=options.margin,

@@ -9,8 +9,12 @@
 --
 -- Vector timestamps only add links. A false one can cause more work, but can neither hide a violation nor cause one.
 
--- table links
-SELECT x.id, c.id AS cause FROM causes c JOIN entries x ON x.client = c.client AND x.number = c.number AND x.is_sent
+-- view links
+-- Each entry is also linked to the previous one of its origin. `runs` shows where a station breaks those links.
+SELECT x.id, {{ id('k.slot', pick('c.r', 'k.slot')) }} AS cause
+FROM causes c JOIN entries x ON x.client = c.client AND x.number = c.number AND x.is_sent
+CROSS JOIN {{ all_slots('k') }}
+WHERE {{ pick('c.r', 'k.slot') }} IS NOT NULL
 UNION ALL
 -- Of a resent message, the next one follows only the entry that its own station ordered first.
 SELECT y.id, min_by(x.id, coalesce({{ pick('x.p', 'y.slot') }}, {{ PLACE_ZERO }} + x.slot))
@@ -20,8 +24,6 @@ JOIN entries x ON x.client = s.client AND x.number = s.previous AND x.is_sent
 GROUP BY y.id
 UNION ALL
 SELECT {{ id('slot', 'n') }}, {{ id('entry', 'value') }} FROM stamp_changes WHERE value > 0
-UNION ALL
-SELECT id, id - 1 FROM entries WHERE n > 1
 
 -- table unproved_stations
 -- The stations that ordered an entry without first ordering all that it is linked to.
@@ -32,6 +34,8 @@ FROM (
     WHERE {{ n_of('l.cause') }} >= {{ lookup(slot_of('l.cause'), floor, 0) }})
 CROSS JOIN {{ all_slots('k', 'station') }}
 WHERE {{ pick('early', 'station') }}
+UNION
+SELECT station FROM runs WHERE n > greatest(1, {{ lookup('slot', floor, 0) }})
 {% if any('duplicate_events') %}
 UNION
 -- A station that suppresses the first entry of a message does not deliver in its own order.
@@ -55,6 +59,8 @@ FROM entries x JOIN stamps t ON t.id = x.id
 {% else %}
 WITH hops AS (
     SELECT id, cause FROM links
+    UNION ALL
+    SELECT id, id - 1 FROM entries WHERE n > 1
     {% if round > 1 %}
     UNION ALL
     SELECT p.id, {{ id('k.slot', pick('p.u', 'k.slot')) }} FROM pasts p CROSS JOIN {{ all_slots('k') }}

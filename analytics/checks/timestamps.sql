@@ -4,10 +4,9 @@
 -- The entries that fail either check. d# and `clock` are the highest entry of origin # and the highest clock before
 -- them.
 WITH fresh AS (
-    SELECT client, number, max(hlc) AS hlc, {{ each('max(if(slot = #, n, NULL)) AS n#') }}
-    FROM (SELECT client, number, slot, n, hlc FROM causes UNION ALL SELECT client, number, NULL, NULL, previous_clock
-        FROM sends)
-    GROUP BY client, number)
+    SELECT client, number, hlc
+        {% for slot in slots %}, {{ 'n' if slot in cuts else 'r' }}{{ slot }} AS n{{ slot }}{% endfor %}
+    FROM causes)
 SELECT x.id, x.slot, x.n, x.client, x.number, x.hlc, x.wall, x.has_origin, x.is_within_cut, p.clock,
     {{ each('p.d#, t.t#') }}
 FROM {{ scan('fresh', 'client', 'number', max=dict(vector('d#', 'n#'), clock='hlc')) }} p

@@ -23,21 +23,25 @@ FROM {{ scan('numbered', 'client', 'number', exclusive=true,
              max={'previous_place': 'own_place', 'previous': 'number', 'previous_clock': 'hlc'}) }}
 
 -- table causes
--- For each send and origin, the highest entry that the sender received since its previous send. `n` and `hlc` leave out
--- entries beyond the cut of a lost station, which no other station can know.
+-- One row per send. r# is the highest entry of origin # that the sender received since its previous send, and `hlc` the
+-- highest clock that it received meanwhile or sent before. No other station can know the entries beyond the cut of a lost
+-- one, so `hlc` leaves them out, and so does the additional column n# of a station that has ended.
 WITH merged AS (
     SELECT client, place, id, hlc, CAST(NULL AS BIGINT) AS sent FROM receipts
     UNION ALL
-    SELECT client, place, NULL, NULL, number FROM sends),
-received AS (
-    SELECT client, number, id, hlc, {{ slot_of('id') }} AS slot,
-        {{ n_of('id') }} <= {{ lookup(slot_of('id'), cuts, NEVER) }} AS is_within_cut
-    FROM {{ scan('merged', 'client', 'place', ties='sent IS NULL', min={'number': 'sent'}, backward=true) }}
-    WHERE sent IS NULL AND number IS NOT NULL)
-SELECT client, number, slot, max(id) AS id, max(if(is_within_cut, {{ n_of('id') }}, NULL)) AS n,
-    max(if(is_within_cut, hlc, NULL)) AS hlc
-FROM received
-GROUP BY client, number, slot
+    SELECT client, place, NULL, previous_clock, number FROM sends),
+known AS (
+    SELECT client, coalesce(sent, next_sent) AS number, hlc, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n,
+        id IS NULL OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), cuts, NEVER) }} AS is_within_cut
+    FROM {{ scan('merged', 'client', 'place', ties='sent IS NULL', min={'next_sent': 'sent'}, backward=true) }})
+SELECT client, number, max(if(is_within_cut, hlc, NULL)) AS hlc,
+    {% for slot in slots if slot in cuts %}
+    max(if(slot = {{ slot }} AND is_within_cut, n, NULL)) AS n{{ slot }},
+    {% endfor %}
+    {{ each('max(if(slot = #, n, NULL)) AS r#') }}
+FROM known
+WHERE number IS NOT NULL
+GROUP BY client, number
 
 -- table stamp_changes
 -- From entry `n` of `slot` on, its vector timestamp has `value` for the origin `entry`.

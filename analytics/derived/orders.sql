@@ -39,32 +39,31 @@ SELECT *, {{ id('slot', 'n') }} AS id, true AS is_placed FROM order_events
 SELECT station, position, id, slot, n, wall, file, seg, off FROM order_rows WHERE is_placed
 
 -- table tallies
--- What all stations logged about each entry. p# and w# are its first position and its time at station #.
-SELECT slot, n, {{ id('slot', 'n') }} AS id,
-    {% for fact in FACTS %}min({{ fact }}) AS {{ fact }}, {% endfor %}
-    {% for fact in FACTS %}min({{ fact }}) <> max({{ fact }}){{ ' OR ' if not loop.last }}{% endfor %} AS is_disputed,
-    coalesce(min(if(station = slot, wall, NULL)), min(wall)) AS wall,
-    bool_or(station = slot) AS has_origin,
-    count(if(is_placed, 1, NULL)) AS placings,
-    {{ each('min(if(station = # AND is_placed, position, NULL)) AS p#') }},
-    {{ each('min(if(station = # AND is_placed, wall, NULL)) AS w#') }}
-FROM order_rows
-GROUP BY slot, n
+-- What all stations logged about each entry. p# and w# are its first position and its time at station #. The facts are
+-- compared by a salted hash, so that few bytes per event are shuffled.
+SELECT id, min(digest) <> max(digest) OR count(if(station = {{ slot_of('id') }}, 1, NULL)) <> 1 AS is_doubtful,
+    count(position) AS placings,
+    {{ each('min(if(station = #, position, NULL)) AS p#') }},
+    {{ each('min(if(station = #, wall, NULL)) AS w#') }}
+FROM (
+    SELECT /*+ REPARTITION(id) */ id, station, if(is_placed, position, NULL) AS position,
+        if(is_placed, wall, NULL) AS wall, {{ hash_function }}({{ salt }}, {{ FACTS | join(', ') }}) AS digest
+    FROM order_rows)
+GROUP BY id
 
--- table testimonies if any('tallies', 'is_disputed')
--- The events of entries on whose facts stations disagree. The one with turn 1 counts: the origin's, else the earliest.
+-- table testimonies if any('tallies', 'is_doubtful')
+-- The events of entries on whose facts stations disagree, or which the origin did not log exactly once. The one with
+-- turn 1 counts: the origin's, else the earliest.
 SELECT o.*, row_number() OVER (PARTITION BY o.id ORDER BY o.station <> o.slot, o.wall, o.station, o.seg, o.off) AS turn
-FROM order_rows o SEMI JOIN tallies t ON t.id = o.id AND t.is_disputed
+FROM order_rows o SEMI JOIN tallies t ON t.id = o.id AND t.is_doubtful
 
 -- view facts
-SELECT t.id, t.slot, t.n, t.wall, t.has_origin, t.placings, {{ each('t.p#, t.w#') }},
-{% if any('testimonies') %}
-    {% for fact in FACTS %}coalesce(r.{{ fact }}, t.{{ fact }}) AS {{ fact }}{{ ', ' if not loop.last }}{% endfor %}
-FROM tallies t LEFT JOIN testimonies r ON r.id = t.id AND r.turn = 1
-{% else %}
-    {{ FACTS | join(', ') }}
-FROM tallies t
-{% endif %}
+{% set columns = 'id, slot, n, wall, station = slot AS has_origin, ' ~ FACTS | join(', ') %}
+SELECT r.*, t.placings, {{ each('t.p#, t.w#') }}
+FROM (
+    SELECT {{ columns }}, false AS is_testified FROM order_rows WHERE station = slot
+    {% if any('testimonies') %}UNION ALL SELECT {{ columns }}, true FROM testimonies WHERE turn = 1{% endif %}) r
+JOIN tallies t ON t.id = r.id AND t.is_doubtful = r.is_testified
 
 -- table all_entries
 -- `message` identifies a message: the entry's id, or the lowest id of a message that was resent (see resends.sql).
@@ -125,7 +124,8 @@ SELECT station, slot, n, id, position, previous IS NULL AS follows_gap
 FROM (
     SELECT k.station, x.slot, x.n, x.id,
         {{ pick('x.p', 'k.station') }} AS position, {{ pick('b.p', 'k.station') }} AS previous
-    FROM entries x LEFT JOIN entries b ON b.id = x.id - 1 CROSS JOIN {{ all_slots('k', 'station') }})
+    FROM entries x LEFT JOIN entries b ON b.id = x.id - 1 CROSS JOIN {{ all_slots('k', 'station') }}
+    WHERE {{ each('NOT coalesce(b.p# < x.p#, false)', ' OR ') }})
 WHERE position IS NOT NULL AND (previous IS NULL OR previous > position)
 
 -- table streams

@@ -9,7 +9,9 @@ SELECT slot, n, kind, coalesce(client, -1) AS client, number, hlc, place, addres
 FROM entries ORDER BY slot, n
 
 -- query published_stamps if any('stamp_changes')
-SELECT DISTINCT slot, entry, n, value FROM stamp_changes ORDER BY slot, entry, n, value
+-- A change repeats only if its origin logged the entry twice.
+SELECT {{ 'DISTINCT' if any('testimonies') }} slot, entry, n, value FROM stamp_changes
+ORDER BY slot, entry, n, value
 
 -- query published_orders if any('order_events')
 SELECT station, position, slot, n, wall, seg, off FROM orders WHERE n >= {{ lookup('slot', floor, 0) }}

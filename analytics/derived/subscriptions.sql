@@ -3,7 +3,7 @@
 -- A change is a SUB, UNSUB or NOSUB. What counts for a message is the host's last change on its topic that the
 -- session's base covers or that precedes the message in the station's order.
 
--- table logged_changes if any('subscribed_events') or any('tallies', among('kind', SUBSCRIPTION_KINDS))
+-- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
 -- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it. A change
 -- that every station suppressed repeats one that an earlier night has settled.
 WITH sources AS (

@@ -31,6 +31,10 @@ class Engine(Protocol):
     def description(self) -> str:
         """The engine's name and version, for the report."""
 
+    @property
+    def hash_function(self) -> str:
+        """The SQL function that makes a 64-bit hash of any number of values."""
+
     def keep(self, name: str, sql: str) -> None:
         """Compute a query and store its result as the relation `name`."""
 

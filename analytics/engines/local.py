@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import glob
 import os
+import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from itertools import chain
+from pathlib import Path
 
 import duckdb
 import pyarrow as pa  # type: ignore[import-untyped]
 
 from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
+from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
 
-MEMORY_LIMIT = "400MB"
+MEMORY_LIMIT = "512MB"
 """What DuckDB may hold before it spills to the staging directory."""
 
 THREADS_MAX = 2
@@ -43,6 +48,7 @@ class LocalEngine:
     """
 
     description = "local"
+    hash_function = "hash"
 
     def __init__(self, staging: str | None = None) -> None:
         self._staging = Staging(staging or tempfile.gettempdir())
@@ -105,35 +111,37 @@ class LocalEngine:
         """See `Engine`."""
         with _failing():
             self._database.execute(f"DROP {self._kinds.pop(name)} {name}")
+        shutil.rmtree(self._staging.path / name, ignore_errors=True)
 
     def _create(self, kind: str, name: str, sql: str) -> None:
         with _failing():
             self._database.execute(f"CREATE {kind} {name} AS {sql}")
         self._kinds[name] = kind
 
-    def _store(self, name: str, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
-        """Insert batches from this thread. DuckDB would read a stream ahead without a limit, and hide its errors."""
-        for index, table in enumerate(_gathered(batches, schema)):
-            with _failing():
-                self._database.register("incoming", table)
-                if index == 0:
-                    self.keep(name, "SELECT * FROM incoming")
-                else:
-                    self._database.execute(f"INSERT INTO {name} SELECT * FROM incoming")
-                self._database.unregister("incoming")
+    def _store(self, name: str, batches: Iterator[pa.RecordBatch], schema: pa.Schema) -> None:
+        """Store a few rows in memory, and more as Parquet files, which DuckDB reads without holding them."""
+        first, rows = [], 0
+        while rows <= BATCH_ROWS and (batch := next(batches, None)) is not None:
+            first.append(batch)
+            rows += len(batch)
+        if rows <= BATCH_ROWS:
+            self._database.register("incoming", pa.Table.from_batches(first, schema).combine_chunks())
+            self.keep(name, "SELECT * FROM incoming")
+            self._database.unregister("incoming")
+            return
+        folder = self._staging.path / name
+        with _failing():
+            write_part(folder, 0, chain(first, batches))
+        parts = [_selection(path) for path in folder.rglob("*.parquet")]
+        self.view(name, " UNION ALL ".join(parts))
 
 
-def _gathered(batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Iterator[pa.Table]:
-    """Combine small batches into at least one table."""
-    waiting: list[pa.RecordBatch] = []
-    rows = 0
-    for batch in batches:
-        waiting.append(batch)
-        rows += batch.num_rows
-        if rows >= BATCH_ROWS:
-            yield pa.Table.from_batches(waiting, schema).combine_chunks()
-            waiting, rows = [], 0
-    yield pa.Table.from_batches(waiting, schema).combine_chunks()
+def _selection(path: Path) -> str:
+    """Return the query that reads one file of `write_part`."""
+    column, _, value = path.parent.name.partition("=")
+    partition = f", {int(value)} AS {PARTITION}" if column == PARTITION else ""
+    literal = glob.escape(str(path)).replace("'", "''")
+    return f"SELECT *{partition} FROM read_parquet('{literal}', hive_partitioning = false)"
 
 
 @contextmanager
@@ -146,7 +154,7 @@ def _failing() -> Iterator[None]:
         raise EngineError(
             f"the local engine ran out of memory or staging space ({reason}); use --engine spark"
         ) from None
-    except duckdb.IOException as error:
+    except (duckdb.IOException, OSError) as error:
         raise EngineError(f"the staging directory cannot be used ({error}); choose another with --staging") from None
     except RuntimeError as error:
         if isinstance(error.__cause__, KeyboardInterrupt | SystemExit):  # a signal handler ran during the query

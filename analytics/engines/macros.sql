@@ -65,13 +65,13 @@
             , {{ merge }}({{ name }}_inside, {{ name }}_carried) AS {{ name }}
         {%- endfor %}{% endfor %}
      FROM (
-        SELECT *, {{ block }} AS scan_block
+        SELECT *
             {%- for function, _, columns in aggregates %}{% for name, value in columns.items() -%}
                 , {{ function }}({{ value }}) OVER inside AS {{ name }}_inside
             {%- endfor %}{% endfor %}
-        FROM {{ source }}
+        FROM (SELECT *, {{ block }} AS scan_block FROM {{ source }})
         WINDOW inside AS (
-            PARTITION BY {{ keys }}, {{ block }} ORDER BY {{ along }}{{ direction }}{{ ', ' ~ ties if ties }}
+            PARTITION BY {{ keys }}, scan_block ORDER BY {{ along }}{{ direction }}{{ ', ' ~ ties if ties }}
             ROWS BETWEEN UNBOUNDED PRECEDING AND {{ '1 PRECEDING' if exclusive else 'CURRENT ROW' }})
      ) scan_rows
      JOIN (

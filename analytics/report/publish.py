@@ -82,7 +82,7 @@ def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
 
 
 def _write_table(create: Create, path: str, row_groups: Iterable[pa.Table], schema: pa.Schema) -> None:
-    with create(path) as file, pq.ParquetWriter(file, schema, compression="zstd") as writer:
+    with create(path) as file, pq.ParquetWriter(file, schema, compression="zstd", use_dictionary=False) as writer:
         for table in row_groups:
             writer.write_table(table)
 

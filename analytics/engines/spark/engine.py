@@ -10,7 +10,7 @@ import pyarrow as pa  # type: ignore[import-untyped]
 
 from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
 from roamcast.analytics.engines.spark.session import failing, reason, start
-from roamcast.analytics.engines.spark.stores import Store, open_store
+from roamcast.analytics.engines.spark.stores import ArrowTask, Store, open_store
 from roamcast.transport.url_secrets import shown
 
 if TYPE_CHECKING:
@@ -46,6 +46,8 @@ class SparkEngine:
     Raises:
         EngineError: The staging directory cannot be created.
     """
+
+    hash_function = "xxhash64"
 
     def __init__(self, session: SparkSession, staging: str | None = None) -> None:
         self.session = session
@@ -102,13 +104,12 @@ class SparkEngine:
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            self._keep(name, self.session.sql(sql))
+            self._register(name, self._store.save(name, self.session.sql(sql)))
 
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            self.session.sql(sql).createOrReplaceTempView(name)
-        self._names.add(name)
+            self._register(name, self.session.sql(sql))
 
     def generate(
         self, name: str, count: int, task: Callable[[int], Iterable[pa.RecordBatch]], schema: pa.Schema
@@ -122,14 +123,14 @@ class SparkEngine:
 
         tasks = max(1, min(count, TASKS_MIN), count // FILES_PER_TASK)
         with failing("reading failed"):
-            self._keep(name, self.session.range(0, count, 1, tasks).mapInArrow(run, ddl(schema)))
+            self._keep_mapped(name, self.session.range(0, count, 1, tasks), run, schema)
 
     def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
             frame = self.session.sql(sql)
             grouped = frame.repartition(frame.columns[0]).sortWithinPartitions(frame.columns[0])
-            self._keep(name, grouped.mapInArrow(lambda batches: apply_to_groups(batches, task), ddl(schema)))
+            self._keep_mapped(name, grouped, lambda batches: apply_to_groups(batches, task), schema)
 
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
@@ -188,14 +189,17 @@ class SparkEngine:
 
         with failing("reading failed"), self._configured(READING):
             files = self._files([f"{root}/{path}" for path in paths]).where(f"length <= {FILE_BYTES_MAX}")
-            self._keep(name, files.select("path", "content").mapInArrow(run, ddl(schema)))
+            self._keep_mapped(name, files.select("path", "content"), run, schema)
 
     def _files(self, urls: str | list[str]) -> DataFrame:
         reader = self.session.read.format("binaryFile").options(recursiveFileLookup="true", __globPaths__="false")
         return reader.load(urls)
 
-    def _keep(self, name: str, frame: DataFrame) -> None:
-        self._store.save(name, frame).createOrReplaceTempView(name)
+    def _keep_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: pa.Schema) -> None:
+        self._register(name, self._store.save_mapped(name, frame, task, ddl(schema)))
+
+    def _register(self, name: str, frame: DataFrame) -> None:
+        frame.createOrReplaceTempView(name)
         self._names.add(name)
 
     def _drop_all(self) -> None:

@@ -36,12 +36,27 @@ ALWAYS = {
     "spark.ui.showConsoleProgress": "false",
     "spark.sql.maxConcurrentOutputFileWriters": "32",  # events are split by kind without a sort
     "spark.sql.constraintPropagation.enabled": "false",  # its planning time grows steeply with the columns per station
+    "spark.sql.adaptive.maxShuffledHashJoinLocalMapThreshold": "16m",  # small partitions are joined without a sort
+    "spark.sql.limit.initialNumPartitions": "1000",  # a check usually finds nothing, so it reads everything anyway
+    "spark.sql.windowExec.buffer.in.memory.threshold": str(1 << 17),  # one block of the macro `scan`
 }
+
+JAVA_OPTIONS = (
+    "-XX:+IgnoreUnrecognizedVMOptions -XX:MaxInlineLevel=4 -XX:FreqInlineSize=100 "
+    "-XX:Tier4InvocationThreshold=200000 -XX:Tier4MinInvocationThreshold=20000 -XX:Tier4CompileThreshold=200000 "
+    "-XX:Tier4BackEdgeThreshold=200000"
+)
+"""Each step generates new code, so Java's optimising compiler would take a third of the CPU time by default."""
+
 OF_LOCAL = {
     "spark.driver.host": "127.0.0.1",
     "spark.driver.bindAddress": "127.0.0.1",
+    "spark.driver.defaultJavaOptions": JAVA_OPTIONS,
     "spark.ui.enabled": "false",
-    "spark.sql.shuffle.partitions": str(max(8, 2 * (os.cpu_count() or 1))),
+    # Spark merges small partitions. Each task writes one shuffle file for all of them.
+    "spark.sql.shuffle.partitions": "128",
+    "spark.sql.adaptive.advisoryPartitionSizeInBytes": "16m",
+    "spark.shuffle.sort.bypassMergeThreshold": "0",
 }
 
 

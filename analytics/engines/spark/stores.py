@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
+import pyarrow as pa  # type: ignore[import-untyped]
+
+from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging, run_folder_name
 from roamcast.analytics.storage.locations import Location
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
 
-PARTITION = "event"
-ROW_GROUP_BYTES = 16 << 20
+ArrowTask = Callable[[Iterable[pa.RecordBatch]], Iterator[pa.RecordBatch]]
+
+WRITING = {"parquet.block.size": 16 << 20, "parquet.enable.dictionary": False}
 
 
 class Store(Protocol):
@@ -21,6 +27,9 @@ class Store(Protocol):
 
     def save(self, name: str, frame: DataFrame) -> DataFrame:
         """Compute `frame`, and return a frame that reads the result."""
+
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> DataFrame:
+        """Like `save`, with what `task` makes of each partition."""
 
     def remove(self, name: str) -> None:
         """Free the space of a table, if there is one of that name."""
@@ -44,10 +53,30 @@ class ParquetStore:
 
     def save(self, name: str, frame: DataFrame) -> DataFrame:
         """See `Store`."""
-        writer = frame.write.options(**{"parquet.block.size": ROW_GROUP_BYTES, "parquet.enable.dictionary": False})
+        writer = frame.write.options(**WRITING)
         (writer.partitionBy(PARTITION) if frame.columns[-1] == PARTITION else writer).parquet(f"{self._url}/{name}")
-        reader = self._session.read.schema(frame.schema).option("__globPaths__", "false")
-        return reader.parquet(f"{self._url}/{name}")
+        return self._read(name, frame.schema)
+
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> DataFrame:
+        """See `Store`. In a local directory the tasks write the files, so no row passes through the JVM."""
+        if self._local is None:
+            return self.save(name, frame.mapInArrow(task, schema))
+        folder = self._local.path / name
+        folder.mkdir()
+
+        def write(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            from pyspark import TaskContext
+
+            context = TaskContext.get()
+            assert context is not None
+            write_part(folder, context.partitionId(), task(batches))
+            yield from ()
+
+        frame.mapInArrow(write, "nothing int").collect()
+        return self._read(name, schema)
+
+    def _read(self, name: str, schema: StructType | str) -> DataFrame:
+        return self._session.read.schema(schema).option("__globPaths__", "false").parquet(f"{self._url}/{name}")
 
     def remove(self, name: str) -> None:
         """See `Store`. Remote tables stay until `close`."""
@@ -70,6 +99,10 @@ class ExecutorStore:
         """See `Store`."""
         # Renaming gives the columns new identities. Spark 3.5 confuses them with those of the source tables otherwise.
         return frame.toDF(*frame.columns).localCheckpoint()
+
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> DataFrame:
+        """See `Store`."""
+        return self.save(name, frame.mapInArrow(task, schema))
 
     def remove(self, name: str) -> None:
         """See `Store`."""

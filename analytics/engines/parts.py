@@ -1,0 +1,52 @@
+"""Parquet files that a task writes itself. Arrow does that several times faster than either engine."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from contextlib import ExitStack
+from pathlib import Path
+
+import pyarrow as pa  # type: ignore[import-untyped]
+import pyarrow.parquet as pq  # type: ignore[import-untyped]
+
+PARTITION = "event"
+"""The column by which a relation is split into folders. It is constant within each batch."""
+
+ROW_GROUP = 65_536
+
+
+def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> None:
+    """Write batches as one part of the relation in `folder`. A repeated task replaces the files of its part."""
+    hidden = f".{part}-{secrets.token_hex(4)}"
+    writers: dict[Path, pq.ParquetWriter] = {}
+    waiting: dict[Path, list[pa.RecordBatch]] = defaultdict(list)
+    rows: Counter[Path] = Counter()
+
+    with ExitStack() as files:
+
+        def flush(partition: Path) -> None:
+            table = pa.Table.from_batches(waiting.pop(partition))
+            if partition not in writers:
+                partition.mkdir(parents=True, exist_ok=True)
+                writer = pq.ParquetWriter(partition / hidden, table.schema, use_dictionary=False)
+                writers[partition] = files.enter_context(writer)
+            writers[partition].write_table(table)
+            del rows[partition]
+
+        for batch in filter(len, batches):
+            partition = folder
+            if PARTITION in batch.schema.names:
+                partition = folder / f"{PARTITION}={batch.column(PARTITION)[0]}"
+                batch = batch.drop_columns(PARTITION)
+            waiting[partition].append(batch)
+            rows[partition] += len(batch)
+            if rows[partition] >= ROW_GROUP:
+                flush(partition)
+        for partition in list(waiting):
+            flush(partition)
+
+    for partition in writers:
+        os.replace(partition / hidden, partition / f"part-{part}.parquet")
