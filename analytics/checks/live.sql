@@ -62,7 +62,8 @@ WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
 
 -- table live_neighbours if any('handed')
 -- For each delivery by a station and each host that sent or heard the message after its own `number`: the last position
--- there of that host's messages up to that number, and the first one of its later messages.
+-- there of that host's messages up to that number, and the first one of its later messages. A suppressed
+-- duplicate is no delivery, even if the log lacks the message's first entry.
 WITH probes AS (
     SELECT station, sender AS client, number, log, true AS is_sender FROM handed WHERE sender IS NOT NULL
     UNION ALL
@@ -74,6 +75,7 @@ merged AS (
     SELECT k.station, m.client, m.number, NULL, NULL, min({{ pick('m.p', 'k.station') }})
     FROM entries m CROSS JOIN {{ all_slots('k', 'station') }}
     SEMI JOIN probes p ON p.client = m.client
+    {% if any('duplicate_events') %}ANTI JOIN suppressed d ON d.station = k.station AND d.id = m.id{% endif %}
     WHERE m.is_sent AND NOT m.repeats_settled
     GROUP BY k.station, m.client, m.number)
 SELECT log, max(earlier) AS earlier, min(later) AS later

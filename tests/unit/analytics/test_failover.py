@@ -8,12 +8,14 @@ from typing import Any
 import pytest
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
 from tests.unit.analytics.auditing import audit, deliveries
+from tests.unit.analytics.live_world import lively
 from tests.unit.analytics.sampling import sample_size
 from tests.unit.analytics.test_nights import DAYS, nights, nights_of_world
 
@@ -281,6 +283,50 @@ def test_a_failover_does_not_excuse_the_loss_of_another_message() -> None:
     resume(world, C, 2, world.vector[2], world.had(C), alone=True)
     found = of_severity(audit(world.segments()), "violation")
     assert ("missing", "cid", *lost) in {(row["kind"], row["host"], row["slot"], row["n"]) for row in found}
+
+
+def without_entries(world: World, station: int, *entries: tuple[int, int]) -> list[Segment]:
+    """Return the logs, one event per segment, without the segments in which a station orders these entries."""
+    lost = {world.logs[station].index(world.find(station, "order", slot=slot, n=n)) + 1 for slot, n in entries}
+    return [each for each in world.segments(size=1) if each.station != station or each.header["seq"] not in lost]
+
+
+def test_a_duplicate_is_no_delivery_if_the_log_lacks_the_first_entry() -> None:
+    """Cid sends a message, a live one and a second message. Its resent first message arrives after them all."""
+    world, _, _ = lively()
+    first = world.send(C)
+    world.spread()
+    world.hand(world.live(C), 2, B)
+    world.send(C)
+    world.spread()
+    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    world.number[C] -= 2
+    again = world.send(C)
+    world.spread()
+    for station in (1, 2):
+        world.log(station, "duplicate", len(world.order[station]), *again)
+    report = audit(without_entries(world, 2, first))
+    assert report.verdict == UNDECIDED and kinds(report, "violation") == set()
+
+
+def test_the_entries_of_a_resent_refusal_have_no_order() -> None:
+    """Station 2 refuses bob's message, and station 1 refuses it again after his next one."""
+    world = story()
+    first = world.send(B)
+    world.spread()
+    world.send(B)
+    world.spread()
+    resume(world, B, 1, world.had(B), world.had(B), alone=True)
+    world.number[B] -= 2
+    again = world.send(B)
+    world.spread()
+    for station in (1, 2):
+        world.log(station, "duplicate", len(world.order[station]), *again)
+        for slot, n in (first, again):
+            world.change(station, "order", {"slot": slot, "n": n}, kind=Kind.REFUSED, addressee=B)
+    # Without the origin's entries, its log does not show which refusal the next message follows.
+    report = audit(without_entries(world, 2, first, again))
+    assert report.verdict == UNDECIDED and kinds(report, "violation") == set()
 
 
 @pytest.mark.seeded
