@@ -26,35 +26,81 @@ ROWS_MAX = 1_000
 PER_RECEIVER_MAX = 100
 """Beyond `ROWS_MAX`, the number listed per host, station and severity. The last one counts the rest."""
 
+LISTED_MAX = 10_000
+"""The number that all receivers share. Every affected host keeps one finding per severity even beyond that."""
+
+FINGERPRINT = "fingerprint"
+"""The key of a finding whose receiver has unlisted ones. Its value changes with the set of that receiver's findings."""
+
 _RECEIVER = ("client", "station", "severity")
-_IDENTITY = ("message", "slot", "n", "other", "other_slot", "other_n", "place", "other_place")
+_MESSAGES = ("message", "slot", "n", "other", "other_slot", "other_n")
+_IDENTITY = (*_MESSAGES, "place", "other_place")
+
+_PRIME = (1 << 31) - 1
+_FACTORS = (48_271, 69_621, 16_807, 39_373, 40_692, 40_014)
 
 
-def run_check(workspace: Workspace, check: Step, names: Sequence[str]) -> list[Finding]:
-    """Return the findings of one check. `names` has the name of each client."""
+def run_check(workspace: Workspace, check: Step, names: Sequence[str], since: int = 0) -> list[Finding]:
+    """Return the findings of one check.
+
+    Args:
+        workspace: The relations of the run.
+        check: The check.
+        names: The name of each client.
+        since: If not all findings are listed, those from this time on come first.
+    """
     if not workspace.applies(check):
         return []
     sql = workspace.render(check)
     workspace.say(f"checking {check.name}")
     rows = workspace.rows(f"SELECT * FROM ({sql}) LIMIT {ROWS_MAX + 1}")
-    if len(rows) > ROWS_MAX:
-        rows = [row | {"count": row["folded"]} for row in workspace.rows(_folded(sql, list(rows[0])))]
-    return [_finding(check, row, names) for row in rows]
+    if len(rows) <= ROWS_MAX:
+        return [_finding(check, row, names) for row in rows]
+    columns = list(rows[0])
+    receiver, limit = _quota(workspace, sql, columns)
+    return [
+        _finding(check, row | {"count": row["folded"]}, names)
+        | ({FINGERPRINT: f"{row['found']}:{row['checksum']}"} if row["found"] > limit else {})
+        for row in workspace.rows(_folded(sql, columns, receiver, limit, since))
+    ]
 
 
-def _folded(sql: str, columns: Sequence[str]) -> str:
+def _quota(workspace: Workspace, sql: str, columns: Sequence[str]) -> tuple[str, int]:
+    """Return the columns that identify a receiver, and the number of findings to list for each."""
+    receiver = [name for name in _RECEIVER if name in columns]
+    [row] = workspace.rows(f"SELECT count(*) AS receivers FROM (SELECT DISTINCT {', '.join(receiver)} FROM ({sql}))")
+    if row["receivers"] > LISTED_MAX and "client" in receiver:
+        receiver = [name for name in receiver if name != "station"]
+    return ", ".join(receiver), max(1, min(PER_RECEIVER_MAX, LISTED_MAX // row["receivers"]))
+
+
+def _folded(sql: str, columns: Sequence[str], receiver: str, limit: int, since: int) -> str:
     """Return a query for the first findings of each receiver. Its column `folded` adds up to the count of all."""
-    receiver = ", ".join(name for name in _RECEIVER if name in columns)
-    identity = ", ".join(name for name in (*_IDENTITY, "wall", *_RECEIVER) if name in columns)
+    order = [name for name in (*_IDENTITY, "wall", *_RECEIVER) if name in columns]
+    if since and "wall" in columns:
+        order.insert(0, f"coalesce(wall, 0) < {since}")
     count = "count" if "count" in columns else "1"
     return f"""
-        SELECT *, if(finding = {PER_RECEIVER_MAX}, total - so_far + {count}, {count}) AS folded
+        SELECT *, if(finding = {limit}, total - so_far + {count}, {count}) AS folded
         FROM (
             SELECT *, row_number() OVER listed AS finding, sum({count}) OVER listed AS so_far,
-                sum({count}) OVER (PARTITION BY {receiver}) AS total
+                sum({count}) OVER whole AS total, count(*) OVER whole AS found,
+                sum({_hash(columns)}) OVER whole AS checksum
             FROM ({sql})
-            WINDOW listed AS (PARTITION BY {receiver} ORDER BY {identity} ROWS UNBOUNDED PRECEDING))
-        WHERE finding <= {PER_RECEIVER_MAX}"""
+            WINDOW whole AS (PARTITION BY {receiver}),
+                listed AS (PARTITION BY {receiver} ORDER BY {", ".join(order)} ROWS UNBOUNDED PRECEDING))
+        WHERE finding <= {limit}"""
+
+
+def _hash(columns: Sequence[str]) -> str:
+    """Return an expression that hashes a finding's messages. The engines' own hash functions differ."""
+    terms = [
+        f"CAST(coalesce({name}, 0) AS BIGINT) % {_PRIME} * {factor}"
+        for name, factor in zip(_MESSAGES, _FACTORS, strict=True)
+        if name in columns
+    ]
+    mixed = f"(({' + '.join(terms) or 0}) % {_PRIME})"
+    return f"{mixed} * {mixed} % {_PRIME} * {mixed} % {_PRIME}"
 
 
 def _finding(check: Step, row: Row, names: Sequence[str]) -> Finding:

@@ -7,7 +7,7 @@ from dataclasses import asdict
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
-from roamcast.analytics.checks.findings import Finding, run_check
+from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_check
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.roster import Roster, enlist
 from roamcast.analytics.derived.vocabulary import CONSTANTS
@@ -43,10 +43,14 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     incomplete = frozenset(finding["station"] for finding in gaps)
     _define_evidence(workspace, loaded, roster, options, incomplete)
 
-    found = [row for step in checks if step.file != EVIDENCE_FILE for row in run_check(workspace, step, roster.names)]
+    guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
+    found = list(
+        _weighed([row for step in guarantees for row in run_check(workspace, step, roster.names, options.since)])
+    )
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
-    findings = tables.violations([*doubts, *loaded.findings, *gaps, *journals, *_weighed(found)])
-    return Report(sorted_findings(findings), workspace, loaded, roster, options, incomplete)
+    findings = tables.violations([*doubts, *loaded.findings, *gaps, *journals, *found])
+    folded = [finding for finding in found if FINGERPRINT in finding]
+    return Report(sorted_findings(findings), workspace, loaded, roster, options, incomplete, folded)
 
 
 def _define_options(workspace: Workspace, options: Options) -> None:

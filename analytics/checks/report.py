@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 import pyarrow as pa  # type: ignore[import-untyped]
 
+from roamcast.analytics.checks.findings import Finding
 from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
@@ -51,6 +52,8 @@ class Report:
     options: Options
     incomplete: frozenset[int]
     """The stations whose logs are incomplete."""
+    folded: Sequence[Finding] = ()
+    """The findings of the receivers that also have unlisted ones, each with its `FINGERPRINT`."""
 
     @cached_property
     def verdict(self) -> str:

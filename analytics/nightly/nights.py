@@ -13,6 +13,7 @@ from typing import Any
 
 import pyarrow as pa  # type: ignore[import-untyped]
 
+from roamcast.analytics.checks.findings import FINGERPRINT
 from roamcast.analytics.checks.judging import judge
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.engines.interface import Engine, Say, silent
@@ -129,9 +130,15 @@ def audit_night(
     report = judge(workspace, loaded, options, source.doubts)
 
     findings = [*report.findings.to_pylist(), *tables.violations(_about_state(report, carried, day)).to_pylist()]
-    fresh = [row for row in findings if row["severity"] == UNDECIDED or key_of(row) not in carried.reported]
+    keys = [key_of(row) for row in findings]
+    folded = _folded_keys(report)
+    fresh = [
+        row
+        for row, key in zip(findings, keys, strict=True)
+        if row["severity"] == UNDECIDED or not folded.get(key, {key}) <= carried.reported
+    ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
-    state = replace(settled(report, carried, day, hold), reported=frozenset(map(key_of, findings)))
+    state = replace(settled(report, carried, day, hold), reported=frozenset(keys).union(*folded.values()))
     return Night(report, state)
 
 
@@ -139,7 +146,20 @@ def key_of(finding: Mapping[str, Any]) -> str:
     """Return what identifies a finding across nights."""
     names = ("kind", "severity", "host", "slot", "n", "other_slot", "other_n")
     where = 0 if finding["host"] or finding["kind"] == "facts_differ" else finding["station"]
-    return hashlib.sha256(repr([where, *(finding[name] for name in names)]).encode()).hexdigest()[:20]
+    return _digest([where, *(finding[name] for name in names)])
+
+
+def _folded_keys(report: Report) -> dict[str, set[str]]:
+    """Map the key of each folded finding to keys that identify all findings of its receiver, listed or not."""
+    keys: dict[str, set[str]] = {}
+    for finding, row in zip(report.folded, tables.violations(report.folded).to_pylist(), strict=True):
+        receiver = row["host"] or row["station"]
+        keys.setdefault(key_of(row), set()).add(_digest([row["kind"], row["severity"], receiver, finding[FINGERPRINT]]))
+    return keys
+
+
+def _digest(values: list[Any]) -> str:
+    return hashlib.sha256(repr(values).encode()).hexdigest()[:20]
 
 
 def _followed(later: Iterable[SegmentFile], is_verified: bool) -> frozenset[Followed]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from roamcast.analytics.checks import findings as listing
 from roamcast.analytics.ingest.keys import Keys
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
@@ -365,3 +366,23 @@ def test_logs_that_stay_missing_are_given_up(tmp_path: Path) -> None:
     assert separate[9].state.floor != separate[0].state.floor
     assert not any(row["severity"] == "violation" for n in separate for row in n.report.findings.to_pylist())
     assert provisional_days(tmp_path, days(count)[-1]) == []
+
+
+def test_a_folded_list_is_reported_again_only_when_it_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Ann's sessions skip five messages on the first day, and one on the second. Cid holds the cut back."""
+    monkeypatch.setattr(listing, "ROWS_MAX", 3)
+    monkeypatch.setattr(listing, "PER_RECEIVER_MAX", 2)
+    world = story()
+    world.send(B)
+    world.spread()
+    world.ack(A)
+    for count in (5, 1):
+        newest = [world.send(B, to=A) for _ in range(count)][-1]
+        world.spread()
+        world.base[A] = list(world.vector[2])
+        world.attach(A, 2)
+        world.now += simulated.DAY
+    first, second, third = (night.report.findings.to_pylist() for night in nights_of_world(world, 3))
+    assert [(row["kind"], row["count"]) for row in first] == [("missing", 1), ("missing", 4)]
+    assert sum(row["count"] for row in second) == 6 and newest in {(row["slot"], row["n"]) for row in second}
+    assert third == []

@@ -162,6 +162,23 @@ def test_findings_beyond_the_limit_are_folded_and_all_are_counted(monkeypatch: p
     ]
 
 
+@pytest.mark.parametrize(("listed_max", "counts"), [(8, [1, 2, 1, 2]), (4, [3, 3]), (3, [6])])
+def test_the_receivers_share_a_limit(listed_max: int, counts: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Two hosts each skip three messages at either station."""
+    monkeypatch.setattr(findings, "ROWS_MAX", 4)
+    monkeypatch.setattr(findings, "LISTED_MAX", listed_max)
+    world = story()
+    for station in (1, 2):
+        for _ in range(3):
+            world.send(B)
+        world.spread()
+        for host in (A, C):
+            world.base[host] = list(world.vector[station])
+            world.attach(host, station)
+    rows = audit(world.segments(size=1000)).findings.to_pylist()
+    assert [(row["host"], row["count"]) for row in rows] == [(host, n) for host in ("ann", "cid") for n in counts]
+
+
 def test_an_empty_night() -> None:
     made = summary(run_night([], DAY, Carried()), about())
     assert made["verdict"] == "undecided" and "there is no log of any station" in made["sentence"]
