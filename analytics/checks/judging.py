@@ -100,7 +100,7 @@ def _define_evidence(
 
 
 def _weighed(findings: Sequence[Finding]) -> Iterable[Finding]:
-    unsure = {finding["client"] for finding in findings if finding["kind"] == "evidence"}
+    unsure = {finding["client"] for finding in findings if finding["kind"] in ("evidence", "journal_ahead")}
     for finding in findings:
         is_uncertain = finding["kind"] in RESTS_ON_ABSENCE and finding.get("client") in unsure
         yield finding | {"severity": UNDECIDED} if is_uncertain else finding

@@ -12,7 +12,7 @@ FROM (
     SELECT hlc FROM pending
     SEMI JOIN (SELECT client FROM acks WHERE wall >= {{ until - hold }}
                UNION SELECT client FROM members WHERE wall >= {{ until - hold }}) active USING (client)
-    {% if any('unsure_clients') %}ANTI JOIN unsure_clients USING (client){% endif %}
+    {% if any('exposed_clients') %}ANTI JOIN exposed_clients USING (client){% endif %}
     {% endif %})
 
 -- query first_unsettled

@@ -206,6 +206,11 @@ KINDS: dict[str, Kind] = {
     "evidence": Kind(
         "Hosts that cannot be checked", "A station that may know more about the host has an incomplete log.", _FETCH
     ),
+    "journal_ahead": Kind(
+        "Journal is ahead of the logs",
+        "A host's journal has deliveries that the stations' logs do not reach.",
+        "Run `mss-station logs upload DIR DEST` at every station once its open segment is closed, and audit again.",
+    ),
     "no_logs": Kind("No logs", "There is no log of any station.", _PATH),
     "station_log_missing": Kind(
         "No log of a station", "Other logs mention a station whose own log is not here.", _FETCH
@@ -297,6 +302,7 @@ CAUSES = (
     "head_differs",
     "journal_damaged",
     "journal_broken",
+    "journal_ahead",
     "logs_given_up",
 )
 """The kinds that name a file or log which is missing or cannot be trusted. An earlier one can explain a later one."""

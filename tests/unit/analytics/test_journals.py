@@ -7,8 +7,10 @@ import pytest
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
+from roamcast.analytics.nightly.carried import Carried
 from tests.unit.analytics.audit_world import A, B, C, of_severity, story
-from tests.unit.analytics.auditing import audit
+from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.test_files import DAY, MIDNIGHT
 
 
 def test_what_a_journal_has_and_no_station_claims_is_told() -> None:
@@ -98,3 +100,38 @@ def test_a_journal_alone_acquits_no_station() -> None:
     assert "given_unclaimed" in {row["kind"] for row in of_severity(report, "undecided", "violation")} or of_severity(
         report, "violation"
     )
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+def test_a_journal_that_is_ahead_of_the_logs_accuses_nobody(reconnects: bool) -> None:
+    world = story()
+    uploaded = {slot: list(log) for slot, log in world.logs.items()}
+    if reconnects:
+        world.attach(C, 2)
+    world.send(B)
+    world.spread()
+    world.ack(C)
+    world.logs = uploaded
+    segments = world.segments(size=1000, journals=(C,))
+    report = audit(segments)
+    assert [(row["kind"], row["host"]) for row in of_severity(report, UNDECIDED, "violation")] == [
+        ("invented", "cid"),
+        ("journal_ahead", "cid"),
+    ]
+    assert report.verdict == UNDECIDED
+
+
+def test_a_session_just_after_midnight_by_the_stations_clock_leaves_the_day_clean() -> None:
+    world = story()
+    world.send(B)
+    world.spread()
+    world.now = MIDNIGHT
+    world.attach(C, 2)
+    world.ack(C)
+    world.journal[C][-1][0] = MIDNIGHT - 1
+    segments = world.segments(size=1000, journals=(C,))
+    for segment in segments:
+        segment.closed = world.now
+    night = run_night(segments, DAY, Carried())
+    assert night.report.verdict == CLEAN
+    assert "journal_ahead" in {row["kind"] for row in of_severity(night.report, "info")}
