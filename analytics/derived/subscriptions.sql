@@ -41,64 +41,182 @@ UNION
 SELECT c.client, c.topic, c.change, a.id FROM changes c JOIN aliases a ON a.message = c.change
 {% endif %}
 
--- table session_changes
--- Each session with each change of its client. A base that once covered an entry of a lost station still covers it.
-WITH held AS (
-    SELECT session, client, slot, greatest(base, max(if(seen AND {{ among('slot', lost) }}, base, 0)) OVER earlier) AS n
-    FROM bases
-    WINDOW earlier AS (PARTITION BY client, slot ORDER BY session ROWS UNBOUNDED PRECEDING))
-SELECT h.session, c.client, c.topic, c.change, bool_or({{ n_of('c.id') }} <= h.n) AS is_covered,
-{% if any('spools') %}
-    max(p.position) AS spool_position
-FROM change_ids c JOIN held h ON h.client = c.client AND h.slot = {{ slot_of('c.id') }}
-LEFT JOIN spools p ON p.session = h.session AND p.id = c.id
-{% else %}
-    CAST(NULL AS BIGINT) AS spool_position
-FROM change_ids c JOIN held h ON h.client = c.client AND h.slot = {{ slot_of('c.id') }}
+-- view held_bases
+-- The highest entry of each origin that a session's base covers. A base that once covered an entry of a lost station
+-- still covers it.
+SELECT session, client, slot, greatest(base, max(if(seen AND {{ among('slot', lost) }}, base, 0)) OVER earlier) AS n
+FROM bases
+WINDOW earlier AS (PARTITION BY client, slot ORDER BY session ROWS UNBOUNDED PRECEDING)
+
+-- table busy_sessions if any('changes')
+-- The sessions, numbered by `turn`, of the clients for which pairing every session with every change costs too much.
+SELECT session, client, e, station, turn, turns, previous_seen
+FROM (
+    SELECT session, client, e, station, row_number() OVER earlier AS turn, count(*) OVER (PARTITION BY client) AS turns,
+        max(if(seen, session, NULL)) OVER strictly_earlier AS previous_seen
+    FROM logged_sessions
+    WINDOW earlier AS (PARTITION BY client ORDER BY session),
+        strictly_earlier AS (PARTITION BY client ORDER BY session ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
+JOIN (SELECT client, count(*) AS change_count FROM changes GROUP BY client) counted USING (client)
+WHERE turns * change_count > {{ 2 ** bucket_bits }}
+
+-- table horizons if any('busy_sessions')
+-- For each busy session and each station that orders for it: the last position whose subscriptions any step looks up.
+-- That is a delivery, or a topic message that the session passes, that its journal has, or that the next one replays.
+WITH named AS (
+    SELECT session, message FROM passings
+    {% if any('spools') %}
+    UNION ALL
+    SELECT s.previous_seen, p.message FROM spools p JOIN busy_sessions s ON s.session = p.session
+    {% endif %}
+    {% if any('journal_rows') %}
+    UNION ALL
+    SELECT if(g.c < 0, s.previous_seen, s.session), g.message
+    FROM journal_rows g JOIN busy_sessions s ON s.client = g.client AND s.e = g.e
+    {% endif %})
+SELECT client, turn, station, max(position) AS position
+FROM (
+    SELECT s.client, s.turn, o.station, {{ pick('x.p', 'o.station') }} AS position
+    FROM named m
+    JOIN busy_sessions s ON s.session = m.session
+    JOIN entries x ON x.message = m.message AND x.scope = {{ TO_TOPIC }}
+    JOIN succession o ON o.slot = s.station
+    UNION ALL
+    SELECT s.client, s.turn, s.station, r.given FROM busy_sessions s JOIN sessions r ON r.session = s.session) looked_up
+WHERE position IS NOT NULL
+GROUP BY client, turn, station
+
+-- table change_reach if any('busy_sessions')
+-- The sessions `first_turn` to `last_turn` of a busy client in which a change can matter. It begins to matter once a
+-- base covers it, a horizon reaches it or the journal has it. It stops once all bases cover it and a later change.
+--
+-- Each `axis` sorts marks of sessions together with the changes: by entry number, by position, or by session number.
+WITH busy_changes AS (SELECT * FROM changes SEMI JOIN busy_sessions USING (client)),
+merged AS (
+    SELECT h.client, 'entry' AS axis, h.slot, h.n AS value, s.turn, CAST(NULL AS BIGINT) AS change
+    FROM held_bases h JOIN busy_sessions s ON s.session = h.session
+    UNION ALL
+    SELECT client, 'entry', {{ slot_of('id') }}, {{ n_of('id') }}, NULL, change
+    FROM change_ids SEMI JOIN busy_sessions USING (client)
+    UNION ALL
+    SELECT client, 'position', station, position, turn, NULL FROM horizons
+    UNION ALL
+    -- `spans` may count a change as passed at a station that has not ordered it.
+    SELECT c.client, 'position', o.station,
+        coalesce({{ pick('c.p', 'o.station') }},
+            if(c.is_settled OR {{ pick('c.p', 'o.slot') }} IS NOT NULL, 0, {{ NEVER }})), NULL, c.change
+    FROM busy_changes c
+    JOIN (SELECT DISTINCT client, station FROM busy_sessions) visited ON visited.client = c.client
+    JOIN succession o ON o.slot = visited.station
+    {% if any('journal_rows') %}
+    UNION ALL
+    SELECT client, 'session', 0, e, turn, NULL FROM busy_sessions
+    UNION ALL
+    SELECT c.client, 'session', 0, g.e, NULL, c.change
+    FROM busy_changes c JOIN journal_rows g ON g.client = c.client AND g.message = c.change
+    {% endif %}),
+compared AS (
+    SELECT client, change, min(reached) AS first_turn, min(if(axis = 'entry', coalesce(uncovered, 0), NULL)) AS uncovered
+    FROM (
+        SELECT *, min(turn) OVER not_below AS reached, max(turn) OVER below AS uncovered
+        FROM merged
+        WINDOW not_below AS (
+                PARTITION BY client, axis, slot ORDER BY value DESC, change IS NOT NULL ROWS UNBOUNDED PRECEDING),
+            below AS (PARTITION BY client, axis, slot ORDER BY value, change IS NULL ROWS UNBOUNDED PRECEDING)) ranked
+    WHERE change IS NOT NULL
+    GROUP BY client, change)
+SELECT c.client, c.topic, c.change, r.first_turn,
+    greatest(r.uncovered, coalesce(min(r.uncovered) OVER later, t.turns)) AS last_turn
+FROM busy_changes c
+JOIN compared r ON r.client = c.client AND r.change = c.change
+JOIN (SELECT DISTINCT client, turns FROM busy_sessions) t ON t.client = c.client
+WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
+
+-- view wipes
+-- The sessions at whose start the station had ended all of the host's subscriptions.
+SELECT session, client, e FROM logged_sessions WHERE gap AND seen
+{% if any('cancellations') %}
+UNION
+SELECT s.session, s.client, s.e FROM logged_sessions s JOIN cancellations x ON x.client = s.client AND x.e = s.e
+WHERE x.is_seen AND x.slot = 0 AND x.c = {{ BEFORE }}
 {% endif %}
-GROUP BY h.session, c.client, c.topic, c.change
+
+-- table session_changes
+-- Each session with each change of its client; for a busy client, only with those that can matter in the session.
+WITH pairings AS (
+    SELECT s.session, s.client, c.topic, c.change
+    FROM logged_sessions s
+    {% if any('busy_sessions') %}ANTI JOIN busy_sessions b ON b.session = s.session{% endif %}
+    JOIN changes c ON c.client = s.client
+    {% if any('busy_sessions') %}
+    UNION
+    SELECT s.session, s.client, r.topic, r.change
+    FROM (SELECT *, explode(sequence(first_turn, last_turn)) AS turn FROM change_reach WHERE first_turn <= last_turn) r
+    JOIN busy_sessions s ON s.client = r.client AND s.turn = r.turn
+    UNION
+    SELECT w.session, w.client, c.topic, c.change FROM wipes w JOIN changes c ON c.client = w.client
+    {% if any('spools') %}
+    UNION
+    SELECT p.session, p.client, c.topic, c.change FROM spools p JOIN change_ids c ON c.client = p.client AND c.id = p.id
+    {% endif %}
+    {% endif %})
+SELECT k.session, k.client, k.topic, k.change, bool_or({{ n_of('c.id') }} <= h.n) AS is_covered,
+    {{ 'max(p.position)' if any('spools') else 'CAST(NULL AS BIGINT)' }} AS spool_position
+FROM pairings k
+JOIN change_ids c ON c.client = k.client AND c.topic = k.topic AND c.change = k.change
+JOIN held_bases h ON h.session = k.session AND h.slot = {{ slot_of('c.id') }}
+{% if any('spools') %}LEFT JOIN spools p ON p.session = k.session AND p.id = c.id{% endif %}
+GROUP BY k.session, k.client, k.topic, k.change
 
 -- table cancellations if any('changes') and any('ended_events')
 -- The `ended` events. One in a session that the host never saw counts only if that station or a predecessor had the
 -- host's last session, and then applies before the next one. One is stale if the station had handed the host over, and
 -- unconfirmed if the host failed over from that session, which the station may not have noticed.
 WITH logged AS (
-    SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall,
-        coalesce(bool_or(s.seen) FILTER (WHERE s.e = x.e), true) AS is_seen,
-        max_by(s.station, s.session) FILTER (WHERE s.seen AND s.e < x.e) AS holder
-    FROM ended_events x
-    JOIN clients h ON h.host = x.host AND h.incarnation = x.incarnation
-    LEFT JOIN logged_sessions s ON s.client = h.client AND s.e <= x.e
-    GROUP BY ALL),
+    SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall
+    FROM ended_events x JOIN clients h ON h.host = x.host AND h.incarnation = x.incarnation),
+-- One row per client and session number, with the last session before it that the host saw.
+attended AS (
+    SELECT client, e, is_seen, max(session) OVER earlier AS holder
+    FROM (
+        SELECT client, e, coalesce(bool_or(seen), true) AS is_seen, max(if(seen, session, NULL)) AS session
+        FROM (
+            SELECT client, e, session, seen FROM logged_sessions
+            UNION ALL
+            SELECT client, e, NULL, NULL FROM logged) known
+        GROUP BY client, e) numbered
+    WINDOW earlier AS (PARTITION BY client ORDER BY e ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
+-- The same per station, with the time of its first handoff to a later session that the host saw.
 departures AS (
-    SELECT h.client, h.station, h.e, h.wall
-    FROM handoffs h SEMI JOIN logged_sessions s ON s.client = h.client AND s.e = h.e AND s.seen),
+    SELECT client, station, e, min(wall) OVER later AS left_at
+    FROM (
+        SELECT client, station, e, min(wall) AS wall
+        FROM (
+            SELECT h.client, h.station, h.e, h.wall
+            FROM handoffs h SEMI JOIN logged_sessions s ON s.client = h.client AND s.e = h.e AND s.seen
+            UNION ALL
+            SELECT client, station, e, NULL FROM logged) known
+        GROUP BY client, station, e) numbered
+    WINDOW later AS (PARTITION BY client, station ORDER BY e DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
 failovers AS (
     SELECT DISTINCT s.client, s.le FROM logged_sessions s JOIN resumptions r USING (client, e, station) WHERE r.alone)
-SELECT x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, x.is_seen,
-    x.is_seen OR o.slot IS NOT NULL AS has_custody, x.c > {{ BEFORE }} AND f.client IS NOT NULL AS is_unconfirmed,
-    x.c > {{ BEFORE }} AND count(d.client) > 0 AS is_stale
+SELECT x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, a.is_seen,
+    a.is_seen OR o.slot IS NOT NULL AS has_custody, x.c > {{ BEFORE }} AND f.client IS NOT NULL AS is_unconfirmed,
+    x.c > {{ BEFORE }} AND coalesce(d.left_at < x.wall, false) AS is_stale
 FROM logged x
-LEFT JOIN succession o ON o.slot = x.holder AND o.station = x.station
+JOIN attended a ON a.client = x.client AND a.e = x.e
+JOIN departures d ON d.client = x.client AND d.station = x.station AND d.e = x.e
+LEFT JOIN succession o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND o.station = x.station
 LEFT JOIN failovers f ON f.client = x.client AND f.le = x.e
-LEFT JOIN departures d ON d.client = x.client AND d.station = x.station AND d.e > x.e AND d.wall < x.wall
-GROUP BY x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, x.is_seen, o.slot, f.client
 
 -- table ends if any('changes') and (any('cancellations') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
 -- The SUBs that a station ended. Delivery is required up to the first end, at (`e`, `c`), and allowed up to `last` of
 -- the first certain end, at (`final_e`, `final_c`). `last_seen` is the last session with the host before the first end.
-WITH wipes AS (
-    SELECT session, e FROM logged_sessions WHERE gap AND seen
-    {% if any('cancellations') %}
-    UNION
-    SELECT s.session, s.e FROM logged_sessions s JOIN cancellations x ON x.client = s.client AND x.e = s.e
-    WHERE x.is_seen AND x.slot = 0 AND x.c = {{ BEFORE }}
-    {% endif %}),
-endings AS (
+WITH endings AS (
     -- A gap ends all SUBs that the station knew. One that was still in transit may have survived.
     SELECT c.client, c.topic, c.change, w.e, {{ BEFORE }} AS c, {{ BEFORE }} AS last, true AS is_wipe,
         NOT sc.is_covered AS is_in_transit, sc.is_covered AS is_certain
-    FROM wipes w JOIN session_changes sc USING (session) JOIN changes c USING (client, topic, change)
+    FROM wipes w JOIN session_changes sc USING (session, client) JOIN changes c USING (client, topic, change)
     WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL, {{ e_of('c.place') }} < w.e)
     UNION ALL
     -- A SUB that another station refused is never certain to be in force.
@@ -122,13 +240,20 @@ ranked AS (
 firsts AS (
     SELECT client, topic, change, min_by(e, turn) AS e, min_by(c, turn) AS c, min_by(is_wipe, turn) AS is_wipe,
         if(min_by(is_in_transit, turn), NULL, min(if(is_certain, turn, NULL))) AS final_turn
-    FROM ranked GROUP BY client, topic, change)
-SELECT f.client, f.topic, f.change, f.e, f.c, f.is_wipe, r.e AS final_e, r.c AS final_c, r.last,
-    max(s.session) AS last_seen
+    FROM ranked GROUP BY client, topic, change),
+attended AS (
+    SELECT client, e, max(session) OVER (PARTITION BY client ORDER BY e) AS last_seen
+    FROM (
+        SELECT client, e, max(session) AS session
+        FROM (
+            SELECT client, e, session FROM logged_sessions WHERE seen
+            UNION ALL
+            SELECT client, e - if(c = {{ BEFORE }}, 1, 0), NULL FROM firsts) known
+        GROUP BY client, e) numbered)
+SELECT f.client, f.topic, f.change, f.e, f.c, f.is_wipe, r.e AS final_e, r.c AS final_c, r.last, a.last_seen
 FROM firsts f
 LEFT JOIN ranked r ON r.client = f.client AND r.topic = f.topic AND r.change = f.change AND r.turn = f.final_turn
-LEFT JOIN logged_sessions s ON s.client = f.client AND s.seen AND s.e < f.e + if(f.c = {{ BEFORE }}, 0, 1)
-GROUP BY ALL
+JOIN attended a ON a.client = f.client AND a.e = f.e - if(f.c = {{ BEFORE }}, 1, 0)
 
 -- table spans if any('changes')
 -- A change is the last one passed for the positions in (`low`, `high`] of `station`, which is the session's own station

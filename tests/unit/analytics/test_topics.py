@@ -295,3 +295,25 @@ def test_a_state_that_lacks_subscriptions_makes_undecided_never_guilty(tmp_path:
     assert {row["kind"] for row in told(night.report)} == {"subscription_unknown"}
     assert not_clean(night.report) == {"ann"}
     assert not night.state.has_subscriptions
+
+
+def test_a_session_is_paired_with_few_of_a_busy_hosts_subscription_changes() -> None:
+    """Ann reconnects and then subscribes or unsubscribes, again and again. Bob publishes each time."""
+    rounds, skipped = 24, []
+    world = begun()
+    for index in range(rounds):
+        world.attach(A, 1 + index // 2 % 2)
+        world.say(A, Kind.UNSUB if index % 2 else Kind.SUB)
+        world.everybody()
+        message = world.say(B, Kind.TOPIC)
+        world.spread()
+        if index in (10, 11):  # her next base skips the message; she is subscribed only for the first
+            world.base[A][2] = message[1]
+            skipped.append(message)
+        else:
+            world.ack(A)
+    report = audit(world.segments(size=1000))
+    assert [(row["kind"], row["host"], row["slot"], row["n"]) for row in report.findings.to_pylist()] == [
+        ("missing", "ann", *skipped[0])
+    ]
+    assert report.workspace.rows("SELECT count(*) AS count FROM session_changes")[0]["count"] <= 3 * rounds
