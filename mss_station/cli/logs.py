@@ -12,6 +12,7 @@ from pathlib import Path
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
+from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.listing import describe, format_listing, list_events
@@ -21,7 +22,7 @@ from roamcast.mss_station.log.verify import verify_log
 from roamcast.mss_station.store import STORE_NAME, read_tail
 from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.files import write_new
+from roamcast.mss_station.system.files import StationInfo, write_new
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment import read_segment
 from roamcast.transport.segment.tail import decode_tail
@@ -80,9 +81,7 @@ def add_parsers(commands: Commands) -> None:
 def verify(options: argparse.Namespace) -> Result:
     """Check the delivery log and return one report per segment."""
     config, image, registry = read_configuration(options.dir)
-    record = registry.own_record()
-    signing_keys = record.signing if record is not None else (config.info.signing_key,)
-    public_keys = [bytes.fromhex(key) for key in signing_keys]
+    public_keys = _own_keys(config.info, registry)
     head = read_heads(image.entries).get(config.info.slot)
     reports = list(verify_log(options.dir, config.info, public_keys, head, _required_end(options.dir), _show_progress))
     code = ExitCode.PROBLEM_FOUND if any(report.problem for report in reports) else ExitCode.OK
@@ -93,6 +92,12 @@ def verify(options: argparse.Namespace) -> Result:
         for report in reports
     ]
     return Result(format_table(["segment", "status", "events", "opened (UTC)", "remark"], rows) or "no segments", code)
+
+
+def _own_keys(info: StationInfo, registry: ConfigRegistry) -> list[bytes]:
+    """Return every public key that the station has signed with."""
+    record = registry.own_record()
+    return [bytes.fromhex(key) for key in (record.signing if record is not None else (info.signing_key,))]
 
 
 def _required_end(path: Path) -> tuple[int, int]:
@@ -108,7 +113,8 @@ def upload_segments(options: argparse.Namespace) -> str:
     """Copy the closed segments that the destination lacks."""
     config, _, registry = read_configuration(options.dir)
     keys = keys_json_text(config.info, registry, Clock().wall())
-    segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress, repair=options.repair))
+    repair_keys = _own_keys(config.info, registry) if options.repair else None
+    segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress, repair_keys=repair_keys))
     if options.json:
         return json.dumps([asdict(segment) for segment in segments], indent=1)
     copied = [segment.bytes for segment in segments if segment.state == COPIED]

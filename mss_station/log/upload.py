@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import hashlib
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,8 +20,12 @@ import fsspec  # type: ignore[import-untyped]
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.system.files import StationInfo
+from roamcast.transport.errors import DecodeError
+from roamcast.transport.segment.contents import CLOSED
 from roamcast.transport.segment.files import end_of
-from roamcast.transport.segment.keys import KEYS_NAME
+from roamcast.transport.segment.keys import KEYS_NAME, SignedBy
+from roamcast.transport.segment.reader import read_segment
+from roamcast.transport.storage_urls import url_mistake
 from roamcast.transport.url_secrets import secrets_of, shown
 
 
@@ -55,11 +60,11 @@ def upload(
     keys: str,
     progress: Callable[[str], None],
     *,
-    repair: bool = False,
+    repair_keys: Sequence[bytes] | None = None,
 ) -> Iterator[Uploaded]:
     """Copy missing closed segments to DEST/GROUP/ID-GENERATION/SEQ.rclog, oldest first, and then write keys.json.
 
-    A segment that is already present is compared by size only, unless `repair` is set.
+    A segment that is already present is compared by size only, unless `repair_keys` is given.
 
     Args:
         directory: The station's directory.
@@ -67,8 +72,8 @@ def upload(
         destination: A directory or an fsspec URL. Passwords in it are hidden in errors.
         keys: The new content of keys.json.
         progress: Called with a line of progress before each segment.
-        repair: Compare the content of present segments, and replace those that differ from an intact original. The
-            replaced file is kept under a hidden name, as evidence.
+        repair_keys: Every key that the station has signed with. With them, a present file is replaced if only the
+            original is the intact, signed segment of that name. The replaced file is kept under a hidden name.
 
     Raises:
         UploadError: The destination cannot be written.
@@ -76,7 +81,7 @@ def upload(
         OSError: A segment cannot be read.
     """
     try:
-        yield from _upload(directory, info, destination, keys, progress, repair)
+        yield from _upload(directory, info, destination, keys, progress, repair_keys)
         return
     except Exception as error:
         if not secrets_of(destination):
@@ -87,10 +92,17 @@ def upload(
 
 
 def _upload(
-    directory: Path, info: StationInfo, destination: str, keys: str, progress: Callable[[str], None], repair: bool
+    directory: Path,
+    info: StationInfo,
+    destination: str,
+    keys: str,
+    progress: Callable[[str], None],
+    repair_keys: Sequence[bytes] | None,
 ) -> Iterator[Uploaded]:
     if not destination:
         raise UploadError("the destination is empty")
+    if mistake := url_mistake(destination):
+        raise UploadError(mistake)
     try:
         system, root = fsspec.core.url_to_fs(destination)
         folder = f"{root.rstrip('/')}/{info.group}/{info.id}-{info.generation:016x}"
@@ -104,9 +116,10 @@ def _upload(
         progress(f"{index} of {len(seqs)} segments")
         try:
             path = segment_path(directory, seq)
-            done = (
-                _repair(system, folder, path) if repair and path.name in sizes else _copy(system, folder, path, sizes)
-            )
+            if repair_keys is not None and path.name in sizes:
+                done = _repair(system, folder, path, partial(_is_genuine, info, seq, repair_keys))
+            else:
+                done = _copy(system, folder, path, sizes)
         except ConflictingFile as error:
             conflicts.append(error)
             continue
@@ -145,8 +158,19 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
     return COPIED, len(data)
 
 
-def _repair(system: Any, folder: str, path: Path) -> tuple[str, int]:
-    """Replace the copy of a segment if it differs, and return its state and size in bytes."""
+def _is_genuine(info: StationInfo, seq: int, public_keys: Sequence[bytes], data: bytes) -> bool:
+    """Return whether `data` is the station's segment `seq`: intact, closed and signed."""
+    try:
+        segment = read_segment(data, SignedBy(public_keys))
+    except DecodeError:
+        return False
+    header = segment.header
+    identity = (header.group, header.id, header.slot, header.generation, header.seq)
+    return segment.status == CLOSED and identity == (info.group, info.id, info.slot, info.generation, seq)
+
+
+def _repair(system: Any, folder: str, path: Path, is_genuine: Callable[[bytes], bool]) -> tuple[str, int]:
+    """Replace the copy of a segment if only the original is genuine, and return its state and size in bytes."""
     target = f"{folder}/{path.name}"
     data = path.read_bytes()
     try:
@@ -155,8 +179,16 @@ def _repair(system: Any, folder: str, path: Path) -> tuple[str, int]:
         raise UploadError(f"{target}: cannot be read ({shown(str(error))})") from error
     if copy == data:
         return THERE, len(data)
-    if not end_of(data)[2]:
-        raise ConflictingFile(f"{target}: differs from {path}, which is damaged or not closed; the copy was kept")
+    if not is_genuine(data):
+        raise ConflictingFile(
+            f"{target}: differs from {path}, which is damaged, not closed or another segment; the copy was kept. "
+            "Check the original with `logs verify`"
+        )
+    if is_genuine(copy):
+        raise ConflictingFile(
+            f"{target}: differs from {path}, and both are intact and signed; the copy was kept. The station wrote "
+            "this segment twice, perhaps after a restore from a backup: keep both files as evidence"
+        )
     _put(system, copy, f"{folder}/.{path.name}.replaced-{hashlib.sha256(copy).hexdigest()[:8]}")
     _put(system, data, target)
     return REPAIRED, len(data)

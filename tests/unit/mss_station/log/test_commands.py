@@ -10,13 +10,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.log.files import segment_path
-from roamcast.mss_station.system.files import read_station
+from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.transport.segment.keys import StationKeys, read_keys
+from roamcast.transport.segment.reader import read_header
 from tests.unit.analytics.audit_world import story
-from tests.unit.analytics.test_files import write
+from tests.unit.analytics.test_files import encode, write
 
 Run = Callable[..., tuple[int, Any, str]]
 
@@ -106,6 +109,33 @@ def test_a_repair_keeps_the_copy_of_a_damaged_original(run: Run, home: Path, tmp
     flip_a_bit(segment_path(home, 2))
     code, _, err = run("upload", tmp_path / "to", "--repair")
     assert code == 3 and "the copy was kept" in err and copy.read_bytes() == intact
+
+
+@pytest.mark.parametrize(
+    ("original", "said"),
+    [("misplaced", "or another segment"), ("forged", "`logs verify`"), ("forked", "both are intact and signed")],
+)
+def test_a_repair_keeps_a_genuine_copy(run: Run, home: Path, tmp_path: Path, original: str, said: str) -> None:
+    run("upload", tmp_path / "to")
+    [copy] = (tmp_path / "to").rglob("00000002.rclog")
+    genuine = copy.read_bytes()
+    if original == "misplaced":
+        shutil.copy(segment_path(home, 1), segment_path(home, 2))
+    else:
+        key = read_signing_key(home) if original == "forked" else Ed25519PrivateKey.generate()
+        segment_path(home, 2).write_bytes(encode([], read_header(genuine), 1, Signer(key, "g").sign_segment))
+    code, _, err = run("upload", tmp_path / "to", "--repair")
+    assert code == 3 and said in err
+    assert copy.read_bytes() == genuine and not list(copy.parent.glob(".*"))
+
+
+def test_a_url_with_one_slash_is_not_taken_for_a_local_folder(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    code, _, err = run("upload", "nope:/user:Xyzzy@bucket/logs")
+    assert code == 3 and "begin it with nope://" in err and "Xyzzy" not in err
+    assert not (tmp_path / "nope:").exists()
 
 
 def test_a_segment_is_shown_row_by_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
