@@ -11,8 +11,9 @@ import re
 import signal
 import sys
 import tempfile
+import traceback
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager, closing, suppress
 from importlib.metadata import version
 from pathlib import Path
 from types import FrameType
@@ -80,26 +81,32 @@ def parser() -> argparse.ArgumentParser:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    options = _parse(arguments)
-    signal.signal(signal.SIGTERM, _exit_on_signal)
+    arguments = sys.argv[1:] if arguments is None else arguments
     try:
-        from roamcast.analytics.command import FAILURES
-    except ImportError as error:
-        return _fail_for_dependency(error)
-    try:
-        return _audit(options) if options.message is None and options.host is None else _show_timeline(options)
+        return _run(_parse(arguments))
     except UnsupportedLocation as error:
         return _fail(str(error), USAGE_ERROR)
-    except ImportError as error:  # engines and matplotlib are imported on first use
-        return _fail_for_dependency(error)
+    except ImportError as error:  # the dependencies are imported on first use
+        return _fail(f"a dependency is missing ({error}): pip install 'roamcast[audit]'")
+    except KeyboardInterrupt:
+        return _fail("stopped", 130)
+    except SystemExit:
+        raise
+    except BaseException as error:  # Python would exit with 1, which means "violated"
+        return _fail(shown(_describe_unexpected(error), *arguments))
+
+
+def _run(options: argparse.Namespace) -> int:
+    signal.signal(signal.SIGTERM, _exit_on_signal)
+    from roamcast.analytics.command import FAILURES
+
+    try:
+        return _audit(options) if options.message is None and options.host is None else _show_timeline(options)
     except FAILURES as error:
         return _fail(shown(_describe(error), options.logs or "", options.out, options.staging or ""))
-    except KeyboardInterrupt:
-        sys.stderr.write("roamcast-audit: stopped\n")
-        return 130
 
 
-def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     """Return the options, with `date` as a day or `WHOLE`, or exit with a usage error."""
     options = parser().parse_args(arguments)
     try:
@@ -189,17 +196,13 @@ def _print(text: str) -> None:
 def _fail(reason: str, code: int = COULD_NOT_RUN) -> int:
     # The reason may quote names from untrusted logs.
     printable = "".join(character if character.isprintable() else ascii(character)[1:-1] for character in reason)
-    sys.stderr.write(f"roamcast-audit: {printable}\n")
+    with suppress(OSError):  # the exit code must survive a full disk or a closed pipe
+        sys.stderr.write(f"roamcast-audit: {printable}\n")
     return code
 
 
-def _fail_for_dependency(error: ImportError) -> int:
-    return _fail(f"a dependency is missing ({error}): pip install 'roamcast[audit]'")
-
-
 def _exit_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
-    sys.stderr.write("roamcast-audit: stopped\n")
-    sys.exit(128 + number)
+    sys.exit(_fail("stopped", 128 + number))
 
 
 def _describe(error: BaseException) -> str:
@@ -208,6 +211,14 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}"
     return str(error)
+
+
+def _describe_unexpected(error: BaseException) -> str:
+    frame = traceback.extract_tb(error.__traceback__)[-1]
+    return (
+        f"unexpected {type(error).__name__} in {frame.filename}, line {frame.lineno} ({error}); "
+        "run the command again, and report a bug if the error recurs"
+    )
 
 
 if __name__ == "__main__":

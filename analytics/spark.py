@@ -49,9 +49,9 @@ def audit(
 
     Raises:
         ValueError: An argument, the pinned keys or the carried state is invalid.
-        UnsupportedLocation: No installed package serves a URL.
-        EngineError: Spark failed, or the logs cannot be listed.
-        PublishError: The report cannot be written, or another audit is running in `out`.
+        UnsupportedLocation: A URL is malformed, or no installed package serves it.
+        EngineError: Spark failed, or the logs cannot be listed or reached.
+        PublishError: `out` cannot be reached or written, or another audit is running in it.
     """
     day = parse_day(str(date), today())
     staging = None if staging is None else str(staging)

@@ -19,6 +19,7 @@ from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
 from roamcast.analytics.ingest.decoding import SCHEMA, Decoder
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.storage.locations import Location
+from roamcast.analytics.storage.remote import open_remote
 from roamcast.transport.segment.keys import KEYS_NAME
 from roamcast.transport.url_secrets import shown
 
@@ -47,7 +48,7 @@ class Segments:
 
 
 class LogFolder:
-    """A `SegmentSource` of all files below a folder, except hidden files and keys.json.
+    """A `SegmentSource` of all files below a folder, except keys.json and hidden files and folders.
 
     Raises:
         EngineError: There is no such folder, or it cannot be listed.
@@ -68,7 +69,7 @@ class LogFolder:
                 self._reader, names = engine, names_of_engine
             else:
                 names = _remote_files(location)
-        visible = sorted(name for name in names if not PurePosixPath(name).name.startswith("."))
+        visible = sorted(name for name in names if not any(map(_is_hidden, PurePosixPath(name).parts)))
         self._key_files = [name for name in visible if PurePosixPath(name).name == KEYS_NAME]
         self._names = [name for name in visible if PurePosixPath(name).name != KEYS_NAME]
 
@@ -111,16 +112,20 @@ def printable(path: str) -> str:
     return path.encode(errors="backslashreplace").decode()
 
 
+def _is_hidden(name: str) -> bool:
+    return name.startswith(".")
+
+
 def _open(root: str, name: str) -> BinaryIO:
+    """Open a file. Raises OSError if that file cannot be read, and EngineError if its store cannot be reached."""
     if "://" not in root:
         return Path(root, name).open("rb")
     system, path = Location(root).open()
-    stream: BinaryIO = system.open(f"{path}/{name}", "rb", cache_type="none")
-    return stream
+    return open_remote(system, f"{path}/{name}", root, EngineError, cache_type="none")
 
 
 def _local_files(root: str) -> list[str]:
-    """Return the relative paths of all files. Symbolic links are followed, but each folder is listed once."""
+    """Return the relative paths of the files in visible folders. Links are followed, but a folder is listed once."""
     if not os.path.isdir(root):
         raise EngineError(f"{root}: no such directory")
     names: list[str] = []
@@ -130,6 +135,7 @@ def _local_files(root: str) -> list[str]:
             subfolders.clear()
             continue
         listed.add(real)
+        subfolders[:] = [name for name in subfolders if not _is_hidden(name)]
         subfolders.sort(key=lambda name: (os.path.islink(os.path.join(folder, name)), name))
         paths = (os.path.join(folder, file) for file in files)
         names += (os.path.relpath(path, root) for path in paths if os.path.isfile(path))

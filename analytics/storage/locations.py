@@ -7,6 +7,7 @@ from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
+from roamcast.transport.storage_urls import url_mistake
 from roamcast.transport.url_secrets import shown
 
 PACKAGES = {
@@ -22,14 +23,24 @@ PACKAGES = {
 
 
 class UnsupportedLocation(Exception):
-    """No installed package serves a URL. The message names the package to install."""
+    """A URL is malformed, or no installed package serves it. The message gives the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Location:
-    """A local path, a `file:` URL, or a URL for fsspec."""
+    """A local path, a `file:` URL, or a URL for fsspec.
+
+    Raises:
+        UnsupportedLocation: The URL is malformed, and would be mistaken for another local path.
+    """
 
     url: str
+
+    def __post_init__(self) -> None:
+        if mistake := url_mistake(self.url):
+            raise UnsupportedLocation(mistake)
+        if self.url.startswith("file:") and urlsplit(self.url).netloc.lower() not in ("", "localhost"):
+            raise UnsupportedLocation(f"{shown(self.url)}: a file: URL cannot name a host; write it as file:///PATH")
 
     @property
     def local_path(self) -> str | None:
@@ -63,7 +74,7 @@ class Location:
 
 
 def check_apart(logs: str, **others: str | None) -> None:
-    """Raise ValueError if one of the named folders lies inside the logs."""
+    """Raise ValueError if one of the named folders lies inside the logs. Raises UnsupportedLocation too."""
     for name, url in others.items():
         if url is not None and _canonical(url).is_relative_to(_canonical(logs)):
             raise ValueError(f"--{name} must be outside --logs, or its files would be read as logs")

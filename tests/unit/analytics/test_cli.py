@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 import sys
+from asyncio import CancelledError
 from datetime import date
 from pathlib import Path
 
@@ -118,6 +119,42 @@ def test_a_url_that_nothing_serves_is_refused_before_any_work(
     assert audit(logs, "--date", DAY, option, url) == 2
     assert said in capsys.readouterr().err
     assert list(logs.parent.iterdir()) == [logs]
+
+
+@pytest.mark.parametrize("option", ["--logs", "--out", "--staging"])
+@pytest.mark.parametrize(
+    ("url", "said"),
+    [
+        ("s3:/bucket/x", "begin it with s3://"),
+        ("gs:bucket", "begin it with gs://"),
+        ("file://host{}/x", "file:///PATH"),
+    ],
+)
+def test_a_malformed_url_is_not_taken_for_a_local_folder(
+    logs: Path, option: str, url: str, said: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(logs.parent)
+    assert audit(logs, "--date", DAY, option, url.format(logs.parent)) == 2
+    assert said in capsys.readouterr().err
+    assert list(logs.parent.iterdir()) == [logs]
+
+
+@pytest.mark.parametrize("step", ["check_apart", "_engine"])
+@pytest.mark.parametrize("kind", [KeyError, CancelledError])
+def test_an_unexpected_exception_is_no_verdict(
+    logs: Path,
+    step: str,
+    kind: type[BaseException],
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise kind("Xyzzy was rejected")
+
+    monkeypatch.setattr(cli, step, fail)
+    assert audit(logs, "--date", DAY, "--logs=memory://user:Xyzzy@logs") == 3
+    said = capsys.readouterr().err
+    assert f"unexpected {kind.__name__} in {__file__}" in said and "Xyzzy" not in said
 
 
 @pytest.mark.parametrize("option", ["--out", "--staging"])

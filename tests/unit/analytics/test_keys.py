@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import pickle
 import random
+import shutil
 from pathlib import Path
 from typing import Any
 
+import fsspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -71,6 +73,16 @@ def kinds(night: Night) -> dict[str, set[int]]:
     for row in night.report.findings.to_pylist():
         made.setdefault(row["kind"], set()).add(row["station"])
     return made
+
+
+@pytest.mark.parametrize("scheme", ["file", "memory"])
+def test_hidden_folders_are_not_read(logs: Path, scheme: str) -> None:
+    root = (logs / "g").rename(logs / ".hidden root")
+    shutil.copytree(root, root.with_name("copy")).rename(root / ".snapshot")
+    fsspec.filesystem("memory").put(f"{root}/", str(root), recursive=True)
+    files = LogFolder(engine(), f"{scheme}://{root}")
+    assert len(files) == 2 and keys.load(files)[1] == []
+    fsspec.filesystem("memory").rm(str(root), recursive=True)
 
 
 def test_honest_uploads_are_clean(logs: Path) -> None:
