@@ -54,7 +54,7 @@ class Timelines:
     """The timelines of one audited day.
 
     Raises:
-        NotInTables: That day has not been audited.
+        NotInTables: That day has not been audited, or another run replaced its tables while they were read.
     """
 
     def __init__(self, engine: Engine, output: Output, day: str) -> None:
@@ -64,8 +64,11 @@ class Timelines:
         self._day = day
         self._workspace = Workspace(engine)
         self._workspace.define(**CONSTANTS, limit=LINES_MAX)
+        report = self._report(output)
         for name in STORED:
             self._load(output, name)
+        if self._report(output) != report:
+            raise NotInTables(f"{output.shown(day)} was replaced while it was read; run the command again")
         self._clients = self._workspace.rows("SELECT client, host, name FROM stored_clients")
         self._hosts = {row["host"]: shown(row["name"], NAME_MAX) for row in self._clients}
         segments = self._workspace.rows("SELECT slot, id, seq, path FROM stored_segments WHERE slot > 0 ORDER BY seq")
@@ -111,6 +114,11 @@ class Timelines:
             else "No message is pending.",
             _findings(self._workspace.fetch("host_findings")),
         )
+
+    def _report(self, output: Output) -> bytes:
+        """Return the day's report.json, which names the run."""
+        with output.open(f"{self._day}/{JSON}") as file:
+            return file.read()
 
     def _load(self, output: Output, name: str) -> None:
         path = f"{self._day}/{TABLES}/{name}.parquet"

@@ -34,7 +34,7 @@ class Output(Protocol):
         """Return the visible subfolders that contain the file `name`, sorted."""
 
     def open(self, path: str) -> BinaryIO:
-        """Open a file for reading. Raises OSError."""
+        """Open a file for reading. Raises OSError, or PublishError if the store cannot be reached."""
 
     def replacing(self, folder: str, run: str) -> AbstractContextManager[Create]:
         """Collect the files of `folder`, and put them in its place if the context ends normally.

@@ -1,18 +1,22 @@
 """An `Output` on an object store, which can neither rename a folder nor lock one.
 
 A folder is uploaded under a hidden prefix, followed by a manifest that commits it. Its objects are then copied into
-place in their order of creation. The next run repeats the copy if it finds a manifest, and discards other prefixes.
+place in their order of creation, and the manifest is removed. While a manifest exists, the folder in place may be a
+mixture of two runs, so it is read from the prefix instead. The next run repeats the copy.
 """
 
 from __future__ import annotations
 
+import errno
 import json
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from roamcast.analytics.storage.interface import PART, Create, PublishError
 from roamcast.analytics.storage.locations import Location
+from roamcast.analytics.storage.remote import open_remote, reaching
 from roamcast.transport.url_secrets import shown
 
 MANIFEST = "manifest.json"
@@ -20,9 +24,18 @@ PROBE = ".writable"
 BLOCK_BYTES = 16 << 20
 """The size of the parts of an upload, each of which is held in memory."""
 
+ABANDONED_SECONDS = 86_400
+"""The age at which an uncommitted upload is removed. A younger one may belong to a run that is still writing."""
+
+
+class _Upload(NamedTuple):
+    part: str
+    folder: str
+    files: list[str]
+
 
 class ObjectStoreOutput:
-    """An `Output` on any fsspec file system. The caller must not start two runs on it at once.
+    """An `Output` on any fsspec file system. Two runs must not write the same folder at once.
 
     Raises:
         UnsupportedLocation: No installed package serves the URL.
@@ -42,46 +55,61 @@ class ObjectStoreOutput:
         try:
             self._system.invalidate_cache()
             self._system.pipe_file(f"{self._root}/{PROBE}", b"")
-            self._system.rm_file(f"{self._root}/{PROBE}")
-            for part in self._children():
-                if part.startswith(".") and part.endswith(PART):
-                    self._finish(f"{self._root}/{part}")
+            with suppress(FileNotFoundError):
+                self._system.rm_file(f"{self._root}/{PROBE}")
+            for part in self._parts():
+                self._recover(part)
         except Exception as error:  # each file system has exceptions of its own
             raise PublishError(f"{self._url}: reports cannot be written here ({error})") from None
         yield
 
     def folders_with(self, name: str) -> list[str]:
         """See `Output`."""
-        folders = (folder for folder in self._children() if not folder.startswith("."))
-        return [folder for folder in folders if self._system.isfile(f"{self._root}/{folder}/{name}")]
+        with reaching(self._url, PublishError):
+            uploads = self._unfinished()
+            in_place = (folder for folder in self._children() if not folder.startswith(".") and folder not in uploads)
+            found = [folder for folder in in_place if self._system.isfile(f"{self._root}/{folder}/{name}")]
+        found += (folder for folder, upload in uploads.items() if "/" not in folder and name in upload.files)
+        return sorted(found)
 
     def open(self, path: str) -> BinaryIO:
         """See `Output`."""
-        stream: BinaryIO = self._system.open(f"{self._root}/{path}", "rb")
-        return stream
+        with reaching(self._url, PublishError):
+            uploads = self._unfinished()
+        for folder, upload in uploads.items():
+            if (name := path.removeprefix(f"{folder}/")) == path:
+                continue
+            if name not in upload.files:
+                raise FileNotFoundError(errno.ENOENT, "No such file or directory", self.shown(path))
+            with suppress(FileNotFoundError):  # the upload has been put in place meanwhile
+                return open_remote(self._system, f"{upload.part}/{name}", self._url, PublishError)
+        return open_remote(self._system, f"{self._root}/{path}", self._url, PublishError)
 
     @contextmanager
     def replacing(self, folder: str, run: str) -> Iterator[Create]:
         """See `Output`."""
-        part = f"{self._root}/.{folder.replace('/', '.')}.{run}{PART}"
-        names: list[str] = []
+        part = f"{self._root}/.{folder.replace('/', '.')}.{run}.{int(time.time())}{PART}"
+        upload = _Upload(part, folder, [])
 
         def create(name: str) -> BinaryIO:
-            names.append(name)
+            upload.files.append(name)
             stream: BinaryIO = self._system.open(f"{part}/{name}", "wb", block_size=BLOCK_BYTES)
             return stream
 
         try:
             yield create
-            self._system.pipe_file(f"{part}/{MANIFEST}", json.dumps({"folder": folder, "files": names}).encode())
+            if not self._is_complete(upload):
+                raise OSError("its uploaded files were removed, perhaps by another audit")
+            manifest = json.dumps({"folder": folder, "files": upload.files})
+            self._system.pipe_file(f"{part}/{MANIFEST}", manifest.encode())
         except BaseException as error:
             with suppress(Exception):
-                self._system.rm(part, recursive=True)
+                self._remove(part)
             if not self._is_storage_error(error):
                 raise
             raise PublishError(f"{self.shown(folder)}: could not be written ({error}); nothing was changed") from None
         try:
-            self._finish(part)
+            self._finish(upload)
         except Exception as error:
             raise PublishError(
                 f"{self.shown(folder)}: was uploaded but not put in place ({error}); the next run does that"
@@ -98,17 +126,60 @@ class ObjectStoreOutput:
         except FileNotFoundError:
             return []
 
-    def _finish(self, part: str) -> None:
-        """Put a committed upload in place, and remove its prefix."""
+    def _parts(self) -> list[str]:
+        """Return the prefixes of all uploads."""
         self._system.invalidate_cache()
-        if self._system.isfile(f"{part}/{MANIFEST}"):
+        return [f"{self._root}/{name}" for name in self._children() if name.startswith(".") and name.endswith(PART)]
+
+    def _committed(self, part: str) -> _Upload | None:
+        """Return the upload under a prefix, or None if it lacks its manifest or a file."""
+        try:
             manifest = json.loads(self._system.cat_file(f"{part}/{MANIFEST}"))
-            target = f"{self._root}/{manifest['folder']}"
-            for name in manifest["files"]:
-                self._system.cp_file(f"{part}/{name}", f"{target}/{name}")
+        except FileNotFoundError:
+            return None
+        upload = _Upload(part, manifest["folder"], manifest["files"])
+        return upload if self._is_complete(upload) else None
+
+    def _is_complete(self, upload: _Upload) -> bool:
+        self._system.invalidate_cache()
+        return {f"{upload.part}/{name}" for name in upload.files} <= set(self._system.find(upload.part))
+
+    def _unfinished(self) -> dict[str, _Upload]:
+        """Return the committed uploads that may not be in place yet, by folder."""
+        return {upload.folder: upload for upload in map(self._committed, self._parts()) if upload is not None}
+
+    def _recover(self, part: str) -> None:
+        if upload := self._committed(part):
+            self._finish(upload)
+        elif _is_abandoned(part):
+            self._remove(part)
+
+    def _finish(self, upload: _Upload) -> None:
+        """Put a committed upload in place, and remove its prefix."""
+        target = f"{self._root}/{upload.folder}"
+        try:
+            for name in upload.files:
+                self._system.cp_file(f"{upload.part}/{name}", f"{target}/{name}")
+        except FileNotFoundError:
             self._system.invalidate_cache()
-            for path in set(self._system.find(target)) - {f"{target}/{name}" for name in manifest["files"]}:
+            if self._system.isfile(f"{upload.part}/{MANIFEST}"):
+                raise
+            return  # a run that started meanwhile has put it in place
+        self._system.invalidate_cache()
+        for path in set(self._system.find(target)) - {f"{target}/{name}" for name in upload.files}:
+            with suppress(FileNotFoundError):
                 self._system.rm_file(path)
+        self._remove(upload.part)
+
+    def _remove(self, part: str) -> None:
+        """Remove a prefix. The manifest goes first, so that it never names a removed file."""
+        with suppress(FileNotFoundError):
             self._system.rm_file(f"{part}/{MANIFEST}")
         with suppress(FileNotFoundError):
             self._system.rm(part, recursive=True)
+
+
+def _is_abandoned(part: str) -> bool:
+    """Return whether an upload began too long ago for its run to be alive."""
+    begun = part.removesuffix(PART).rpartition(".")[2]
+    return not begun.isdecimal() or time.time() - int(begun) >= ABANDONED_SECONDS

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import io
 import json
 import subprocess
 import sys
+import uuid
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -12,18 +16,23 @@ from typing import Any
 import fsspec
 import pyarrow.parquet as pq
 import pytest
+from botocore.exceptions import EndpointConnectionError
+from fsspec.implementations.memory import MemoryFileSystem
 
 from roamcast.analytics import cli
-from roamcast.analytics.storage.interface import PublishError
+from roamcast.analytics.nightly import carried
+from roamcast.analytics.storage import object_store
+from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.storage.outputs import open_output
 from roamcast.mss_station.cli import main as station
 from tests.compat.archives import RECORDED_AT, unpack
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.test_files import DAY
-from tests.unit.analytics.test_keys import upload
+from tests.unit.analytics.test_keys import folder, upload
 
 FIRST_DAY = RECORDED_AT.date()
 SECOND_DAY = date.fromordinal(FIRST_DAY.toordinal() + 1)
+FILES = ["state.json", "report.json"]
 
 
 @pytest.fixture(autouse=True)
@@ -112,14 +121,145 @@ with output.locked(), output.replacing("day", "killed") as create:
 
 
 @pytest.mark.parametrize("moment", ["uploading", "copying"])
-def test_a_killed_run_leaves_the_last_report_and_state(bucket: str, moment: str) -> None:
+def test_a_killed_run_leaves_the_last_report_and_state(
+    bucket: str, moment: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     old = dict.fromkeys(("tables/old", "state.json", "report.json"), b"old")
     s3().pipe({f"{bucket}/day/{name}": data for name, data in old.items()})
     assert subprocess.run([sys.executable, "-c", KILLED, bucket, moment]).returncode == 9
     assert contents(f"{bucket}/day").items() >= old.items()
+    expected = old if moment == "uploading" else dict.fromkeys(("tables/new", "state.json", "report.json"), b"new")
+    assert seen_by_readers(bucket, {*old, "tables/new"}) == expected
+    monkeypatch.setattr(object_store, "ABANDONED_SECONDS", 0)
     with open_output(bucket).locked():
-        expected = old if moment == "uploading" else dict.fromkeys(("tables/new", "state.json", "report.json"), b"new")
         assert contents(bucket) == {f"day/{name}": data for name, data in expected.items()}
+
+
+def seen_by_readers(url: str, names: Iterable[str]) -> dict[str, bytes]:
+    """Return the files of the folder `day` that exist for a reader, which does not prepare the output."""
+    found = {}
+    for name in names:
+        with suppress(FileNotFoundError), open_output(url).open(f"day/{name}") as file:
+            found[name] = file.read()
+    return found
+
+
+@pytest.fixture
+def memory() -> Iterator[str]:
+    """The URL of a folder in fsspec's memory file system, which is much faster than the server."""
+    url = f"memory://{uuid.uuid4().hex}"
+    fsspec.filesystem("memory").makedirs(url)
+    yield url
+    fsspec.filesystem("memory").rm(url, recursive=True)
+
+
+def write_day(output: Output, content: bytes, meanwhile: Callable[[], object] = lambda: None) -> None:
+    with output.replacing("day", content.decode()) as create:
+        with create("state.json") as file:
+            file.write(content)
+        meanwhile()
+        with create("report.json") as file:
+            file.write(content)
+
+
+def start_a_run(url: str) -> None:
+    with open_output(url).locked():
+        pass
+
+
+def test_readers_see_the_committed_run_if_the_copy_stops(
+    memory: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The first run knows only one station. The second one stops when it has copied its first tables."""
+    logs = upload(tmp_path / "logs")
+    copy = MemoryFileSystem.cp_file
+
+    def copy_some(system: MemoryFileSystem, source: str, target: str) -> None:
+        if target.endswith("orders.parquet"):
+            raise OSError("connection reset")
+        copy(system, source, target)
+
+    def run(*options: str) -> int:
+        return cli.main(["--out", memory, "--engine=local", f"--date={DAY}", *options])
+
+    assert run("--logs", str(folder(logs, 1))) == 4
+    monkeypatch.setattr(MemoryFileSystem, "cp_file", copy_some)
+    assert run("--logs", str(logs)) == 3
+    assert json.loads(fsspec.filesystem("memory").cat_file(f"{memory}/{DAY}/report.json"))["verdict"] == "undecided"
+    capsys.readouterr()
+    assert run("--message", "1:4") == run("--host", "bob") == 0
+    timelines = capsys.readouterr().out
+    assert timelines.count("1:4 is ordered") == 2 and "begins session 1" in timelines
+    assert not carried.load_before(open_output(memory), "9999-12-31").provisional
+
+
+def test_a_new_day_is_visible_once_it_is_committed(memory: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(MemoryFileSystem, "cp_file", lambda *_: 1 / 0)
+    with pytest.raises(PublishError, match="the next run does that"):
+        write_day(open_output(memory), b"new")
+    assert open_output(memory).folders_with("report.json") == ["day"]
+
+
+@pytest.mark.parametrize("moment", ["uploading", "copying"])
+def test_a_run_that_starts_meanwhile_disturbs_nothing(
+    memory: str, moment: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def copy_after_another_run(system: MemoryFileSystem, *paths: str) -> None:
+        patch.undo()
+        start_a_run(memory)
+        system.cp_file(*paths)
+
+    with monkeypatch.context() as patch:
+        if moment == "copying":
+            patch.setattr(MemoryFileSystem, "cp_file", copy_after_another_run)
+        write_day(open_output(memory), b"new", lambda: start_a_run(memory))
+    assert seen_by_readers(memory, FILES) == dict.fromkeys(FILES, b"new")
+    assert len(fsspec.filesystem("memory").find(memory)) == len(FILES)
+
+
+def test_an_upload_that_was_removed_changes_nothing(memory: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_day(open_output(memory), b"old")
+    monkeypatch.setattr(object_store, "ABANDONED_SECONDS", 0)
+    with pytest.raises(PublishError, match="nothing was changed"):
+        write_day(open_output(memory), b"new", lambda: start_a_run(memory))
+    manifest = json.dumps({"folder": "day", "files": FILES}).encode()
+    fsspec.filesystem("memory").pipe(
+        {f"{memory}/.day.x.1.part/{name}": manifest for name in ("manifest.json", FILES[0])}
+    )
+    start_a_run(memory)
+    assert seen_by_readers(memory, FILES) == dict.fromkeys(FILES, b"old")
+    assert len(fsspec.filesystem("memory").find(memory)) == len(FILES)
+
+
+@pytest.mark.parametrize("name", [".rclog", "keys.json", "state.json"])
+@pytest.mark.parametrize("moment", ["opening", "reading"])
+def test_a_network_failure_is_reported_as_such(
+    memory: str,
+    name: str,
+    moment: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    system = fsspec.filesystem("memory")
+    system.put(f"{upload(tmp_path / 'logs')}/", f"{memory}/logs/", recursive=True)
+    system.pipe_file(f"{memory}/audit/2027-01-14/state.json", carried.Carried("2027-01-14").text().encode())
+    real = MemoryFileSystem._open
+
+    class Broken(io.BytesIO):
+        def read(self, size: int | None = -1) -> bytes:
+            raise ConnectionResetError("connection reset")
+
+    def failing(system: MemoryFileSystem, path: str, *arguments: Any, **options: Any) -> Any:
+        if not path.endswith(name):
+            return real(system, path, *arguments, **options)
+        if moment == "opening":
+            raise EndpointConnectionError(endpoint_url=memory)  # not an OSError
+        return Broken()
+
+    monkeypatch.setattr(MemoryFileSystem, "_open", failing)
+    assert audit(memory, DAY) == 3
+    assert "check the connection and try again" in capsys.readouterr().err
 
 
 def test_a_failed_upload_leaves_nothing(bucket: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
+from typing import BinaryIO
 
 import pytest
 
@@ -30,6 +31,20 @@ def published(world: World, out: Path) -> Timelines:
 def events(text: str) -> list[tuple[str, ...]]:
     """Return the station and the text of each line of the table."""
     return [tuple(re.split(r"\s{2,}", line)[1:3]) for line in text.splitlines() if line.startswith("2027")]
+
+
+def test_tables_that_are_replaced_while_they_are_read_are_refused(tmp_path: Path) -> None:
+    night = run_whole(story().segments(size=1000))
+
+    class Replaced(DirectoryOutput):
+        def open(self, path: str) -> BinaryIO:
+            if path.endswith("orders.parquet"):
+                publish(self, night, about(WHOLE, run="second"))
+            return super().open(path)
+
+    publish(DirectoryOutput(tmp_path), night, about(WHOLE))
+    with pytest.raises(timeline.NotInTables, match="was replaced while it was read"):
+        Timelines(engine(), Replaced(tmp_path), WHOLE)
 
 
 def test_a_direct_message(tmp_path: Path) -> None:
