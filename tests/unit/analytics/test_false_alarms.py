@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from roamcast.analytics.engines.interface import Report
-from roamcast.analytics.engines.local import audit
+from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import run_night, span
 from roamcast.middleware.model.delivery_log import EXPIRED
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, story
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.topic_world import OTHER, TOPIC, begun
 
 
