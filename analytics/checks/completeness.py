@@ -1,7 +1,7 @@
 """Completeness check of the evidence: segments, hash chains, log heads seen by peers, and missing station logs.
 
-Nothing here is a broken promise of delivery: what is missing or not to be trusted makes the audit undecided, names the
-station, and says what is missing.
+These findings are not violations. Each makes the audit undecided, and names the station and the evidence that is
+missing or untrusted.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from roamcast.analytics.model.tables import UNDECIDED
 
 CLOSED_STATUS = "closed"
 UNSIGNED_STATUS = "unsigned"
-"""Whole, of a station whose keys are not known."""
+"""The status of a complete segment whose station has no known keys."""
 
 
 def with_ends(before: Before, closed: Sequence[Mapping[str, Any]], since: int) -> Before:
-    """Also what these rows say of ends. What a lost station had logged and not uploaded is missed in its night only."""
+    """Add the stations that the `closed` events end. A lost station's log counts as missing only on the day of loss."""
     lost = {row["slot"] for row in closed if row["heir"] == 0 and row["wall"] < since}
     return replace(
         before,
@@ -34,15 +34,18 @@ def with_ends(before: Before, closed: Sequence[Mapping[str, Any]], since: int) -
 
 
 def segments(found: pa.Table, before: Before, until: int = 0) -> list[dict[str, Any]]:
-    """Judge the files: status, forks, missing numbers, broken chains, heads that peers saw.
+    """Check the status, numbering and hash chains of the segments, and the log heads that other stations saw.
 
-    until: us; every station's log should reach it, 0: no such time. Findings are `segment_STATUS`, `keys_missing`,
-    `segment_fork`, `segment_missing`, `chain_broken`, `head_missing`, `head_differs`, `log_ends_early`; all UNDECIDED.
+    Unless `until` is 0, every station's log must reach that time, in microseconds. The findings are `segment_STATUS`,
+    `keys_missing`, `segment_fork`, `segment_missing`, `chain_broken`, `head_missing`, `head_differs` and
+    `log_ends_early`.
     """
     rows = [row for row in found.to_pylist() if row["writer"] != "journal"]
     made = [_status(row) for row in rows if row["status"] not in (CLOSED_STATUS, UNSIGNED_STATUS)]
     made += [
-        _finding("keys_missing", slot, f"there are no public keys of station {slot} ({id}) to check its signatures by")
+        _finding(
+            "keys_missing", slot, f"the public keys of station {slot} ({id}) are missing, so its log is unverified"
+        )
         for slot, id in sorted({(row["slot"], row["id"]) for row in rows if row["status"] == UNSIGNED_STATUS})
     ]
     lines: dict[tuple[int, int], dict[int, list[dict[str, Any]]]] = defaultdict(lambda: defaultdict(list))
@@ -58,7 +61,7 @@ def segments(found: pa.Table, before: Before, until: int = 0) -> list[dict[str, 
 def _early(
     lines: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: Before, until: int
 ) -> list[dict[str, Any]]:
-    """Stations whose log neither reaches `until` nor goes on in a segment of a later day."""
+    """Return a finding for each station whose log neither reaches `until` nor continues on a later day."""
     last: dict[int, int] = defaultdict(int)
     for (slot, generation), line in lines.items():
         for row in (row for same in line.values() for row in same):
@@ -92,7 +95,7 @@ def _intact(row: Mapping[str, Any]) -> str:
 
 
 def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | None) -> Iterator[dict[str, Any]]:
-    """One station's segments of one generation."""
+    """Yield the forks, gaps and broken links in one generation of a station's log."""
     expected = before[0] + 1 if before else 1
     ends = {before[1]} if before else {""}
     for seq in sorted(line):
@@ -100,10 +103,10 @@ def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | N
         if len({row["end"] for row in same}) > 1:
             yield _finding("segment_fork", slot, f"station {slot} has two different segments {seq}", place=seq)
         if before and seq <= before[0]:
-            continue  # read again for what is still open
+            continue  # an earlier night has checked it; it is read again for its unsettled entries
         if seq > expected:
-            text = f"segments {expected} to {seq - 1} of station {slot} are not there"
-            text = f"segment {expected} of station {slot} is not there" if seq == expected + 1 else text
+            text = f"segments {expected} to {seq - 1} of station {slot} are missing"
+            text = f"segment {expected} of station {slot} is missing" if seq == expected + 1 else text
             wall = same[0]["wall_first"]
             yield _finding("segment_missing", slot, text, place=expected, other_place=seq - 1, wall=wall)
         elif ends and not any(row["prev"].hex() in ends for row in same):
@@ -117,7 +120,7 @@ def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | N
 def _heads(
     rows: list[dict[str, Any]], lines: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: Before
 ) -> Iterator[dict[str, Any]]:
-    """What other stations have seen as closed segments of each station must be there, with that end."""
+    """Yield a finding for each closed segment that another station saw, and that is missing or has another hash."""
     vouched: dict[tuple[int, int, str], int] = {}
     for row in rows:
         if row["status"] == "forged":
@@ -138,8 +141,8 @@ def _heads(
         if end in ends or (seq, end) in known or (old and not ends):
             continue
         kind = "head_differs" if ends else "head_missing"
-        what = "has another end" if ends else "is not there"
-        text = f"station {witness} has seen segment {seq} of station {slot} closed with end {end[:16]}; it {what}"
+        what = "has a different hash here" if ends else "is missing"
+        text = f"station {witness} has seen segment {seq} of station {slot} closed with hash {end[:16]}; it {what}"
         yield _finding(kind, slot, text, place=seq)
 
 
@@ -161,7 +164,7 @@ def journals(found: pa.Table, broken: Iterable[int], names: Sequence[str]) -> li
     made = []
     for client in sorted(broken):
         text = (
-            f"the journal of {names[client]} lacks segments, or has damaged ones, or two of one number: it is not "
+            f"the journal of {names[client]} has missing, damaged or duplicate segments: it is not "
             "used, and the host is checked by the stations' logs"
         )
         made.append(_finding("journal_broken", 0, text, client=client, host=names[client]))

@@ -1,7 +1,7 @@
 """Range checks that drop log rows with impossible values and mark their segment as damaged.
 
-A segment may be signed by a station that lies; one that could make the audit fail, or take all memory, would keep
-everybody's lies from being seen.
+A faulty or malicious station can sign any value. Without these checks, one such value could stop the audit or exhaust
+its memory, and so hide all other violations.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from roamcast.middleware.model.delivery_log import EVENTS, INTS, ORDER, PLACE_ZE
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 
 SLOT_MAX = 1_023
-"""As in transport/limits.py; a test compares them."""
+"""The highest slot. A test checks that it agrees with transport/limits.py."""
 
 E_MAX = (1 << 22) - 1
 TIME_MAX = 1 << 56
-"""us: in the year 4253."""
+"""The latest time in microseconds, in the year 4253."""
 
 STAMP_MAX = (1 << 53) - 1
-"""us: of live messages; in the year 2255."""
+"""The latest timestamp of a live message in microseconds, in the year 2255."""
 
 _slot, _n, _e, _time = (0, SLOT_MAX), (0, N_MAX), (0, E_MAX), (0, TIME_MAX)
 _position, _host, _small = (1 - PLACE_ZERO, PLACE_ZERO - 1), (0, (SLOT_MAX + 1 << 32) - 1), (0, 127)
@@ -41,10 +41,10 @@ BOUNDS = {
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
     "alone": _small,
 }  # fmt: skip
-"""Column -> the least and the greatest value that can be."""
+"""The lowest and the highest valid value of each column."""
 
 BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_e[1], sorted(set(Kind) - PRESENCE_KINDS))}
-"""Column of ORDER -> what is the greatest value for some kinds, and these kinds."""
+"""The columns of `order` events that have a lower maximum for some kinds of entry, as (maximum, kinds)."""
 
 BY_EVENT = {
     ("posted", "addressee"): _slot,
@@ -52,20 +52,20 @@ BY_EVENT = {
     ("arrived", "number"): _n,
     ("heard", "after"): _time,
 }
-"""Event and column -> other bounds than elsewhere."""
+"""The bounds that replace `BOUNDS` for a column of one event."""
 
 PAIRS = {"stamp": N_MAX, "spool": N_MAX, "vector": N_MAX, "floor": N_MAX, "past": STAMP_MAX}
-"""Lists of slot, n, slot, n, and the greatest n; `base` and `acked` are lists of n by slot."""
+"""The columns that are flat lists of (slot, n) pairs, with the highest valid n. Other lists hold one n per slot."""
 
 
 def only_possible(segment: Segment) -> Segment:
-    """The segment without rows that cannot be; it is DAMAGED if there were any."""
+    """Return the segment without its invalid rows. A closed segment that had any becomes DAMAGED."""
     kept: dict[str, Columns] = {}
     what = ""
     for event, columns in segment.events.items():
         good = _possible(event, columns)
         if not good.all():
-            what = what or f"row {_row(columns, int(np.flatnonzero(~good)[0]))} cannot be: {event}"
+            what = what or f"row {_row(columns, int(np.flatnonzero(~good)[0]))} has an impossible value: {event}"
             columns = chosen(columns, good)
         kept[event] = columns
     if not what:
@@ -88,7 +88,7 @@ def _possible(event: str, columns: Columns) -> Flags:
             good &= _possible_lists(name, np.asarray(values), np.asarray(columns[name + "_len"]).astype(np.int64))
         elif name in BOUNDS and len(values):
             least, most = BY_EVENT.get((event, name), BOUNDS[name])
-            least += name == "host" and event != ORDER  # rows of control have none
+            least += name == "host" and event != ORDER  # control entries have no host
             if values.min() < least or values.max() > most:
                 good &= (values >= least) & (values <= most)
         if event == ORDER and name in BY_KIND and columns.get("kind") is not None and len(values):
@@ -115,7 +115,7 @@ def _possible_lists(name: str, values: Any, lengths: Any) -> Flags:
 
 
 def chosen(columns: Mapping[str, Any], keep: Flags) -> dict[str, Any]:
-    """These rows of columns."""
+    """Return the rows of `columns` for which `keep` is true."""
     made: dict[str, Any] = {}
     for name, values in columns.items():
         if values is None:

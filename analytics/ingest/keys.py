@@ -1,8 +1,8 @@
 """Trusted signing keys, from the uploaded keys.json files or from a pinned key file.
 
-A station's signature holds by a key that its own keys.json lists, if the others list it for that station, too. What
-they contradict each other in, or do not say, makes the audit undecided. A file speaks for the station in whose folder
-it lies, and for no other. See docs/reference/delivery-log.md.
+A station's key is trusted if its own keys.json lists it and, in a group of several, another station's file does too.
+A disagreement between the files makes the audit undecided. A file counts only as the statement of the station whose
+folder contains it. See docs/reference/delivery-log.md.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ Station = tuple[str, str, int]
 
 @dataclass(slots=True)
 class Keys:
-    """An `reading.Keys`; plain data, so that it can be sent to where segments are read."""
+    """The trusted keys, as a `reading.Keys`. It holds only plain data, so that it can be sent to Spark tasks."""
 
     known: dict[Station, tuple[str, ...]] = field(default_factory=dict)
-    """Ed25519 public keys, hexadecimal."""
+    """The Ed25519 public keys of each station, in hexadecimal."""
 
     def __call__(self, header: Mapping[str, Any]) -> Verify | None:
-        """How to verify this header's segment: by keys of the station that it names, and of no other."""
+        """Return a verifier that accepts only the keys of the station that the header names."""
         if header["writer"] != "station":
             return None
         own = self.known.get((header["group"], header["id"], header["slot"]))
@@ -64,7 +64,7 @@ def load(logs: LogFolder, pinned: Path | None = None) -> tuple[Keys, list[Findin
 
 
 def from_file(path: Path) -> Keys:
-    """The keys that an operator has pinned. Raises ValueError, OSError."""
+    """Return the keys that an operator has pinned. Raises ValueError, OSError."""
     try:
         file = read_keys(path.read_bytes())
     except DecodeError as error:
@@ -73,10 +73,10 @@ def from_file(path: Path) -> Keys:
 
 
 def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list[Finding]]:
-    """The keys that stations have uploaded. texts: the path of each keys.json below `root` -> its content.
+    """Return the uploaded keys and the findings about them. `texts` maps each path below `root` to its content.
 
-    Findings, all UNDECIDED: `keys_damaged`, `keys_differ`, `key_unvouched`. A station without a keys.json has no keys:
-    its segments are `unsigned`, and the check of segments says `keys_missing`.
+    The findings are `keys_damaged`, `keys_differ` and `key_unvouched`, all undecided. A station without a keys.json has
+    no keys, so its segments are `unsigned` and the completeness check reports `keys_missing`.
     """
     found: list[Finding] = []
     said: list[KeysFile] = []
@@ -119,9 +119,9 @@ def _check_place(file: KeysFile, name: str, depth: int) -> None:
     is_of_station = folder.name.rpartition("-")[0] == file.station or depth == 0
     is_of_group = folder.parent.name == file.group or len(folder.parts) == depth < 2
     if not (is_of_station and is_of_group):
-        raise DecodeError(0, f"it is of {file.station} in {file.group}, whose folder this is not")
+        raise DecodeError(0, f"it belongs to {file.station} in {file.group}, but is not in that station's folder")
     if not any(each.id == file.station for each in file.stations):
-        raise DecodeError(0, f"it does not name {file.station} itself")
+        raise DecodeError(0, f"it has no entry for its own station, {file.station}")
 
 
 def _judged(station: Station, own: set[str], vouched: Mapping[str, str], others: bool) -> Iterator[Finding]:

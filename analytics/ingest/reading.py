@@ -1,6 +1,6 @@
 """Decoding and verification of segment files. An unusable file is reported and does not stop the run.
 
-See docs/reference/delivery-log.md. The format itself is known to transport/segment alone.
+See docs/reference/delivery-log.md. The file format is implemented in transport/segment.
 """
 
 from __future__ import annotations
@@ -15,25 +15,25 @@ from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment import CLOSED, UNSIGNED, SegmentHeader, read_header, read_segment
 
 BYTES_MAX = 1 << 30
-"""Of a file: what is larger is no segment."""
+"""The size of the largest file that can be a segment."""
 
 Verify = Callable[[bytes, bytes, bytes], bool]
-"""As in transport/segment: (key id, message, signature) -> whether that key has signed it."""
+"""Takes a key id, a message and a signature, and returns whether that key has signed the message."""
 
 Keys = Callable[[Mapping[str, Any]], Verify | None]
-"""Header -> how to verify its signature; None: signatures of this writer are not looked at."""
+"""Returns the verifier for the segment with a header, or None if its writer's signatures are not checked."""
 
 HEADER_BYTES = 2 << 20
-"""More than any header takes."""
+"""An upper bound on the size of a header."""
 
 
 def no_keys(_key: bytes, _message: bytes, _signature: bytes) -> bool:
-    """What a `Keys` returns for a station of which no keys are known: its segments are UNSIGNED."""
+    """Reject every signature. `Keys` returns this for a station without known keys, whose segments are UNSIGNED."""
     return False
 
 
 def header_in(data: bytes) -> Mapping[str, Any] | None:
-    """The header of a file's bytes, its first HEADER_BYTES at least; None: it has none that can be read."""
+    """Return the header from the first `HEADER_BYTES` of a file, or None if it has no readable header."""
     try:
         return _mapping(read_header(data[:HEADER_BYTES]))
     except DecodeError:
@@ -41,9 +41,9 @@ def header_in(data: bytes) -> Mapping[str, Any] | None:
 
 
 def decode(data: bytes, path: str, keys: Keys | None = None) -> Segment:
-    """The segment that `data` is; `path` is for reports. Never raises for what the bytes are.
+    """Decode a segment. `path` is its name in reports. Invalid data sets the status and never raises.
 
-    With keys, what a station is said to have logged counts only if it has signed it: else anybody could accuse others.
+    With `keys`, a station's events are kept only if its signature is valid. Otherwise anyone could forge a violation.
     """
     try:
         header = _mapping(read_header(data))

@@ -1,9 +1,8 @@
 """Schemas of the audit's input and result tables, with column types and units.
 
-See docs/reference/delivery-log.md. Times are microseconds since 1970 UTC. A *client* is one incarnation of a host; it
-has a dense number that means nothing outside of one run. A message is named (slot, n).
-A *place* orders everything that one client was given or has sent:
-`middleware.model.delivery_log.place`; by its journal where there is one.
+See docs/reference/delivery-log.md. Times are microseconds since 1970 UTC. A *client* is one incarnation of a host; its
+number is valid only within one run. A message is identified by (slot, n). A *place* orders everything that one client
+received or sent (see `middleware.model.delivery_log.place`), and comes from its journal if it has one.
 """
 
 from __future__ import annotations
@@ -19,10 +18,10 @@ Ints = npt.NDArray[np.int64]
 Flags = npt.NDArray[np.bool_]
 
 NO_CLIENT = -1
-"""`client` where there is none: rows of control, violations of a station."""
+"""The `client` of rows without one: control entries, and findings about a station."""
 
 VIOLATION, UNDECIDED, INFO = "violation", "undecided", "info"
-"""Severities: a promise was broken; it cannot be told; worth knowing, and no promise was broken."""
+"""The severities: a guarantee was broken, the evidence does not decide, or the finding is only information."""
 
 
 def _schema(*columns: tuple[str, pa.DataType]) -> pa.Schema:
@@ -32,25 +31,25 @@ def _schema(*columns: tuple[str, pa.DataType]) -> pa.Schema:
 _i8, _i32, _i64, _u64, _text = pa.int8(), pa.int32(), pa.int64(), pa.uint64(), pa.string()
 
 CLIENTS = _schema(("client", _i32), ("host", _i64), ("incarnation", _u64), ("name", _text), ("join", _i64))
-"""Sorted by (host, incarnation). `join`: place among the incarnations of the name; 0: the first one, or not known."""
+"""Sorted by (host, incarnation). `join`: the rank among the host's incarnations; 0 for the first, or if unknown."""
 
 MESSAGES = _schema(
     ("slot", _i32), ("n", _i64), ("kind", _i8), ("client", _i32), ("number", _i64), ("hlc", _i64), ("place", _i64),
     ("addressee", _i64), ("size", _i32), ("wall", _i64), ("origin", pa.bool_()),
 )  # fmt: skip
-"""One row per message, sorted by (slot, n). `client`: the sender. `number`: its own number. `place`: of the send at the
-sender. Presence has no sender: its `number` is the attempt, its `place` that of the host's incarnation among the joins
-of its name. `wall`: of the order event of the origin station, else the earliest one. `origin`: the origin station's own
-row is there."""
+"""One row per message, sorted by (slot, n). `client`: the sender. `number`: the sender's sequence number. `place`:
+where the sender sent it. Presence has no sender: its `number` is the connection attempt, and its `place` is the rank of
+the host's incarnation. `wall`: the time of the origin station's `order` event, else of the earliest one. `origin`:
+whether the origin station's log has the message."""
 
 STAMPS = _schema(("slot", _i32), ("entry", _i32), ("n", _i64), ("value", _i64))
-"""Changes of stamps, sorted by (slot, entry, n): from row n of `slot` on, its stamp says `value` of slot `entry`."""
+"""Changes of vector timestamps, sorted by (slot, entry, n). From message (slot, n) on, component `entry` is `value`."""
 
 ORDERS = _schema(
     ("station", _i32), ("position", _i64), ("slot", _i32), ("n", _i64), ("wall", _i64), ("seg", _i32), ("off", _i32)
 )
-"""Every station's order, sorted by (station, position). Here and below `seg` and `off` say where it stands in the log
-of `station`: `seq` of the segment, and the event's place in it; segment 0: an earlier night has kept it."""
+"""Every station's order, sorted by (station, position). In all tables, `seg` is the number of the event's segment and
+`off` is its row in that segment. Segment 0 means that the event comes from the carried state."""
 
 SESSIONS = _schema(
     ("client", _i32), ("station", _i32), ("e", _i64), ("at", _i64), ("le", _i64), ("c", _i64), ("gap", pa.bool_()),
@@ -58,12 +57,12 @@ SESSIONS = _schema(
     ("wall", _i64), ("seg", _i32), ("off", _i32),
 )  # fmt: skip
 """Sorted by (client, e). `base`: n by slot. `spool`: slot, n, slot, n, ... `acked`: the position up to which the host
-has acknowledged. `given`: the same, or further if a send of the host says that it had been given more."""
+has acknowledged. `given`: the same position, or a higher one if a send shows that the host had received more."""
 
 ACKS = _schema(
     ("client", _i32), ("e", _i64), ("c", _i64), ("station", _i32), ("wall", _i64), ("seg", _i32), ("off", _i32)
 )
-"""Sorted by (client, e, c). What the host says of a session in its next HELLO counts as an acknowledgement, too."""
+"""Sorted by (client, e, c). The position that a host reports in its next HELLO also counts as an acknowledgement."""
 
 MEMBERS = _schema(("client", _i32), ("station", _i32), ("what", _i8), ("base", pa.list_(_i64)), ("wall", _i64))
 HANDOFFS = _schema(("client", _i32), ("station", _i32), ("e", _i64), ("to", _i32), ("wall", _i64))
@@ -82,9 +81,9 @@ CHANGES = _schema(
     ("client", _i32), ("topic", _i64), ("number", _i64), ("sub", pa.bool_()), ("slot", _i32), ("n", _i64),
     ("place", _i64), ("station", _i32), ("position", _i64),
 )  # fmt: skip
-"""Subscriptions (`sub`) and their ends, by the host itself or refused, at every station that has ordered them; sorted
-by (client, topic, number, slot, n, station). `number`: own number. `station` 0: from before its log, at no position;
-only the last SUB on a topic is told so, and its number is 0 unless a station has ordered it."""
+"""Subscriptions (`sub`), unsubscriptions and refused subscriptions, with one row per station that ordered them. Sorted
+by (client, topic, number, slot, n, station). `number`: the sender's sequence number. `station` 0 marks the last SUB on
+a topic from before the logs; it has no position, and its number is 0 unless a station has ordered it."""
 
 ENDED = _schema(
     ("client", _i32), ("topic", _i64), ("slot", _i32), ("n", _i64), ("e", _i64), ("c", _i64), ("last", _i64),
@@ -96,9 +95,9 @@ POSTS = _schema(
     ("slot", _i32), ("n", _i64), ("to", _i32), ("after", _i64), ("size", _i32), ("vector", pa.list_(_i64)),
     ("wall", _i64), ("seg", _i32), ("off", _i32), ("log", _i64),
 )  # fmt: skip
-"""Station mail that a station has taken from a program, sorted by (slot, n). `to`: the addressee's slot. `after`:
-position of the last mail that had been delivered there by then. `vector`: slot, count, slot, count, ...: entries of its
-header that are others than in the mail before. `log`: place among all rows as they were read."""
+"""Station mail that a program posted, sorted by (slot, n). `to`: the addressee's slot. `after`: the inbox position of
+the last mail that the sender had received. `vector`: the header's components that differ from the previous mail, as a
+flat list of (slot, count) pairs. `log`: a number that orders the events of one log."""
 
 ARRIVALS = _schema(
     ("station", _i32), ("position", _i64), ("slot", _i32), ("n", _i64), ("wall", _i64), ("seg", _i32), ("off", _i32),
@@ -111,21 +110,21 @@ LIVES = _schema(
     ("addressee", _i64), ("delta", _i64), ("deadline", _i64), ("horizon", _i64), ("past", pa.list_(_i64)),
     ("floor", pa.list_(_i64)), ("wall", _i64), ("seg", _i32), ("off", _i32), ("log", _i64),
 )  # fmt: skip
-"""Live messages (slot, stamp) that station `slot` took from `client` in its session `e`, behind its own message
-`number`; sorted by (stamp, slot). `past`: slot, stamp, ...; `floor`: slot, n, ... `log`: place among all live rows of
-the station as they were read."""
+"""Live messages (slot, stamp) that station `slot` accepted from `client` in session `e`, after that client's message
+`number`. Sorted by (stamp, slot). `past` and `floor` are flat lists of (slot, stamp) and (slot, n) pairs. `log`: a
+number that orders the events of one log."""
 
 HANDED = _schema(
     ("station", _i32), ("slot", _i32), ("stamp", _i64), ("position", _i64), ("reading", _i64), ("hosts", _i64),
     ("wall", _i64), ("seg", _i32), ("off", _i32), ("log", _i64),
 )  # fmt: skip
-"""Live messages that `station` handed to so many hosts behind `position` of its order; sorted by (station, log)."""
+"""Live messages that `station` delivered to `hosts` hosts after `position` of its order. Sorted by (station, log)."""
 
 MISSED = _schema(("station", _i32), ("cause", _i32), ("slot", _i32), ("count", _i64), ("wall", _i64))
-"""Live messages that `station` did not take or hand down, added up. `slot`: whose they were, 0: it does not say."""
+"""Counts of live messages that `station` did not accept or deliver. `slot`: their origin, or 0 if it is not logged."""
 
 UNTOLD = _schema(("station", _i32), ("taken", _i64), ("handed", _i64), ("wall", _i64))
-"""Live messages that `station` took and handed down without telling of each."""
+"""Counts of live messages that `station` accepted (`taken`) and delivered (`handed`) without logging each one."""
 
 SEGMENTS = _schema(
     ("writer", _text), ("id", _text), ("slot", _i32), ("incarnation", _u64), ("generation", _i64), ("seq", _i64),
@@ -141,15 +140,15 @@ GIVEN = _schema(
 SENT = _schema(
     ("client", _i32), ("row", _i64), ("number", _i64), ("e", _i64), ("c", _i64), ("addressee", _text), ("wall", _i64)
 )
-"""Journals: what the application was given, and what it sent; `row` is the order of the journal. A message is given at
-position `c` of session `e`; its row may stand behind that of a later send: it is written when it is acknowledged."""
+"""What an application received (`GIVEN`) and sent (`SENT`) by its journal, in the order `row`. A message is received at
+position `c` of session `e`. Its row is written when it is acknowledged, so it may follow the row of a later send."""
 
 HEARD = _schema(
     ("client", _i32), ("row", _i64), ("e", _i64), ("c", _i64), ("slot", _i32), ("stamp", _i64), ("after", _i64),
     ("left", _i64), ("wall", _i64),
 )  # fmt: skip
-"""Journals: live messages that the application was given behind position `c` of session `e` and behind its own message
-`after`, with so much time `left`, us; sorted by (client, row)."""
+"""Live messages that an application received by its journal, after position `c` of session `e` and after sending its
+message `after`. `left`: the microseconds until the deadline. Sorted by (client, row)."""
 
 HOLES = _schema(("client", _i32), ("low", _i64), ("high", _i64))
 """Holes in journals, where an agent was killed: places above `low` and below `high`."""
@@ -177,17 +176,17 @@ VIOLATIONS = _schema(
     ("n", _i64), ("other_slot", _i32), ("other_n", _i64), ("place", _i64), ("other_place", _i64), ("wall", _i64),
     ("count", _i64), ("witness", _text),
 )  # fmt: skip
-"""`wall`: of the event that shows it; its UTC day is the day of the finding. `count`: how many things this row stands
-for. `host`: the name, empty where no host is concerned. Numbers that do not apply are 0."""
+"""Findings. `wall`: the time of the event that shows one. `count`: the number of cases that the row represents.
+`host`: the host's name, or empty if the finding concerns no host. Numbers that do not apply are 0."""
 
 LATENCIES = _schema(("of", _text), ("id", _i32), ("bucket", _i32), ("count", _i64))
-"""Histograms, bucket as in histograms.py; rows of many runs may be added up. `of` "station": how long messages took
-to get there; of deliveries: "client", "hour" (`id`: hours since 1970) and "home" (`id`: the station of the session)."""
+"""Latency histograms (see histograms.py). Rows of several runs may be added. `of` is "station" for the
+relay to station `id`. For deliveries it is "client", "hour" (`id`: hours since 1970) or "home" (the host's station)."""
 
 GAPS = _schema(
     ("client", _i32), ("e", _i64), ("former", _i32), ("station", _i32), ("begin", _i64), ("end", _i64), ("wall", _i64)
 )
-"""Between two sessions: last acknowledgement before and first one behind, us."""
+"""Handoff gaps, from the last acknowledgement of one session (`begin`) to the first of the next (`end`)."""
 
 TABLES: dict[str, pa.Schema] = {
     "clients": CLIENTS, "messages": MESSAGES, "stamps": STAMPS, "orders": ORDERS, "sessions": SESSIONS, "acks": ACKS,
@@ -218,7 +217,7 @@ def column(source: pa.Table, name: str) -> Ints:
 
 
 def violations(rows: Iterable[Mapping[str, Any]]) -> pa.Table:
-    """Make a table of violations; columns that a row leaves out are 0, empty, VIOLATION, and a count of 1."""
+    """Return a table of findings. Absent values are 0 or empty, except for NO_CLIENT, VIOLATION and a count of 1."""
     usual: dict[str, Any] = {field.name: "" if field.type == _text else 0 for field in VIOLATIONS}
     usual |= {"client": NO_CLIENT, "severity": VIOLATION, "count": 1}
     full = [{**usual, **row} for row in rows]

@@ -1,7 +1,7 @@
 """The state carried between nightly runs: the cut below which all is settled, and the events still needed.
 
-One JSON file per day, written atomically; a night starts from the file of an earlier day and never from its own, so
-that a second run of the same night is the same. The size is that of hosts and stations, not of messages.
+Each day has one JSON file. A run starts from an earlier day's file and never from its own, so repeating a run gives the
+same result. The size grows with hosts and stations, not with messages.
 """
 
 from __future__ import annotations
@@ -35,40 +35,40 @@ class Carried:
     day: str = ""
     """UTC day, YYYY-MM-DD."""
     provisional: bool = False
-    """Evidence was missing: the cut has not moved, and the day is to be run again when more has come."""
+    """Whether evidence was missing. If so, the cut stays, and the day is audited again when more logs arrive."""
     held_since: str = ""
-    """The first of the provisional days up to this one; empty: this one is not."""
+    """The first of the consecutive provisional days that end with this one. Empty if this day is not provisional."""
     cut: int = 0
-    """W, us: what was sent before is settled for everybody."""
+    """The cut W in microseconds. Every message that was sent before it is settled."""
     heads: dict[Log, tuple[int, str]] = field(default_factory=dict)
-    """Last segment that was there and in order: (seq, chain end in hex)."""
+    """The last accepted segment of each log, as (seq, end of the hash chain in hexadecimal)."""
     read_from: dict[Log, int] = field(default_factory=dict)
-    """First segment that the next night reads."""
+    """The first segment of each log that the next night reads."""
     floor: dict[int, int] = field(default_factory=dict)
-    """Slot -> n: every message below is settled for everybody."""
+    """The first unsettled entry of each origin, by slot."""
     stamps: dict[int, dict[int, int]] = field(default_factory=dict)
-    """Slot -> the stamp of its last settled message."""
+    """The vector timestamp of each origin's last settled message, by slot."""
     numbers: dict[tuple[int, int], int] = field(default_factory=dict)
-    """(host, incarnation) -> its last settled own number."""
+    """The last settled sequence number of each sender, by (host, incarnation)."""
     ended: frozenset[int] = frozenset()
-    """Stations that have ended."""
+    """The slots of the stations that were retired or lost."""
     events: dict[int, dict[str, list[Row]]] = field(default_factory=dict)
-    """Slot -> event -> rows: membership, sessions that are not settled, and how far they were acknowledged."""
+    """The events that the next night needs, by slot and event name, such as memberships and unsettled sessions."""
     left_behind: frozenset[tuple[int, int]] = frozenset()
-    """(host, incarnation) of those that were away so long that messages which they are owed are below the floor."""
+    """The (host, incarnation) of each client that was away so long that its pending messages have been settled."""
     has_subscriptions: bool = True
-    """What stands of subscriptions is in `events`; a state of an older version lacks it."""
+    """Whether `events` has the subscriptions in force. The state of an older version lacks them."""
     reported: frozenset[str] = frozenset()
-    """Findings of this and earlier nights that the next night would find again."""
+    """The keys of the findings that have been reported, so that the next night does not repeat them."""
     mail_unsure: frozenset[int] = frozenset()
-    """Stations of whose logs something was given up: it is not known what station mail that told of."""
+    """The stations whose missing logs are no longer awaited. Findings about their station mail are undecided."""
 
     def before(self) -> Before:
-        """What the check of segments starts from."""
+        """Return the starting point of the completeness check."""
         return Before(self.heads, self.ended)
 
     def segments(self) -> list[Segment]:
-        """The kept events, as segments that are no files."""
+        """Return the carried events as one in-memory segment per station."""
         return [
             Segment(
                 {"writer": "station", "slot": slot, "seq": 0, "generation": 0},
@@ -78,7 +78,7 @@ class Carried:
         ]
 
     def text(self) -> str:
-        """As JSON; equal states give equal text."""
+        """Return the state as JSON. Equal states give equal text."""
         plain = {
             "schema": SCHEMA, "day": self.day, "provisional": self.provisional,
             "held_since": self.held_since, "cut": self.cut,
@@ -96,7 +96,7 @@ class Carried:
 
     @classmethod
     def parsed(cls, text: str) -> Carried:
-        """Read `text`. Raises ValueError if it is no state of this schema."""
+        """Parse the result of `text`. Raises ValueError if it is not a state of this schema."""
         plain = json.loads(text)
         if not isinstance(plain, dict) or plain.get("schema") != SCHEMA:
             raise ValueError("unknown state format")
@@ -123,7 +123,7 @@ class Carried:
 
 
 def columns_of(event: str, rows: list[Row]) -> dict[str, Any]:
-    """Rows of one event as columns."""
+    """Convert the rows of one kind of event to columns."""
     made: dict[str, Any] = {
         "seq": np.arange(len(rows), dtype=np.int64),
         "wall": np.array([wall for wall, _ in rows], np.int64),

@@ -9,17 +9,17 @@ from roamcast.analytics.checks.report import Report
 from roamcast.middleware.model.delivery_log import CAUSES
 
 OVER = ("late", "behind", "expired")
-"""Causes by which a message has missed its deadline."""
+"""The causes that mean that a message missed its deadline."""
 NOT_COUNTED = ("unfounded", "refused", "duplicate")
-"""Causes of what was never under way to the hosts of this station."""
+"""The causes that mean that a message was never on its way to the station's hosts."""
 
 
 def by_station(report: Report) -> list[dict[str, Any]]:
-    """A row for each station whose log tells of live messages, by its number.
+    """Return one row for each station that logged live messages, sorted by slot.
 
-    `handed`: messages; `deliveries`: the same for each host. `over_share`: of all that were under way to hosts here,
-    or came too late for that, those that missed their deadline. `untold`: live messages that the log does not name;
-    they are among `taken` and `handed`.
+    `taken` and `handed` count accepted and delivered messages, and `deliveries` counts the latter once per host.
+    `over_share` is the share of the messages for the station's hosts that missed their deadline. `untold` is the part
+    of `taken` and `handed` that the log only counts.
     """
     names = report.station_names
     made: dict[int, dict[str, Any]] = defaultdict(_empty)
@@ -39,7 +39,7 @@ def _empty() -> dict[str, Any]:
 
 
 def _over(row: dict[str, Any]) -> float | None:
-    """The share, to six digits; None: there was nothing."""
+    """Return the share of messages that missed their deadline, or None if there were no messages."""
     missed = {cause: count for cause, count in row["missed"].items() if cause not in NOT_COUNTED}
     total = row["handed"] + sum(missed.values())
     return round(sum(missed.get(cause, 0) for cause in OVER) / total, 6) if total else None

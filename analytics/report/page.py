@@ -1,6 +1,6 @@
 """Rendering of the summary as one self-contained, responsive HTML page without scripts.
 
-Whatever a host is called and however much was found, it stays whole and below BYTES_MAX: less is shown of each kind.
+All names are escaped. If the page would exceed `BYTES_MAX`, it shows fewer findings of each kind and fewer table rows.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from roamcast.analytics.report.words import count, counted, duration, instant, l
 
 BYTES_MAX = 300_000
 STEPS = ((20, 60), (8, 40), (3, 25), (1, 15), (0, 10))
-"""Findings of a kind, and rows of a table; the first step that fits is taken."""
+"""The limits to try, as (findings per kind, rows per table). The first one at which the page fits is used."""
 
 BARS = 12
 NOTHING = "Nothing was delivered."
@@ -29,29 +29,29 @@ ICONS = {
     "violated": '<path d="M16 4h16l12 12v16L32 44H16L4 32V16z"/><path d="M17 17l14 14M31 17L17 31"/>',
     "undecided": '<path d="M24 5L45 42H3z"/><path d="M24 19v11M24 36v.5"/>',
 }
-"""Each has a shape of its own, not only a colour."""
+"""The icon of each verdict. They differ in shape as well as in colour."""
 
 WORDS = (
-    ("Message 2:17", "The 17th message that station 2 brought into the group. Its own station is the one that it was "
-     "sent at."),
+    ("Message 2:17", "The 17th message that station 2 brought into the group. Station 2, where it was sent, is "
+     "its origin."),
     ("Delivery", "A message that a host has acknowledged. It counts in the hour of the acknowledgement."),
-    ("Latency", "From the message's row at its own station to the acknowledgement at the host's: two stations' clocks. "
-     "p50: half of all are faster; p99: all but one in a hundred. Exact to 4 %."),
-    ("Over", "Live messages that missed their deadline at a station, of all that were under way to its hosts."),
-    ("Relay", "From the message's row at its own station to its row at this one."),
-    ("Handoff", "A host goes on at another station. Its gap: from the last acknowledgement before to the first one "
-     "behind, so also the time in which nothing was sent."),
-    ("Session 3, position 20", "A place at a host: in its third session, what its station had at position 20 of its "
-     "order. Below 0: kept for the host before the session."),
-    ("Segment, row", "A file of a station's log, by number, and the event's place in it, from 0."),
-    ("Pending", "Sent, owed to a host, and not acknowledged by the end of the day: nothing is wrong with that."),
-    ("Undecided", "Something that would prove it is missing, or cannot be trusted. Never counted as clean."),
-    ("Provisional", "Logs were missing: the day is judged again when they have come."),
+    ("Latency", "The time from a message's log entry at its origin to its acknowledgement at the host's station, so it "
+     "spans two clocks. p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
+    ("Past deadline", "The share of the live messages for a station's hosts that missed their deadline there."),
+    ("Relay", "The time from a message's log entry at its origin to its log entry at this station."),
+    ("Handoff", "A host moves to another station. The gap runs from its last acknowledgement before the move to the "
+     "first one after it, so it includes time in which nothing was sent."),
+    ("Session 3, position 20", "The delivery, in a host's third session, of position 20 of its station's order. "
+     "Negative positions are messages that were stored for the host before the session."),
+    ("Segment, row", "The number of a file of a station's log, and the number of an event in that file, from 0."),
+    ("Pending", "A message that its host had not acknowledged by the end of the day. This is not a fault."),
+    ("Undecided", "Evidence is missing or cannot be trusted. An undecided case never counts as clean."),
+    ("Provisional", "Logs were missing. The day is audited again when they arrive."),
 )  # fmt: skip
 
 
 def page(summary: Mapping[str, Any]) -> str:
-    """The page of a summary (see summary.py)."""
+    """Return the HTML page for a summary (see summary.py)."""
     made = ""
     charts = _day_in_plots(summary)
     for examples, rows in STEPS:
@@ -92,10 +92,10 @@ def _verdict(summary: Mapping[str, Any]) -> str:
     if remedy := summary["missing"]["remedy"]:
         notes += f'<p class="note"><b>What to do:</b> {with_code(remedy)}</p>'
     if summary["provisional"]:
-        notes += '<p class="note">Provisional: the day is judged again when the missing logs have come.</p>'
+        notes += '<p class="note">Provisional: the day is audited again when the missing logs arrive.</p>'
     if summary["run"]["reopened"]:
         days = escape(listed(summary["run"]["reopened"]))
-        notes += f'<p class="note">Judged again before this day, since more logs may have come: {days}.</p>'
+        notes += f'<p class="note">Earlier days that were audited again with new logs: {days}.</p>'
     return (
         f'<section class="verdict {verdict}"><svg viewBox="0 0 48 48" aria-hidden="true" '
         f'xmlns="http://www.w3.org/2000/svg">{ICONS[verdict]}</svg><h1>{verdict.capitalize()}</h1>'
@@ -140,10 +140,10 @@ def _findings(summary: Mapping[str, Any], examples: int) -> str:
             f'<details class="consequences"><summary>Undecided as a result: {titles}</summary>{proofs(rest)}</details>'
         )
     else:
-        open_cases = section("What is undecided", "The logs do not contain what would decide these.", rest)
+        open_cases = section("What is undecided", "The logs lack the evidence to decide these cases.", rest)
     return (
         section("Violations", "", violations)
-        + section("What is missing", "This is no violation, but the missing evidence could show one.", causes)
+        + section("What is missing", "Missing evidence is not a violation, but it could hide one.", causes)
         + open_cases
         + section("Worth knowing", "No guarantee was broken.", notes)
     )
@@ -159,24 +159,24 @@ def _day_in_plots(summary: Mapping[str, Any]) -> str:
     busy, moved = latency["deliveries"] > 0, gaps["count"] > 0
     if not busy and not summary["counts"]["handoffs"]:
         return f'<h2>The day</h2>\n<div class="sheet"><p class="none">{NOTHING}</p></div>\n'
-    negative = f"; {counted(latency['negative'], 'delivery', 'deliveries')} below zero by their clocks, not shown"
+    negative = f"; {counted(latency['negative'], 'delivery', 'deliveries')} with negative latency not shown"
     figures = [
         _figure("Deliveries", "per hour", plots.hourly(column["deliveries"], _short, "deliveries") if busy else ""),
         _figure("Latency over the day", f"{p50} &nbsp; {p99}", plots.lines(
             [("p50", "p50", column["p50_us"]), ("p99", "p99", column["p99_us"])], duration,
         ) if any(column["p50_us"]) else ""),
-        _figure("Latency of all deliveries", "how many took how long" + (negative if latency["negative"] else ""),
+        _figure("Latency of all deliveries", "count by latency" + (negative if latency["negative"] else ""),
                 plots.histogram(latency["histogram"], _short, "deliveries") if latency["histogram"] else ""),
         _figure("Handoffs", "per hour", plots.hourly(column["handoffs"], _short, "handoffs")
                 if summary["counts"]["handoffs"] else "", "No host has changed its station."),
         _figure("Gaps of handoffs over the day", f"{p50} &nbsp; {longest}", plots.lines(
             [("p50", "p50", column["gap_p50_us"]), ("longest", "p99", column["gap_max_us"])], duration,
         ) if moved else "", "No gap was measured."),
-        _figure("Gaps of all handoffs", "from the last acknowledgement before to the first one behind",
+        _figure("Gaps of all handoffs", "from the last acknowledgement before to the first one after",
                 plots.histogram(gaps["histogram"], _short, "handoffs") if moved else "", "No gap was measured."),
         _figure("Deliveries by station", _first_of(len(_busy(summary)), "the busiest", "stations"),
                 _station_bars(summary) if busy else ""),
-        _figure("Slowest hosts", "p99 of the latency of its deliveries; dashed: the host in the middle",
+        _figure("Slowest hosts", "p99 latency per host; the dashed line is the median host",
                 _host_bars(summary) if summary["hosts"]["slowest"] else ""),
     ]  # fmt: skip
     return f'<h2>The day</h2>\n<div class="plots">{"".join(figures)}</div>\n'
@@ -214,7 +214,7 @@ def _host_bars(summary: Mapping[str, Any]) -> str:
 
 
 def _short(value: float) -> str:
-    """1.2 k, 3.4 M."""
+    """Abbreviate a number, such as 12 k or 3.4 M."""
     for unit, letter in ((1_000_000_000, "G"), (1_000_000, "M"), (10_000, "k")):
         if value >= unit:
             unit = min(unit, 1_000) if letter == "k" else unit
@@ -226,7 +226,7 @@ def _short(value: float) -> str:
 
 
 def _table(head: Sequence[str], rows: Sequence[Sequence[str]], left: int = 1) -> str:
-    """Cells are HTML; the first `left` columns and what has the sign ¶ are text, the others numbers."""
+    """Return a table of HTML cells. The first `left` columns and cells that begin with ¶ are aligned as text."""
 
     def cell(i: int, text: str, tag: str) -> str:
         style = ' class="left wrap"' if text.startswith("¶") else ' class="left"' if i < left else ""
@@ -242,11 +242,11 @@ def _station(row: Mapping[str, Any]) -> str:
 
 
 def _live(summary: Mapping[str, Any], limit: int) -> str:
-    """What became of live messages; nothing, if there were none."""
+    """Return the section on live messages, or an empty string if there were none."""
     rows = summary["live"][:limit]
     if not rows:
         return ""
-    head = ("station", "taken", "handed<br>down", "deliveries", "over", "missed, by cause")
+    head = ("station", "accepted", "delivered", "deliveries<br>to hosts", "past<br>deadline", "missed, by cause")
     cells = [
         (
             f"{row['station']} {name(row['id'])}", count(row["taken"]), count(row["handed"]),
@@ -324,4 +324,4 @@ def _run(summary: Mapping[str, Any]) -> str:
 
 def _words() -> str:
     cells = "".join(f"<dt>{escape(dt)}</dt><dd>{escape(dd)}</dd>" for dt, dd in WORDS)
-    return f'<h2>Words</h2>\n<dl class="sheet words">{cells}</dl>\n'
+    return f'<h2>Terms</h2>\n<dl class="sheet words">{cells}</dl>\n'

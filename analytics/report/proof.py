@@ -13,22 +13,22 @@ from roamcast.analytics.report.kinds import kind_of
 from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
 
 OPENED = 2
-"""Findings of a kind whose places in the logs are shown at once."""
+"""The number of findings per kind whose log rows are expanded when the page opens."""
 
 WHAT_MAX, FILE_MAX = 140, 90
-"""Characters."""
+"""The number of characters that are shown of an event's description and of a file's path."""
 
 ALSO_MAX = 12
-"""Hosts."""
+"""The number of further receivers that are named for a finding about the same two messages."""
 
 STARTS = ("host ", "station ", "stations ", "session ", "segment", "the ", "there ", "of ", "own ", "logs ")
-"""Of witnesses; others begin with a name."""
+"""The beginnings of a finding's text that may be capitalised. Other texts begin with a name."""
 
 FINDINGS_FILE = "tables/findings.parquet"
 
 
 def name(text: str) -> str:
-    """A host's or station's name: foreign text that must not change what stands around it."""
+    """Return an untrusted name as HTML that cannot affect the surrounding text."""
     return f"<bdi>{escape(shown(text, NAME_MAX))}</bdi>"
 
 
@@ -39,17 +39,17 @@ def with_code(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Proofs:
-    """How findings are shown."""
+    """A renderer of findings."""
 
     examples: int
-    """Of a kind."""
+    """The number of examples that are shown per kind."""
     logs: str
-    """The folder of the logs: files in it are shown by their path below it."""
+    """The folder of the logs. Paths are shown relative to it."""
     day: str
-    """Times in it are shown without the date."""
+    """The audited day. Its times are shown without the date."""
 
     def __call__(self, found: Sequence[Mapping[str, Any]]) -> str:
-        """One box per kind. found: of `findings` of the summary."""
+        """Return one box for each entry of `found`, which is part of the summary's `findings`."""
         return "".join(self._group(group) for group in found)
 
     def _group(self, group: Mapping[str, Any]) -> str:
@@ -76,7 +76,7 @@ class Proofs:
         also = [name(each["host"]) if each["host"] else f"station {each['station']}" for each in pair[1:]]
         if also:
             rest = [f"{len(also) - ALSO_MAX:,} more"] if len(also) > ALSO_MAX else []
-            told += f'<br><span class="soft">The same two at {listed(also[:ALSO_MAX] + rest)}</span>'
+            told += f'<br><span class="soft">The same two messages at {listed(also[:ALSO_MAX] + rest)}</span>'
         return f"<div>{told}</div>{self._places(first['log'], opened)}"
 
     def _places(self, log: Sequence[Mapping[str, Any]], opened: bool) -> str:
@@ -100,12 +100,12 @@ class Proofs:
             f'<td data-of="segment ">{"–" if kept else spot["segment"]}</td>'
             f'<td data-of="row ">{"–" if kept else spot["row"]}</td>'
             f'<td class="left">{instant(spot["wall"]).removeprefix(self.day).strip()}</td>'
-            f'<td class="left">{"of a settled day" if kept else escape(file)}</td></tr>'
+            f'<td class="left">{"carried state" if kept else escape(file)}</td></tr>'
         )
 
 
 def _by_pair(examples: Sequence[Mapping[str, Any]]) -> list[list[Mapping[str, Any]]]:
-    """Findings about the same two messages stand together."""
+    """Group the findings that concern the same two messages."""
     pairs: dict[tuple[Any, ...], list[Mapping[str, Any]]] = {}
     for i, each in enumerate(examples):
         key = (each["message"], each["other"]) if each["other"] else (i,)
@@ -114,7 +114,7 @@ def _by_pair(examples: Sequence[Mapping[str, Any]]) -> list[list[Mapping[str, An
 
 
 def _isolated(witness: str, host: str) -> str:
-    """The witness; a host name that is written from right to left does not turn the words around it."""
+    """Return a finding's text as HTML. A right-to-left host name is isolated, so that it does not reorder the text."""
     told = witness[:1].upper() + witness[1:] if witness.startswith(STARTS) else witness
     if host and any(unicodedata.bidirectional(sign) in ("R", "AL") for sign in host):
         return name(host).join(escape(part) for part in told.split(host))

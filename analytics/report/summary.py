@@ -1,7 +1,7 @@
 """The contents of report.json: verdict, counts, findings with log positions, and statistics.
 
-Two runs of the same night give the same object but for `run`. Times in us; what there is nothing to tell of is null.
-Findings are always counted in full; of each kind EXAMPLES are told.
+Two runs of the same night give the same object, except for `run`. Times are microseconds, and null means no data. All
+findings are counted, and up to `EXAMPLES` of each kind are listed.
 """
 
 from __future__ import annotations
@@ -28,30 +28,30 @@ from roamcast.transport.url_secrets import shown as redacted
 
 SCHEMA = 1
 EXAMPLES = 100
-"""Findings of a kind that are told one by one."""
+"""The number of findings that are listed per kind."""
 
 WORST, SLOWEST = 100, 12
-"""Hosts."""
+"""The lengths of the lists of the worst and the slowest hosts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class About:
-    """How a night was run: all that differs between two runs of one night."""
+    """The circumstances of a run: everything that may differ between two runs of one night."""
 
     day: str
-    """UTC day, or `nights.WHOLE`."""
+    """The UTC day, or `days.WHOLE`."""
     logs: str
     engine: str
-    """"spark 4.3.0" or "local"."""
+    """The engine's description, such as `spark 4.3.0` or `local`."""
     keys: str
     """How signatures were checked, in words."""
     software: str
     group: str
     run: str
-    """Its name, of letters, digits and -."""
+    """The run's unique name, of letters, digits and hyphens."""
     begun: int
     ended: int
-    """us"""
+    """`begun` and `ended` are microseconds since 1970."""
 
 
 def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: Figures | None = None) -> dict[str, Any]:
@@ -149,7 +149,7 @@ def _capped(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
 
 
 def _groups(rows: Iterable[Mapping[str, Any]], report: Report) -> list[dict[str, Any]]:
-    """Findings by severity and kind, violations first."""
+    """Return the findings grouped by severity and kind, violations first."""
     by: dict[tuple[str, str], list[Mapping[str, Any]]] = defaultdict(list)
     for row in rows:
         by[row["severity"], row["kind"]].append(row)
@@ -177,7 +177,7 @@ def _example(row: Mapping[str, Any], positions: Positions) -> dict[str, Any]:
 
 
 def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
-    """Places at hosts as session and position; in a station's order as position."""
+    """Return a place at a host as its session and position, and one in a station's order as its position."""
     if not place or not kind:
         return None
     if kind == "session":

@@ -5,13 +5,13 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 NAME_MAX, TEXT_MAX = 48, 600
-"""Characters of a name or a text that are shown."""
+"""The number of characters that are shown of a name and of a text."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def shown(text: str, length: int = TEXT_MAX) -> str:
-    """Foreign text without signs that move others (line ends, escapes, changes of direction), cut at `length`."""
+    """Return untrusted text with its unprintable characters escaped, shortened to `length` characters."""
     if not text.isprintable():
         text = "".join(sign if sign.isprintable() else _escaped(sign) for sign in text[: 2 * length])
     return text if len(text) <= length else text[: length - 1] + "…"
@@ -22,22 +22,22 @@ def _escaped(sign: str) -> str:
 
 
 def count(number: float) -> str:
-    """1,234,567."""
+    """Format a number with thousands separators, such as 1,234,567."""
     return f"{number:,.0f}"
 
 
 def counted(number: int, thing: str, things: str = "") -> str:
-    """1 host, 2 hosts."""
+    """Format a number with its noun, such as "1 host" or "2 hosts". `things` is an irregular plural."""
     return f"{count(number)} {thing if number == 1 else things or thing + 's'}"
 
 
 def listed(parts: list[str]) -> str:
-    """A, b and c."""
+    """Join parts as in "a, b and c"."""
     return parts[0] if len(parts) == 1 else ", ".join(parts[:-1]) + " and " + parts[-1] if parts else ""
 
 
 def duration(us: float | None) -> str:
-    """12 ms, 3.4 s, 2 h 05 min; two or three digits. None: there is none."""
+    """Format microseconds, such as "12.0 ms" or "2 h 05 min". None gives a dash."""
     if us is None:
         return "–"
     for limit, unit, name in ((1_000, 1, "µs"), (1_000_000, 1_000, "ms"), (60_000_000, 1_000_000, "s")):
@@ -53,10 +53,10 @@ def duration(us: float | None) -> str:
 
 
 def share(part: float | None) -> str:
-    """0.25 %. None: of nothing."""
+    """Format a fraction as a percentage. None gives a dash."""
     return "–" if part is None else f"{100 * part:.2f} %"
 
 
 def instant(us: int) -> str:
-    """2027-01-15 12:00:03.500000; empty for 0."""
+    """Format microseconds since 1970 as UTC, such as "2027-01-15 12:00:03.500000". 0 gives an empty string."""
     return (_EPOCH + timedelta(microseconds=us)).strftime("%Y-%m-%d %H:%M:%S.%f") if us else ""

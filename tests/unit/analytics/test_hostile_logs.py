@@ -79,7 +79,7 @@ def test_what_cannot_be_is_told_with_its_row(column: str) -> None:
     report = audit(segments)
     row = orders["seq"][2]
     told = [each["witness"] for each in report.findings.to_pylist() if each["kind"] == "segment_damaged"]
-    assert len(told) == 1 and f"(row {row} cannot be: order)" in told[0]
+    assert len(told) == 1 and f"(row {row} has an impossible value: order)" in told[0]
     assert report.verdict != "clean"
 
 

@@ -136,7 +136,7 @@ def test_keys_that_are_not_there_are_named(logs: Path) -> None:
     assert kinds(night)["keys_missing"] == {2} and kinds(night)["evidence"] == {0}
     assert {row["severity"] for row in night.report.findings.to_pylist()} == {"undecided"}
     witness = [row["witness"] for row in night.report.findings.to_pylist() if row["kind"] == "keys_missing"]
-    assert witness == ["there are no public keys of station 2 (s2) to check its signatures by"]
+    assert witness == ["the public keys of station 2 (s2) are missing, so its log is unverified"]
 
 
 @pytest.mark.parametrize(
