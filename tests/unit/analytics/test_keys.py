@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import pickle
 import random
+import shutil
 from pathlib import Path
 from typing import Any
 
+import fsspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -73,6 +75,16 @@ def kinds(night: Night) -> dict[str, set[int]]:
     return made
 
 
+@pytest.mark.parametrize("scheme", ["file", "memory"])
+def test_hidden_folders_are_not_read(logs: Path, scheme: str) -> None:
+    root = (logs / "g").rename(logs / ".hidden root")
+    shutil.copytree(root, root.with_name("copy")).rename(root / ".snapshot")
+    fsspec.filesystem("memory").put(f"{root}/", str(root), recursive=True)
+    files = LogFolder(engine(), f"{scheme}://{root}")
+    assert len(files) == 2 and keys.load(files)[1] == []
+    fsspec.filesystem("memory").rm(str(root), recursive=True)
+
+
 def test_honest_uploads_are_clean(logs: Path) -> None:
     assert audited(logs).report.verdict == "clean" and not kinds(audited(logs))
     known, found = load(logs)
@@ -124,7 +136,7 @@ def test_keys_that_are_not_there_are_named(logs: Path) -> None:
     assert kinds(night)["keys_missing"] == {2} and kinds(night)["evidence"] == {0}
     assert {row["severity"] for row in night.report.findings.to_pylist()} == {"undecided"}
     witness = [row["witness"] for row in night.report.findings.to_pylist() if row["kind"] == "keys_missing"]
-    assert witness == ["there are no public keys of station 2 (s2) to check its signatures by"]
+    assert witness == ["the public keys of station 2 (s2) are missing, so its log is unverified"]
 
 
 @pytest.mark.parametrize(
