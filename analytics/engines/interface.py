@@ -35,6 +35,9 @@ class Engine(Protocol):
     def hash_function(self) -> str:
         """The SQL function that makes a 64-bit hash of any number of values."""
 
+    def expect(self, events: int) -> None:
+        """Prepare for a run with so many events."""
+
     def keep(self, name: str, sql: str) -> None:
         """Compute a query and store its result as the relation `name`."""
 

@@ -77,6 +77,9 @@ class LocalEngine:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def expect(self, events: int) -> None:
+        """See `Engine`. DuckDB adapts by itself."""
+
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
         self._create("TABLE", name, sql)

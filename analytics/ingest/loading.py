@@ -121,6 +121,7 @@ def _declare_views(
                 stored, len(carried), lambda index: event_batches(-1 - index, carried[index], 0), SCHEMA
             ),
         )
+    workspace.engine.expect(counts.total() + carried_counts.total())
     for event in EVENTS:
         sql = event_view(event, "events") + (exclusion if counts[event] else " AND false")
         if carried_counts[event]:

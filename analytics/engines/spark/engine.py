@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pyarrow as pa  # type: ignore[import-untyped]
 
 from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
+from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.session import failing, reason, start
 from roamcast.analytics.engines.spark.stores import ArrowTask, Store, open_store
 from roamcast.transport.url_secrets import shown
@@ -54,6 +55,7 @@ class SparkEngine:
         self._resources = ExitStack()
         self._store: Store = open_store(session, staging)
         self._names: set[str] = set()
+        self._tunable: set[str] = set()
         self._resources.callback(self._store.close)
         self._resources.callback(self._drop_all)
 
@@ -78,9 +80,11 @@ class SparkEngine:
             EngineError: Java or pyspark is missing, or Spark does not start.
         """
         with ExitStack() as resources:
-            session, is_local = resources.enter_context(start(master, conf or {}, scratch))
+            session, is_local, is_borrowed = resources.enter_context(start(master, conf or {}, scratch))
             engine = cls(session, staging or (scratch if is_local else None))
             resources.callback(engine._resources.close)
+            if is_local and not is_borrowed:
+                engine._tunable = {name for name in tuning.for_size(0, 1) if session.conf.get(name, None) is None}
             engine._resources = resources.pop_all()
         return engine
 
@@ -100,6 +104,15 @@ class SparkEngine:
         self.close()
 
     # ---- Engine ----
+
+    def expect(self, events: int) -> None:
+        """See `Engine`. Only a local session from `started` is adjusted, and not in what its user has set."""
+        if not self._tunable:
+            return
+        with failing("Spark failed"):
+            settings = tuning.for_size(events, self.session.sparkContext.defaultParallelism)
+            for name in self._tunable:
+                self.session.conf.set(name, settings[name])
 
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""

@@ -1,8 +1,7 @@
 """Start of the Spark session, and one-line summaries of Spark's errors.
 
-Without a master from the caller, spark-submit, the environment or Spark's own configuration it is local on all cores,
-bound to the loopback; no name has to resolve and no network is needed then. What the JVM writes goes to a file: of a
-failure one line is told.
+If neither the caller, spark-submit, the environment nor Spark's configuration names a master, the session is local. It
+then uses all cores and binds to loopback, so it needs no network. The JVM's output goes to a file.
 """
 
 from __future__ import annotations
@@ -16,9 +15,10 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from roamcast.analytics.engines.interface import EngineError
+from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.java import java_home
 from roamcast.analytics.engines.staging import Staging
 from roamcast.transport.url_secrets import shown
@@ -29,40 +29,22 @@ if TYPE_CHECKING:
 
 CONNECT = "sc://"
 LOCAL = "local[*,4]"
-"""All cores; a task may fail three times, as on a cluster: a worker process that dies costs nothing but time."""
+"""All cores. A task may fail three times, as on a cluster, so the run survives the death of a worker process."""
 
-ALWAYS = {
-    "spark.app.name": "roamcast-audit",
-    "spark.ui.showConsoleProgress": "false",
-    "spark.sql.maxConcurrentOutputFileWriters": "32",  # events are split by kind without a sort
-    "spark.sql.constraintPropagation.enabled": "false",  # its planning time grows steeply with the columns per station
-    "spark.sql.adaptive.maxShuffledHashJoinLocalMapThreshold": "16m",  # small partitions are joined without a sort
-    "spark.sql.limit.initialNumPartitions": "1000",  # a check usually finds nothing, so it reads everything anyway
-    "spark.sql.windowExec.buffer.in.memory.threshold": str(1 << 17),  # one block of the macro `scan`
-}
 
-JAVA_OPTIONS = (
-    "-XX:+IgnoreUnrecognizedVMOptions -XX:MaxInlineLevel=4 -XX:FreqInlineSize=100 "
-    "-XX:Tier4InvocationThreshold=200000 -XX:Tier4MinInvocationThreshold=20000 -XX:Tier4CompileThreshold=200000 "
-    "-XX:Tier4BackEdgeThreshold=200000"
-)
-"""Each step generates new code, so Java's optimising compiler would take a third of the CPU time by default."""
+class Started(NamedTuple):
+    """A session that is ready."""
 
-OF_LOCAL = {
-    "spark.driver.host": "127.0.0.1",
-    "spark.driver.bindAddress": "127.0.0.1",
-    "spark.driver.defaultJavaOptions": JAVA_OPTIONS,
-    "spark.ui.enabled": "false",
-    # Spark merges small partitions. Each task writes one shuffle file for all of them.
-    "spark.sql.shuffle.partitions": "128",
-    "spark.sql.adaptive.advisoryPartitionSizeInBytes": "16m",
-    "spark.shuffle.sort.bypassMergeThreshold": "0",
-}
+    session: SparkSession
+    is_local: bool
+    """Whether its tasks run on this machine."""
+    is_borrowed: bool
+    """Whether it was active before."""
 
 
 @contextmanager
-def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator[tuple[SparkSession, bool]]:
-    """Yield a session, and whether its tasks run on this machine. An active session is used and left running.
+def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator[Started]:
+    """Yield a session. An active session is used and left running.
 
     Args:
         master: A master or an `sc://` URL of Spark Connect. With None, the surroundings decide.
@@ -79,7 +61,7 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator
             f"a dependency of the Spark engine is missing ({error}): pip install 'roamcast[audit]'"
         ) from None
     if (active := SparkSession.getActiveSession()) is not None:
-        yield active, str(active.conf.get("spark.master", "")).startswith("local")
+        yield Started(active, _is_local(active), is_borrowed=True)
         return
     remote = master if master and master.startswith(CONNECT) else None if master else os.environ.get("SPARK_REMOTE")
     with closing(Staging(scratch)) as folder:
@@ -89,17 +71,21 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator
         else:
             session = _classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log")
         try:
-            yield session, not remote and str(session.conf.get("spark.master")).startswith("local")
+            yield Started(session, not remote and _is_local(session), is_borrowed=False)
         finally:
             with suppress(Exception):  # the JVM may have died
                 session.stop()
+
+
+def _is_local(session: SparkSession) -> bool:
+    return str(session.conf.get("spark.master", "")).startswith("local")
 
 
 def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Path) -> SparkSession:
     from pyspark import SparkConf
     from pyspark.sql import SparkSession
 
-    settings, variables = _settings(master or conf.get("spark.master"), scratch)
+    settings, variables = _settings(master or conf.get("spark.master"), conf, scratch)
     settings |= conf
     made = SparkConf(loadDefaults=False).setAll(list(settings.items()))
     with tempfile.TemporaryDirectory(prefix="roamcast-java-") as folder, log.open("ab") as output:
@@ -113,38 +99,48 @@ def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Pat
     return session
 
 
-def _settings(master: str | None, scratch: str) -> tuple[dict[str, str], dict[str, str]]:
-    """Settings of Spark, and variables of the environment."""
-    settings = dict(ALWAYS)
-    if master is None and not is_told(os.environ):
+def _settings(master: str | None, conf: Mapping[str, str], scratch: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the audit's settings of Spark and its environment variables."""
+    settings = {"spark.app.name": "roamcast-audit", "spark.ui.showConsoleProgress": "false", **tuning.EVERYWHERE}
+    if master is None and not has_master(os.environ):
         master = LOCAL
     if master is not None:
         settings["spark.master"] = master
     if master is None or not master.startswith("local"):
         return settings, {}
-    settings |= OF_LOCAL
-    settings |= {"spark.local.dir": scratch, "spark.sql.warehouse.dir": scratch}
+    configured = " ".join([*conf.values(), *os.environ.values(), _defaults(os.environ)])
+    settings |= tuning.on_one_machine(configured) | {
+        "spark.driver.host": "127.0.0.1",
+        "spark.driver.bindAddress": "127.0.0.1",
+        "spark.ui.enabled": "false",
+        "spark.local.dir": scratch,
+        "spark.sql.warehouse.dir": scratch,
+    }
     python = {"PYSPARK_PYTHON": sys.executable, "PYSPARK_DRIVER_PYTHON": sys.executable}
     return settings, {**python, "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_LOCAL_HOSTNAME": "localhost"}
 
 
-def is_told(environment: Mapping[str, str]) -> bool:
-    """Whether spark-submit, the environment or Spark's configuration say which master to use."""
+def has_master(environment: Mapping[str, str]) -> bool:
+    """Return whether spark-submit, the environment or Spark's configuration names a master."""
     if "PYSPARK_GATEWAY_PORT" in environment or environment.get("MASTER"):
         return True
     if re.search(r"--master\b|spark\.master=", environment.get("PYSPARK_SUBMIT_ARGS", "")):
         return True
+    return bool(re.search(r"(?m)^\s*spark\.master[\s=:]", _defaults(environment)))
+
+
+def _defaults(environment: Mapping[str, str]) -> str:
+    """Return the text of spark-defaults.conf, if there is one."""
     folder = environment.get("SPARK_CONF_DIR") or os.path.join(environment.get("SPARK_HOME", ""), "conf")
     try:
-        text = Path(folder, "spark-defaults.conf").read_text()
+        return Path(folder, "spark-defaults.conf").read_text()
     except (OSError, UnicodeDecodeError):
-        return False
-    return bool(re.search(r"(?m)^\s*spark\.master[\s=:]", text))
+        return ""
 
 
 @contextmanager
 def deferred_signals() -> Iterator[None]:
-    """Let SIGTERM and SIGINT come behind this: a JVM whose start is cut short would stay for good."""
+    """Postpone SIGTERM and SIGINT, because a JVM whose start is interrupted never exits."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -173,7 +169,7 @@ def _context(conf: SparkConf, output: int) -> SparkContext:
 
 @contextmanager
 def environment(variables: Mapping[str, str]) -> Iterator[None]:
-    """Set variables of the environment for a while."""
+    """Set environment variables temporarily."""
     before = {name: os.environ.get(name) for name in variables}
     os.environ.update(variables)
     try:
@@ -188,7 +184,7 @@ def environment(variables: Mapping[str, str]) -> Iterator[None]:
 
 @contextmanager
 def failing(what: str, log: Path | None = None) -> Iterator[None]:
-    """Turn whatever Spark raises into an EngineError of one line; log: where else the reason may stand."""
+    """Convert any exception into a one-line `EngineError`. `log` is the JVM's output, which may have the cause."""
     try:
         yield
     except EngineError:
@@ -198,11 +194,11 @@ def failing(what: str, log: Path | None = None) -> Iterator[None]:
 
 
 def reason(error: Exception, log: Path | None = None) -> str:
-    """The one line of a failure that says most."""
+    """Return the most informative line of a failure."""
     if isinstance(error, ConnectionError) or type(error).__name__ == "Py4JNetworkError":
         return "Spark's Java process has ended (out of memory, or killed?)"
     text = str(error)
-    with suppress(Exception):  # it is no failure of Java, or that has died
+    with suppress(Exception):  # it is no Java exception, or the JVM has died
         text = error.java_exception.getMessage() or text  # type: ignore[attr-defined]
     if log is not None and ("JAVA_GATEWAY_EXITED" in text or "stopped SparkContext" in text):
         text = _of_log(_lines(log.read_text(errors="replace"))) or text
@@ -215,7 +211,7 @@ def reason(error: Exception, log: Path | None = None) -> str:
 
 
 def _of_log(lines: list[str]) -> str:
-    """What the JVM says of its end: the plainest there is."""
+    """Return the most specific reason for its exit that the JVM has logged."""
     for pattern in (
         r"Reason: (.+)",
         r"(Error occurred during initialization of VM)",

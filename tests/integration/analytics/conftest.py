@@ -13,19 +13,13 @@ from moto.server import ThreadedMotoServer
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from tests.integration.analytics.jvm import FAST_JAVA
 
-FAST = {
-    "spark.driver.extraJavaOptions": FAST_JAVA,
-    "spark.sql.shuffle.partitions": "2",
-    "spark.sql.adaptive.enabled": "false",
-    "spark.sql.codegen.wholeStage": "false",
-}
-"""Settings under which tiny inputs take the least time."""
-
 
 @pytest.fixture(scope="session")
 def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkEngine]:
     staging = tmp_path_factory.mktemp("staging")
-    with SparkEngine.started(str(staging), master="local[2,4]", conf=FAST) as engine:
+    with SparkEngine.started(
+        str(staging), master="local[2,4]", conf={"spark.driver.extraJavaOptions": FAST_JAVA}
+    ) as engine:
         yield engine
     assert list(staging.iterdir()) == []
 

@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.java import java_home
-from roamcast.analytics.engines.spark.session import is_told, reason
+from roamcast.analytics.engines.spark.session import has_master, reason
 
 FAKE = """#!/bin/sh
 case "$1" in --add-modules=*) [ {vector} = yes ] || exit 1; shift;; esac
@@ -86,15 +86,15 @@ def test_without_any_all_three_ways_are_named(tmp_path: Path) -> None:
 
 
 def test_who_else_may_say_the_master(tmp_path: Path) -> None:
-    assert not is_told({})
-    assert is_told({"PYSPARK_GATEWAY_PORT": "1"}) and is_told({"MASTER": "yarn"})
-    assert is_told({"PYSPARK_SUBMIT_ARGS": "--master yarn pyspark-shell"})
+    assert not has_master({})
+    assert has_master({"PYSPARK_GATEWAY_PORT": "1"}) and has_master({"MASTER": "yarn"})
+    assert has_master({"PYSPARK_SUBMIT_ARGS": "--master yarn pyspark-shell"})
     defaults = tmp_path / "conf" / "spark-defaults.conf"
     defaults.parent.mkdir()
     defaults.write_text("# spark.master  yarn\nspark.executor.memory 2g\n")
-    assert not is_told({"SPARK_HOME": str(tmp_path)})
+    assert not has_master({"SPARK_HOME": str(tmp_path)})
     defaults.write_text("spark.executor.memory 2g\nspark.master   yarn\n")
-    assert is_told({"SPARK_HOME": str(tmp_path)}) and is_told({"SPARK_CONF_DIR": str(defaults.parent)})
+    assert has_master({"SPARK_HOME": str(tmp_path)}) and has_master({"SPARK_CONF_DIR": str(defaults.parent)})
 
 
 WORKER = """
