@@ -96,7 +96,6 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     for flag, description in {
         "--lan": "configuration replication: recovery and propagation; latency cost of the setting `copies`",
         "--log": "CPU and bytes per delivery log event",
-        "--audit": "CPU and memory of the audit on both engines, as logs, hosts and stations grow",
         "--topics": "topics, subscriptions, permissions, presence and direct messages",
         "--headers": "causal header size by station count and traffic pattern",
         "--live": "latency and loss of live messages by offered load, and under floods",
@@ -105,6 +104,15 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
     }.items():
         modes.add_argument(flag, action="store_true", help=description)
+    modes.add_argument(
+        "--audit",
+        nargs="?",
+        type=int,
+        const=0,
+        metavar="EVENTS",
+        help="CPU and memory of the audit on both engines, as logs, hosts and stations grow; "
+        "or one audit of so many order events",
+    )
     modes.add_argument(
         "--links",
         nargs="*",
@@ -120,6 +128,8 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         parser.error("--hosts takes comma-separated integers, such as 100,1000")
     if not all(2 <= number <= 5_000 for number in args.hosts):
         parser.error("--hosts: each count must be between 2 and 5000")
+    if args.audit and args.audit < 1_000:
+        parser.error("--audit: EVENTS must be at least 1000")
     return args
 
 
@@ -176,10 +186,10 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
         return cluster_load.measure, cluster_tables.report, lambda results: True
     if args.failover:
         return failover.measure, failover.report, failover.passed
-    if args.audit:
+    if args.audit is not None:
         from benchmarks import audit, audit_tables
 
-        return audit.measure, audit_tables.report, audit_tables.passed
+        return lambda workdir, plan: audit.measure(workdir, plan, args.audit), audit_tables.report, audit_tables.passed
     return measure, report, passed
 
 
@@ -244,7 +254,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.topics or args.live or args.headers or args.clusters or args.failover
-    signal.alarm(AUDIT_LIMIT_S if args.audit else LONG_LIMIT_S if long else LIMIT_S)
+    signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
     try:

@@ -13,7 +13,7 @@ from multiprocessing import get_context
 from pathlib import Path
 
 from benchmarks import synthetic_logs
-from benchmarks.child import Json
+from benchmarks.child import ChildFailed, Json
 from benchmarks.cpu import watch
 from benchmarks.plan import Plan
 from benchmarks.release import RELEASE, export
@@ -31,11 +31,8 @@ FEW_HOSTS = "100 hosts"
 MANY_HOSTS = "3,000 hosts"
 BUSY_HOST = "one host has half"
 MANY_STATIONS = "50 stations"
+CHOSEN = "chosen size"
 RELEASED = "large, version 0.1.0"
-
-
-class NotClean(Exception):
-    """The audit failed, or reported findings on correct logs."""
 
 
 def shapes(order_events: int) -> dict[str, Shape]:
@@ -67,7 +64,7 @@ def audit(logs: Path, engine: str, code: Path | None = None) -> Json:
             process.terminate()
     wall_s = time.monotonic() - begin
     if process.returncode:
-        raise NotClean(printed.read_text())
+        raise ChildFailed(f"the audit of correct logs exited with {process.returncode}:\n{printed.read_text()}")
     report = json.loads((out / "all" / "report.json").read_text())
     shutil.rmtree(out)
     driver = used.pop(process.pid)
@@ -82,10 +79,10 @@ def audit(logs: Path, engine: str, code: Path | None = None) -> Json:
     }
 
 
-def measure(workdir: Path, plan: Plan) -> Json:
-    """Measure every case on both engines. The released version is left out if the git history lacks it."""
+def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
+    """Measure every case on both engines, or one with `order_events`."""
     logs = workdir / "logs"
-    cases = {}
+    cases: Json = {}
 
     def run(name: str, shape: Shape, code: Path | None = None) -> None:
         cases[name] = {"order_events": shape.messages * shape.stations}
@@ -93,7 +90,8 @@ def measure(workdir: Path, plan: Plan) -> Json:
             cases[name][engine] = audit(logs, engine, code)
             plan.progress(f"{name} on {engine}: {cases[name][engine]['wall_s']:.0f} s")
 
-    for name, shape in shapes(plan.audit_order_events).items():
+    chosen = {CHOSEN: shapes(order_events)[LARGE]} if order_events else shapes(plan.audit_order_events)
+    for name, shape in chosen.items():
         with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:  # so that its memory is returned
             pool.submit(synthetic_logs.write, shape, logs).result()
         run(name, shape)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from benchmarks.audit import BUSY_HOST, FEW_HOSTS, LARGE, LOCAL, MANY_HOSTS, MANY_STATIONS, SMALL, SPARK
+from benchmarks.audit import BUSY_HOST, FEW_HOSTS, LARGE, LOCAL, MANY_HOSTS, MANY_STATIONS, RELEASED, SMALL, SPARK
 from benchmarks.child import Json
 from benchmarks.tables import table
 
@@ -22,6 +22,8 @@ class Limit(NamedTuple):
 def limits(results: Json) -> Iterator[Limit]:
     """Yield the figures that must not be exceeded."""
     cases = results["audit"]
+    if SMALL not in cases:
+        return
     small = cases[SMALL][SPARK]
     for name in (LARGE, BUSY_HOST, MANY_STATIONS):
         spark = cases[name][SPARK]
@@ -34,6 +36,9 @@ def limits(results: Json) -> Iterator[Limit]:
     if cases[LARGE]["order_events"] >= CPU_LIMITED_FROM:
         driver, total = (cases[LARGE][SPARK][key] - small[key] for key in ("driver_cpu_s", "cpu_s"))
         yield Limit("driver's share of the added CPU, %", 100 * driver / total, 10)
+        for engine, most in ((SPARK, 3), (LOCAL, 2)) if RELEASED in cases else ():
+            ratio = cases[LARGE][engine]["cpu_s"] / cases[RELEASED][engine]["cpu_s"]
+            yield Limit(f"CPU against version 0.1.0 on {engine}, ratio", ratio, most)
 
 
 def report(results: Json) -> str:
@@ -63,11 +68,15 @@ def report(results: Json) -> str:
         for engine in (SPARK, LOCAL)
     ]
     notes = [
-        "From signed files to the published report; local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
+        "The whole command, on local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
         "10 stations, 200 hosts and 99 % direct messages, unless named otherwise. The host cases have no broadcasts.",
     ]
-    checked = [[limit.name, f"{limit.value:.1f}", f"{limit.most:g}"] for limit in limits(results)]
-    return table("Audit", head, rows, notes) + "\n" + table("Limits", ["", "measured", "at most"], checked)
+    checked = [
+        [limit.name, f"{limit.value:.1f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]
+        for limit in limits(results)
+    ]
+    text = table("Audit", head, rows, notes)
+    return text + "\n" + table("Limits", ["", "measured", "at most", ""], checked) if checked else text
 
 
 def passed(results: Json) -> bool:

@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.analytics.model.evidence import Columns, Segment
 from roamcast.analytics.model.tables import Ints
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
-from roamcast.transport.segment.format import SegmentHeader
-from roamcast.transport.segment.keys import KEYS_NAME, KeysFile, StationKeys, key_id, keys_text
+from roamcast.transport.segment.format import SegmentHeader, key_id
+from roamcast.transport.segment.keys import KEYS_NAME, KeysFile, StationKeys, keys_text
 from roamcast.transport.segment.writer import SegmentEncoder
 
 GROUP = "synthetic"
@@ -201,8 +201,18 @@ def write(shape: Shape, directory: Path, segment_events: int = 1 << 17) -> None:
         (folder / KEYS_NAME).write_text(keys_text(KeysFile(GROUP, own.id, BEGIN, keys)))
         prev = b""
         for seq, rows in enumerate(_chunks(group.events(station), segment_events), 1):
-            about = {"id": own.id, "slot": own.slot, "seq": seq, "prev": prev, "key": key_id(publics[station])}
-            encoder = SegmentEncoder(SegmentHeader(writer="station", group=GROUP, opened=BEGIN, generation=1, **about))
+            header = SegmentHeader(
+                writer="station",
+                group=GROUP,
+                id=own.id,
+                slot=own.slot,
+                generation=1,
+                seq=seq,
+                prev=prev,
+                opened=BEGIN,
+                key=key_id(publics[station]),
+            )
+            encoder = SegmentEncoder(header)
             (folder / f"{seq:08d}.rclog").write_bytes(_encoded(encoder, rows, secrets[station]))
             prev = encoder.end
 

@@ -159,6 +159,8 @@ def _failing() -> Iterator[None]:
         ) from None
     except (duckdb.IOException, OSError) as error:
         raise EngineError(f"the staging directory cannot be used ({error}); choose another with --staging") from None
+    except duckdb.Error as error:
+        raise EngineError(f"the local engine failed: {str(error).splitlines()[0]}") from error
     except RuntimeError as error:
         if isinstance(error.__cause__, KeyboardInterrupt | SystemExit):  # a signal handler ran during the query
             raise error.__cause__ from None

@@ -1,0 +1,54 @@
+"""The storage and the settings that only large nights use."""
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from benchmarks import synthetic_logs
+from roamcast.analytics.checks.report import SCHEMAS
+from roamcast.analytics.engines import local, parts
+from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.spark import tuning
+from tests.unit.analytics.auditing import audit
+
+
+def test_events_in_parquet_files_give_the_same_result_as_in_memory(tmp_path, monkeypatch):
+    segments = synthetic_logs.Group(synthetic_logs.Shape(200, stations=3, hosts=5, direct=0.5)).segments()
+    del segments[1]
+    expected = audit(segments)
+    monkeypatch.setattr(local, "BATCH_ROWS", 50)
+    staging = tmp_path / "it's [1] *event=7"
+    with LocalEngine(str(staging)) as engine:
+        report = audit(segments, engine=engine)
+        assert list(staging.rglob("*.parquet"))
+        assert report.findings.num_rows and report.findings == expected.findings
+        for name in SCHEMAS:
+            assert report.table(name).to_pylist() == expected.table(name).to_pylist(), name
+        report.workspace.close()
+        assert not list(staging.rglob("*.parquet"))
+
+
+def test_a_repeated_task_replaces_its_part_and_a_failed_one_adds_nothing(tmp_path, monkeypatch):
+    monkeypatch.setattr(parts, "ROW_GROUP", 2)
+
+    def batches(fails=False):
+        for event, values in ((1, [1, 2]), (2, [3]), (1, [4])):
+            yield pa.record_batch({"value": values, "event": [event] * len(values)})
+        if fails:
+            raise MemoryError
+
+    with pytest.raises(MemoryError):
+        parts.write_part(tmp_path, 1, batches(fails=True))
+    parts.write_part(tmp_path, 0, batches())
+    parts.write_part(tmp_path, 0, batches())
+    assert pq.read_table(tmp_path).sort_by("value").to_pydict() == {"value": [1, 2, 3, 4], "event": [1, 1, 2, 1]}
+
+
+@pytest.mark.parametrize(("events", "partitions"), [(1_000, 1), (500_000, 4), (5_000_000, 8), (50_000_000, 80)])
+def test_partitions_grow_with_the_events(events, partitions):
+    assert tuning.for_size(events, cores=4)["spark.sql.shuffle.partitions"] == str(partitions)
+
+
+def test_the_users_garbage_collector_is_kept():
+    assert "GC" in tuning.on_one_machine("-Xss2m")["spark.driver.defaultJavaOptions"]
+    assert "GC" not in tuning.on_one_machine("-Xss2m -XX:+UseZGC")["spark.driver.defaultJavaOptions"]
