@@ -9,6 +9,18 @@
 --
 -- Vector timestamps only add links. A false one can cause more work, but can neither hide a violation nor cause one.
 
+-- table sender_links
+-- The links to the sender's previous message, unless that is an earlier entry of the same origin. If it was resent, the
+-- link leads to the entry that the later message's station ordered first.
+SELECT id, cause
+FROM (
+    SELECT y.id, min_by(x.id, coalesce({{ pick('x.p', 'y.slot') }}, {{ PLACE_ZERO }} + x.slot)) AS cause
+    FROM sends s
+    JOIN entries y ON y.client = s.client AND y.number = s.number AND y.is_sent
+    JOIN entries x ON x.client = s.client AND x.number = s.previous AND x.is_sent
+    GROUP BY y.id)
+WHERE cause > id OR {{ slot_of('cause') }} <> {{ slot_of('id') }}
+
 -- view links
 -- Each entry is also linked to the previous one of its origin. `runs` shows where a station breaks those links.
 SELECT x.id, {{ id('k.slot', pick('c.r', 'k.slot')) }} AS cause
@@ -16,12 +28,7 @@ FROM causes c JOIN entries x ON x.client = c.client AND x.number = c.number AND 
 CROSS JOIN {{ all_slots('k') }}
 WHERE {{ pick('c.r', 'k.slot') }} IS NOT NULL
 UNION ALL
--- Of a resent message, the next one follows only the entry that its own station ordered first.
-SELECT y.id, min_by(x.id, coalesce({{ pick('x.p', 'y.slot') }}, {{ PLACE_ZERO }} + x.slot))
-FROM sends s
-JOIN entries y ON y.client = s.client AND y.number = s.number AND y.is_sent
-JOIN entries x ON x.client = s.client AND x.number = s.previous AND x.is_sent
-GROUP BY y.id
+SELECT id, cause FROM sender_links
 UNION ALL
 SELECT {{ id('slot', 'n') }}, {{ id('entry', 'value') }} FROM stamp_changes WHERE value > 0
 

@@ -6,7 +6,7 @@ import glob
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
 from pathlib import Path
@@ -18,8 +18,8 @@ from roamcast.analytics.engines.interface import EngineError, Row, apply_to_grou
 from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
 
-MEMORY_LIMIT = "512MB"
-"""What DuckDB may hold before it spills to the staging directory."""
+MEMORY_LIMITS = ("512MB", "1GB", "2GB", "4GB")
+"""What DuckDB may hold before it spills to the staging directory. A statement that fails is repeated with the next."""
 
 THREADS_MAX = 2
 """Each thread needs its own share of the memory limit."""
@@ -55,7 +55,7 @@ class LocalEngine:
         self._kinds: dict[str, str] = {}
         self._database = duckdb.connect(
             config={
-                "memory_limit": MEMORY_LIMIT,
+                "memory_limit": MEMORY_LIMITS[0],
                 "threads": min(THREADS_MAX, os.cpu_count() or 1),
                 "disabled_optimizers": "compressed_materialization",  # it costs more than it saves on these columns
                 "temp_directory": str(self._staging.path),
@@ -101,9 +101,7 @@ class LocalEngine:
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
         with _failing():
-            result = self._database.execute(sql)
-            names = [column[0] for column in result.description]
-            return [dict(zip(names, values, strict=True)) for values in result.fetchall()]
+            return self._execute(sql, MEMORY_LIMITS)
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`."""
@@ -118,8 +116,23 @@ class LocalEngine:
 
     def _create(self, kind: str, name: str, sql: str) -> None:
         with _failing():
-            self._database.execute(f"CREATE {kind} {name} AS {sql}")
+            self._execute(f"CREATE {kind} {name} AS {sql}", MEMORY_LIMITS)
         self._kinds[name] = kind
+
+    def _execute(self, sql: str, limits: Sequence[str]) -> list[Row]:
+        """Run a statement under the first limit, which is in force, or under a later one if it needs more memory."""
+        try:
+            result = self._database.execute(sql)
+            names = [column[0] for column in result.description]
+            return [dict(zip(names, values, strict=True)) for values in result.fetchall()]
+        except duckdb.OutOfMemoryException:
+            if len(limits) == 1:
+                raise
+        self._database.execute(f"SET memory_limit = '{limits[1]}'")
+        try:
+            return self._execute(sql, limits[1:])
+        finally:
+            self._database.execute(f"SET memory_limit = '{limits[0]}'")
 
     def _store(self, name: str, batches: Iterator[pa.RecordBatch], schema: pa.Schema) -> None:
         """Store a few rows in memory, and more as Parquet files, which DuckDB reads without holding them."""

@@ -7,6 +7,7 @@ import pytest
 from benchmarks import synthetic_logs
 from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines import local, parts
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark import tuning
 from tests.unit.analytics.auditing import audit
@@ -52,3 +53,17 @@ def test_partitions_grow_with_the_events(events, partitions):
 def test_the_users_garbage_collector_is_kept():
     assert "GC" in tuning.on_one_machine("-Xss2m")["spark.driver.defaultJavaOptions"]
     assert "GC" not in tuning.on_one_machine("-Xss2m -XX:+UseZGC")["spark.driver.defaultJavaOptions"]
+
+
+def test_a_statement_gets_more_memory_if_it_cannot_spill(monkeypatch):
+    unspillable = "SELECT size(collect_list(range)) AS count FROM range(3000000)"
+    limit = "SELECT current_setting('memory_limit') AS value"
+    monkeypatch.setattr(local, "MEMORY_LIMITS", ("4MB", "8MB", "256MB"))
+    with LocalEngine() as engine:
+        before = engine.rows(limit)
+        assert engine.rows(unspillable) == [{"count": 3_000_000}]
+        assert engine.rows(limit) == before
+
+        monkeypatch.setattr(local, "MEMORY_LIMITS", ("4MB", "8MB"))
+        with pytest.raises(EngineError, match=r"ran out of memory .* use --engine spark"):
+            engine.rows(unspillable)
