@@ -1,12 +1,14 @@
 """Trusted signing keys, from the uploaded keys.json files or from a pinned key file.
 
 A station's key is trusted if its own keys.json lists it and, in a group of several, another station's file does too.
-A disagreement between the files makes the audit undecided. A file counts only as the statement of the station whose
-folder contains it. See docs/reference/delivery-log.md.
+A disagreement between the files makes the audit undecided. Folders may be copied and renamed: of a station's files,
+those closest to where it uploads count, and the others must add no key. A file in another station's folder never
+counts. See docs/reference/delivery-log.md.
 """
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -24,6 +26,8 @@ Finding = dict[str, Any]
 Station = tuple[str, str, int]
 """(group, id, slot)"""
 
+_STATION_FOLDER = re.compile(r"(.+)-[0-9a-f]{16}")
+
 
 @dataclass(slots=True)
 class Keys:
@@ -31,6 +35,12 @@ class Keys:
 
     known: dict[Station, tuple[str, ...]] = field(default_factory=dict)
     """The Ed25519 public keys of each station, in hexadecimal."""
+    listed: frozenset[Station] = frozenset()
+    """The stations that the key files name, including those without trusted keys."""
+
+    def names(self, group: str) -> dict[int, str]:
+        """Return the id of each listed station of a group, by slot."""
+        return {slot: id for its_group, id, slot in sorted(self.listed) if its_group == group}
 
     def __call__(self, header: Mapping[str, Any]) -> Verify | None:
         """Return a verifier that accepts only the keys of the station that the header names."""
@@ -69,7 +79,8 @@ def from_file(path: Path) -> Keys:
         file = read_keys(path.read_bytes())
     except DecodeError as error:
         raise ValueError(f"{path} is not a key file from `mss-station logs keys`: {error.reason}") from None
-    return Keys({(file.group, each.id, each.slot): each.keys for each in file.stations})
+    known = {(file.group, each.id, each.slot): each.keys for each in file.stations}
+    return Keys(known, frozenset(known))
 
 
 def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list[Finding]]:
@@ -78,16 +89,7 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     The findings are `keys_damaged`, `keys_differ` and `key_unvouched`, all undecided. A station without a keys.json has
     no keys, so its segments are `unsigned` and the completeness check reports `keys_missing`.
     """
-    found: list[Finding] = []
-    said: list[KeysFile] = []
-    depth = max((name.count("/") for name in texts), default=0)
-    for name, data in sorted(texts.items()):
-        try:
-            file = read_keys(data)
-            _check_place(file, name, depth)
-            said.append(file)
-        except DecodeError as error:
-            found.append(_damaged(root + name, error.reason))
+    said, found = _statements(texts, root)
     own: dict[Station, set[str]] = defaultdict(set)
     vouched: dict[Station, dict[str, str]] = defaultdict(dict)
     speakers: dict[str, set[str]] = defaultdict(set)
@@ -106,22 +108,60 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     for station, keys in sorted(own.items()):
         others = len(speakers[station[0]]) > 1
         known[station] = tuple(sorted(keys & vouched[station].keys() if others else keys))
-    return Keys(known), found
+    return Keys(known, frozenset(own.keys() | vouched.keys())), found
 
 
-def _check_place(file: KeysFile, name: str, depth: int) -> None:
-    """Raise DecodeError unless the file lies where its station uploads to.
+def _statements(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], list[Finding]]:
+    """Return the files that speak for their stations, and the findings about those that cannot be used or ignored."""
+    found: list[Finding] = []
+    files: dict[str, KeysFile] = {}
+    for name, data in sorted(texts.items()):
+        try:
+            file = read_keys(data)
+        except DecodeError as error:
+            found.append(_damaged(root + name, error.reason))
+            continue
+        if any(each.id == file.station for each in file.stations):
+            files[name] = file
+        else:
+            found.append(_damaged(root + name, f"it has no entry for its own station, {file.station}"))
 
-    The root of the logs may itself be the folder of a group or a station, under any name. No key file then lies deeper
-    than this one, whose path has `depth` folders.
+    distances = {name: _distance(file, name) for name, file in files.items() if not _is_with_another(file, name)}
+    closest: dict[tuple[str, str], int] = {}
+    for name in sorted(distances, key=distances.__getitem__):
+        closest.setdefault((files[name].group, files[name].station), distances[name])
+    said = {
+        name: file
+        for name, file in files.items()
+        if name in distances and distances[name] == closest[file.group, file.station]
+    }
+    agreed = {entry for file in said.values() for entry in _entries(file)}
+    for name, file in files.items():
+        if not _entries(file) <= agreed:
+            why = f"it lies outside the folder of its station, {file.station}, and lists keys that no upload confirms"
+            found.append(_damaged(root + name, why))
+    return list(said.values()), found
+
+
+def _distance(file: KeysFile, name: str) -> int:
+    """Return 0 for a file where its station uploads to, 1 if the group's folder has another name, and otherwise 2.
+
+    The root of the logs may itself be the group's folder, under any name.
     """
     folder = PurePosixPath(name).parent
-    is_of_station = folder.name.rpartition("-")[0] == file.station or depth == 0
-    is_of_group = folder.parent.name == file.group or len(folder.parts) == depth < 2
-    if not (is_of_station and is_of_group):
-        raise DecodeError(0, f"it belongs to {file.station} in {file.group}, but is not in that station's folder")
-    if not any(each.id == file.station for each in file.stations):
-        raise DecodeError(0, f"it has no entry for its own station, {file.station}")
+    if folder.name.rpartition("-")[0] != file.station:
+        return 2
+    return 0 if folder.parent.name in (file.group, "") else 1
+
+
+def _is_with_another(file: KeysFile, name: str) -> bool:
+    """Return whether a file lies in or below the folder of another station, which could have written it."""
+    folders = (_STATION_FOLDER.fullmatch(part) for part in PurePosixPath(name).parent.parts if part != file.group)
+    return any(folder and folder[1] != file.station for folder in folders)
+
+
+def _entries(file: KeysFile) -> set[tuple[Station, str]]:
+    return {((file.group, each.id, each.slot), key) for each in file.stations for key in each.keys}
 
 
 def _judged(station: Station, own: set[str], vouched: Mapping[str, str], others: bool) -> Iterator[Finding]:

@@ -255,3 +255,33 @@ def test_a_file_that_nobody_has_signed_accuses_nobody(logs: Path, about: dict[st
     night = audited(logs)
     assert night.report.verdict == "undecided" and night.report.loaded.group == "g"
     assert not [row for row in night.report.findings.to_pylist() if row["severity"] == "violation"]
+
+
+@pytest.mark.parametrize("place", ["backup/s1-0000000000000001", "g/s1 copy", "g/g/s1-0000000000000001", "s1.bak"])
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_a_copied_or_moved_station_folder_gives_the_same_keys(logs: Path, place: str, is_moved: bool) -> None:
+    honest = load(logs)
+    shutil.copytree(folder(logs, 1), logs / place)
+    if is_moved:
+        shutil.rmtree(folder(logs, 1))
+    assert load(logs) == honest
+
+
+def test_a_renamed_group_with_a_loop_and_an_outdated_copy_is_clean(logs: Path) -> None:
+    shutil.copytree(folder(logs, 1), logs / "g" / "s1.bak")
+    for slot in (1, 2):
+        tell(logs, slot, s1=(PUBLICS[1], OTHER), s2=(PUBLICS[2],))
+    group = (logs / "g").rename(logs / "renamed")
+    (group / "loop").symlink_to("..")
+    assert not kinds(audited(logs)) and load(group) == load(logs)
+
+
+@pytest.mark.parametrize("place", ["", "copy", "g/s2-0000000000000002"])
+def test_a_station_cannot_speak_for_one_that_has_not_uploaded(logs: Path, place: str) -> None:
+    shutil.rmtree(folder(logs, 2))
+    tell(logs, 1, s1=(PUBLICS[1],), s2=(OTHER,))
+    forged = (folder(logs, 1) / "keys.json").read_text().replace('"station": "s1"', '"station": "s2"')
+    assert json.loads(forged)["station"] == "s2"
+    (folder(logs, 1) / place).mkdir(parents=True, exist_ok=True)
+    (folder(logs, 1) / place / "keys.json").write_text(forged)
+    assert ("g", "s2", 2) not in load(logs)[0].known
