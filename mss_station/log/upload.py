@@ -42,6 +42,9 @@ THERE: Final = "there"
 REPAIRED: Final = "repaired"
 NOT_CLOSED: Final = "not closed"
 
+BUCKET_PROTOCOLS: Final = frozenset({"s3", "s3a", "gs", "gcs", "abfs", "abfss", "az"})
+"""The object stores whose paths begin with a bucket or container. An upload never creates one."""
+
 
 @dataclass(frozen=True, slots=True)
 class Uploaded:
@@ -106,7 +109,8 @@ def _upload(
     try:
         system, root = fsspec.core.url_to_fs(destination)
         folder = f"{root.rstrip('/')}/{info.group}/{info.id}-{info.generation:016x}"
-        system.makedirs(folder, exist_ok=True)
+        if not _has_buckets(system):  # there, folders need not exist, and makedirs would create a mistyped bucket
+            system.makedirs(folder, exist_ok=True)
         sizes = _sizes(system, folder)
     except (OSError, ValueError, ImportError) as error:
         raise UploadError(f"{shown(destination)}: cannot be written ({shown(str(error))})") from error
@@ -129,6 +133,11 @@ def _upload(
     _put(system, keys.encode(), f"{folder}/{KEYS_NAME}")
     if conflicts:
         raise conflicts[0]
+
+
+def _has_buckets(system: Any) -> bool:
+    protocols = [system.protocol] if isinstance(system.protocol, str) else system.protocol
+    return not BUCKET_PROTOCOLS.isdisjoint(protocols)
 
 
 def _sizes(system: Any, folder: str) -> dict[str, int]:
