@@ -131,7 +131,11 @@ def show_segment(options: argparse.Namespace) -> Result:
     try:
         segment = read_segment(options.file.read_bytes(), None)
     except DecodeError as error:
-        raise Error(f"{options.file} is not a log segment: {error.reason}") from None
+        detail = "" if error.reason == "not a log segment" else f": {error.reason}"
+        raise Error(f"{options.file} is not a log segment{detail}; segments are the files named *.rclog") from None
+    if options.rows and options.rows.start >= segment.events and not segment.reason:
+        rows = f"its rows are 0 to {segment.events - 1}" if segment.events else "it has no events"
+        raise Error(f"{options.file} has no row {options.rows.start}: {rows}")
     events = list_events(segment, options.rows or range(segment.events))
     code = ExitCode.PROBLEM_FOUND if segment.reason else ExitCode.OK
     if options.json:
@@ -142,7 +146,10 @@ def show_segment(options: argparse.Namespace) -> Result:
 def _row_range(text: str) -> range:
     if not (match := re.fullmatch(r"([0-9]+)(?:-([0-9]+))?", text)):
         raise argparse.ArgumentTypeError(f"{text!r} is not a row or a range of rows, such as 120 or 120-130")
-    return range(int(match[1]), int(match[2] or match[1]) + 1)
+    first, last = int(match[1]), int(match[2] or match[1])
+    if last < first:
+        raise argparse.ArgumentTypeError(f"{text!r} ends before it begins; write {last}-{first}")
+    return range(first, last + 1)
 
 
 def show_keys(options: argparse.Namespace) -> str:

@@ -160,7 +160,18 @@ def test_showing_a_bad_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
     assert "host=ann" in capsys.readouterr().out
     path.write_text("no segment")
     assert main(["logs", "show", str(path)]) == 3
-    assert "is not a log segment" in capsys.readouterr().err
+    error = capsys.readouterr().err
+    assert "is not a log segment" in error and error.count("not a log segment") == 1
+
+
+def test_rows_that_a_segment_lacks_are_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = write(story(), tmp_path)[0]
+    assert main(["logs", "show", str(path), "--rows", "900-910"]) == 3
+    assert "has no row 900: its rows are 0 to " in capsys.readouterr().err
+    assert main(["logs", "show", str(path), "--rows", "1-910"]) == 0
+    with pytest.raises(SystemExit, match="2"):
+        main(["logs", "show", str(path), "--rows", "12-10"])
+    assert "write 10-12" in capsys.readouterr().err
 
 
 def test_the_public_keys_go_with_the_segments(run: Run, home: Path, tmp_path: Path) -> None:
