@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -11,6 +13,7 @@ from tabulate import tabulate
 from roamcast.analytics.derived.vocabulary import CONSTANTS
 from roamcast.analytics.engines.interface import Engine, Row
 from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text, topic_text
 from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
@@ -19,7 +22,21 @@ from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind
 
 LINES_MAX = 200
-"""The number of a host's sent messages, and of its pending ones, that are listed."""
+"""The number of a host's sent, received and pending messages that are listed, each."""
+
+CONTROL_ENTRIES = {
+    Kind.ENROL: "a host is enrolled",
+    Kind.BIND: "an enrolled host attaches for the first time",
+    Kind.JOIN: "a new incarnation of a host joins",
+    Kind.LEAVE: "a host leaves the group",
+    Kind.EXPIRE: "a host expires",
+    Kind.PROGRESS: "the replicated state of hosts changes",
+}
+
+NEGATIVE_POSITIONS = (
+    "Negative positions number the messages that a session replays first, up to -1. A message that is sent at\n"
+    "position -1 or 0 was sent before the host had received anything from the station's order in that session."
+)
 
 STORED = (
     "acks",
@@ -48,6 +65,8 @@ class _Event(NamedTuple):
     station: int
     text: str
     source: str = ""
+    rank: int = 0
+    """Orders the events of one instant: deliveries precede the acknowledgement that sums them up, and the handoff."""
 
 
 class Timelines:
@@ -72,7 +91,9 @@ class Timelines:
         self._clients = self._workspace.rows("SELECT client, host, name FROM stored_clients")
         self._hosts = {row["host"]: shown(row["name"], NAME_MAX) for row in self._clients}
         segments = self._workspace.rows("SELECT slot, id, seq, path FROM stored_segments WHERE slot > 0 ORDER BY seq")
-        self._stations = {row["slot"]: shown(row["id"], NAME_MAX) for row in segments}
+        named = [row for row in json.loads(report)["stations"] if row["id"]]
+        self._stations = {row["station"]: shown(row["id"], NAME_MAX) for row in named}
+        self._stations |= {row["slot"]: shown(row["id"], NAME_MAX) for row in segments}
         self._paths = {(row["slot"], row["seq"]): shown(row["path"]) for row in segments}
 
     def of_message(self, slot: int, n: int) -> str:
@@ -80,6 +101,8 @@ class Timelines:
         self._workspace.define(slot=slot, n=n)
         entries = self._workspace.fetch("message_entries")
         if not entries:
+            if self._day == WHOLE:
+                raise NotInTables(f"message {slot}:{n} is not in the tables: none of the audited logs has it")
             raise NotInTables(
                 f"message {slot}:{n} is not in the tables of {self._day}; try the day it was sent with --date"
             )
@@ -95,18 +118,22 @@ class Timelines:
         )
 
     def of_host(self, name: str) -> str:
-        """Return a host's sessions, its sent and pending messages, and its findings. Raises NotInTables."""
+        """Return a host's sessions, its sent, received and pending messages, and its findings. Raises NotInTables."""
         clients = {row["client"] for row in self._clients if row["name"] == name}
         if not clients:
             raise NotInTables(f"no host is named {shown(name, NAME_MAX)!r} in the tables of {self._day}")
         self._workspace.define(clients=clients)
         sends, pending = self._workspace.fetch("host_sends"), self._workspace.fetch("host_pending")
-        events = [*self._attendance(), *map(self._sent, reversed(sends))]
+        received = self._workspace.fetch("host_deliveries")
+        events = [*self._attendance(), *map(self._sent, reversed(sends)), *map(self._received, received)]
         waiting = [f"  {row['slot']}:{row['n']}  {instant(row['wall'])}  {self._described(row)}" for row in pending]
         return _joined(
             f"Host {shown(name, NAME_MAX)}",
             self._table(events),
             f"Only the last {len(sends)} of its {sends[0]['total']:,} messages are listed." if _is_cut(sends) else "",
+            f"Only the last {len(received)} of the {received[0]['total']:,} messages that it received are listed."
+            if _is_cut(received)
+            else "",
             "\n".join(
                 [f"{counted(pending[0]['total'], 'message')} still pending:", *waiting, *["  ..."] * _is_cut(pending)]
             )
@@ -141,7 +168,7 @@ class Timelines:
             text = {ENROLLED: "is enrolled", EXPIRED: "expires or is replaced"}.get(row["what"], "leaves the group")
             yield _Event(row["wall"], row["station"], text)
         for row in fetch("host_handoffs"):
-            yield _Event(row["wall"], row["station"], f"is handed off to {self._station(row['to'])}")
+            yield _Event(row["wall"], row["station"], f"is handed off to {self._station(row['to'])}", rank=2)
         for row in fetch("host_ends"):
             what = f"subscription to {topic_text(row['topic'])}" if row["slot"] else "subscriptions"
             yield _Event(row["wall"], row["station"], f"loses its {what}")
@@ -156,13 +183,19 @@ class Timelines:
             if row["acked"] is not None:
                 source = self._source(row["ack_station"], row["ack_seg"], row["ack_off"])
                 text = f"has acknowledged session {row['e']} up to position {row['acked']}"
-                yield _Event(row["ack_wall"], row["ack_station"], text, source)
+                yield _Event(row["ack_wall"], row["ack_station"], text, source, rank=1)
 
     def _sent(self, entry: Row) -> _Event:
         text = f"{entry['slot']}:{entry['n']} is accepted: {self._described(entry)}"
         if entry["sender"] is not None and entry["scope"] is not None:
             text += f", sent at {place_text(entry['place'])}"
         return _Event(entry["wall"], entry["slot"], text)
+
+    def _received(self, row: Row) -> _Event:
+        verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
+        text = f"{verb} {row['slot']}:{row['n']} in session {row['e']}, position {row['position']}"
+        text += "" if row["kind"] is None else f": {self._described(row)}"
+        return _Event(row["wall"] or 0, row["station"], text)
 
     def _ordered(self, row: Row) -> _Event:
         text = f"{row['slot']}:{row['n']} is ordered at position {row['position']}"
@@ -174,7 +207,8 @@ class Timelines:
         if kind in PRESENCE_KINDS:
             return f"{topic_text(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
         if entry["scope"] is None:
-            return "a control entry"
+            known = kind in CONTROL_ENTRIES
+            return f"a control entry, {Kind(kind).name} ({CONTROL_ENTRIES[kind]})" if known else "a control entry"
         what = {
             Kind.BROADCAST: "a broadcast",
             Kind.MAIL: f"a direct message to {self._hosts.get(addressee, f'#{addressee}')}",
@@ -192,9 +226,11 @@ class Timelines:
         return f"{self._paths.get((station, segment), f'segment {segment}')} row {row}" if segment else "carried state"
 
     def _table(self, events: Iterable[_Event]) -> str:
-        ordered = sorted(events, key=lambda event: (not event.wall, event.wall))
+        ordered = sorted(events, key=lambda event: (not event.wall, event.wall, event.rank))
         rows = [(instant(event.wall), self._station(event.station), event.text, event.source) for event in ordered]
-        return tabulate(rows, ("time (UTC)", "station", "event", "log"), tablefmt="plain", disable_numparse=True)
+        table = tabulate(rows, ("time (UTC)", "station", "event", "log"), tablefmt="plain", disable_numparse=True)
+        is_replayed = any(re.search(r"position (-[0-9]|0)", event.text) for event in ordered)
+        return _joined(table, NEGATIVE_POSITIONS if is_replayed else "")
 
 
 def _delivered(row: Row) -> _Event:

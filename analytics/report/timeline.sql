@@ -90,6 +90,39 @@ SELECT *, count(*) OVER () AS total FROM stored_entries
 WHERE {{ among('client', clients) }} AND {{ among('kind', SENT_KINDS) }}
 ORDER BY wall DESC, number DESC LIMIT {{ limit }}
 
+-- query host_deliveries
+-- The last messages that the host received, by the rules of `message_deliveries`.
+WITH its_sessions AS (SELECT * FROM stored_sessions WHERE {{ among('client', clients) }}),
+its_orders AS (
+    SELECT r.client, r.e, r.station, o.position, r.acked, x.slot, x.n, x.kind, x.client AS sender, x.number, s.base
+    FROM stored_orders o
+    JOIN stored_entries x ON x.slot = o.slot AND x.n = o.n
+    JOIN stored_ranges r ON r.station = o.station AND r.scope = x.scope AND r.target = x.target
+    JOIN its_sessions s ON s.client = r.client AND s.e = r.e AND s.station = r.station
+    LEFT JOIN stored_duplicates d ON d.station = o.station AND d.slot = o.slot AND d.n = o.n
+    WHERE o.position BETWEEN r.low AND r.high AND (d.n IS NULL OR x.kind = {{ Kind.REFUSED }})
+        AND x.n > coalesce({{ item('s.base', 'x.slot') }}, 0)),
+its_deliveries AS (
+    SELECT o.client, o.e, o.station, o.position, o.acked, o.slot, o.n
+    FROM its_orders o
+    ANTI JOIN stored_messages m ON m.client = o.sender AND m.number = o.number AND {{ among('m.kind', SENT_KINDS) }}
+        AND {{ among('o.kind', SENT_KINDS) }} AND m.n <= {{ item('o.base', 'm.slot') }}
+    UNION ALL
+    SELECT s.client, s.e, s.station, s.pair_index - shiftright(size(s.spool), 1), s.acked, s.pair_slot, s.pair_value
+    FROM {{ pairs('its_sessions', 'spool') }} s
+    WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given),
+its_latest AS (
+    SELECT *, count(*) OVER () AS total FROM its_deliveries
+    ORDER BY client DESC, e DESC, position DESC LIMIT {{ limit }}),
+its_timed AS (
+    SELECT d.client, d.e, d.station, d.position, d.position <= d.acked AS is_acked, d.slot, d.n, d.total,
+        min(a.wall) AS wall
+    FROM its_latest d LEFT JOIN stored_acks a ON a.client = d.client AND a.e = d.e AND a.c >= d.position
+    GROUP BY ALL)
+SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender
+FROM its_timed t LEFT JOIN stored_entries x ON x.slot = t.slot AND x.n = t.n
+ORDER BY t.client, t.e, t.position
+
 -- query host_pending
 SELECT x.*, count(*) OVER () AS total FROM stored_pending p JOIN stored_entries x USING (slot, n)
 WHERE {{ among('p.client', clients) }}

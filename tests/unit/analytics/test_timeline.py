@@ -14,7 +14,7 @@ from roamcast.analytics.report import timeline
 from roamcast.analytics.report.publish import publish
 from roamcast.analytics.report.timeline import Timelines
 from roamcast.analytics.storage.directory import DirectoryOutput
-from tests.unit.analytics.audit_world import B, C, World, story
+from tests.unit.analytics.audit_world import A, B, C, World, story
 from tests.unit.analytics.auditing import engine, run_whole
 from tests.unit.analytics.reports import about, skipped
 from tests.unit.analytics.test_failover import resent_broadcast
@@ -31,6 +31,10 @@ def published(world: World, out: Path) -> Timelines:
 def events(text: str) -> list[tuple[str, ...]]:
     """Return the station and the text of each line of the table."""
     return [tuple(re.split(r"\s{2,}", line)[1:3]) for line in text.splitlines() if line.startswith("2027")]
+
+
+def is_receipt(event: str) -> bool:
+    return event.startswith("acknowledges ")
 
 
 def test_tables_that_are_replaced_while_they_are_read_are_refused(tmp_path: Path) -> None:
@@ -83,7 +87,7 @@ def test_a_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     world.spread()
     timelines = published(world, tmp_path)
     text = timelines.of_host("ann")
-    assert [(station, event.partition(": ")[0]) for station, event in events(text)] == [
+    assert [(station, event.partition(": ")[0]) for station, event in events(text) if not is_receipt(event)] == [
         ("station1", "is enrolled"),
         ("station1", "begins session 1"),
         ("station1", "has acknowledged session 1 up to position 5"),
@@ -94,7 +98,40 @@ def test_a_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("station2", "has acknowledged session 2 up to position 9"),
     ]
     assert "Only the last 2 of its 4 messages" in text and "3 messages still pending:\n  2:5" in text
+    assert sum(is_receipt(event) for _, event in events(text)) == 2 and "messages that it received are listed" in text
     assert "Still pending for ann, bob and cid." in timelines.of_message(2, 5)
+
+
+@pytest.mark.parametrize("world", [story(), resent_broadcast()[0], topics()], ids=["story", "resent", "topics"])
+def test_a_host_lists_what_it_received(world: World, tmp_path: Path) -> None:
+    timelines = published(world, tmp_path)
+    deliveries = run_whole(world.segments(size=1000)).report.table("deliveries").to_pylist()
+    for host in ("ann", "bob"):
+        listed = re.findall(r"acknowledges (\d+):(\d+) in session", timelines.of_host(host))
+        acked = [(str(row["slot"]), str(row["n"])) for row in deliveries if row["host"] == host and row["acked"]]
+        assert acked and sorted(listed) == sorted(acked)
+
+
+def test_negative_positions_are_explained(tmp_path: Path) -> None:
+    world = story()
+    world.change(1, "order", {"slot": 1, "n": 4}, taken_c=-1)
+    timelines = published(world, tmp_path)
+    assert timeline.NEGATIVE_POSITIONS in timelines.of_message(1, 4)
+    assert timeline.NEGATIVE_POSITIONS not in timelines.of_message(1, 1)
+
+
+def test_a_control_entry_has_its_kind(tmp_path: Path) -> None:
+    assert "a control entry, ENROL (a host is enrolled)" in published(story(), tmp_path).of_message(1, 1)
+
+
+def test_an_acknowledgement_precedes_the_handoff_of_the_same_instant(tmp_path: Path) -> None:
+    world = story()
+    log = world.logs[1]
+    handoff = next(index for index, (_, event, _) in enumerate(log) if event == "handoff")
+    ack = max(index for index, (_, event, values) in enumerate(log[:handoff]) if event == "ack" and values[0] == A)
+    log[ack:handoff] = [(log[handoff][0], event, values) for _, event, values in log[ack:handoff]]
+    text = published(world, tmp_path).of_host("ann")
+    assert text.index("has acknowledged session 1") < text.index("is handed off")
 
 
 def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -102,7 +139,7 @@ def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
     for options, code, said in (
         (["--date", "all", "--message", "1:4"], 0, "Message 1:4: a direct message to bob"),
         (["--date", "all", "--host", "ann"], 0, "Host ann"),
-        (["--date", "all", "--message", "1:99"], 3, "message 1:99 is not in the tables"),
+        (["--date", "all", "--message", "1:99"], 3, "message 1:99 is not in the tables: none of the audited logs"),
         (["--date", "all", "--host", "o'hara"], 3, "no host is named"),
         (["--host", "ann"], 3, "has no report; the latest is all"),
     ):
