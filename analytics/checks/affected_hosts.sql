@@ -6,7 +6,7 @@ FROM (
     SELECT client, -session AS rank, concat('it had a session at station ', station) AS reason
     FROM logged_sessions WHERE {{ among('station', incomplete) }}
     UNION ALL
-    SELECT client, e * {{ SLOT_LIMIT }} + successor, concat('custody was promised to station ', successor)
+    SELECT client, e * {{ SLOT_LIMIT }} + successor, concat('it was handed off to station ', successor)
     FROM handoffs WHERE {{ among('successor', incomplete) }}
     UNION ALL
     SELECT client, {{ NEVER }}, concat('it was enrolled at station ', shiftright(host, 32))

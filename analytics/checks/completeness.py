@@ -146,8 +146,11 @@ def _heads(
         yield _finding(kind, slot, text, place=seq)
 
 
-def stations(found: pa.Table, mentioned: Iterable[int], before: Before) -> list[dict[str, Any]]:
-    """Return `station_log_missing` for each station that some log mentions and that has none, or `no_logs`."""
+def stations(found: pa.Table, mentioned: Iterable[int], before: Before, first_day: str = "") -> list[dict[str, Any]]:
+    """Return `station_log_missing` for each station that some log mentions and that has none, or `no_logs`.
+
+    `first_day` is the later day on which the logs begin, if there is one.
+    """
     rows = found.to_pylist()
     have = {row["slot"] for row in rows if row["writer"] != "journal" and row["status"] != "forged"}
     have |= {slot for (slot, generation), head in before.heads.items() if (slot, generation, *head) in before.followed}
@@ -155,7 +158,8 @@ def stations(found: pa.Table, mentioned: Iterable[int], before: Before) -> list[
     known |= {slot for slot, _ in before.heads}
     missing = sorted(known - have - before.ended - {0})
     if not have and not missing:
-        return [_finding("no_logs", 0, "there is no log of any station")]
+        later = f" for this day; the logs begin on {first_day}" if first_day else ""
+        return [_finding("no_logs", 0, f"there is no log of any station{later}")]
     return [_finding("station_log_missing", slot, f"there is no log of station {slot}") for slot in missing]
 
 

@@ -143,7 +143,7 @@ FROM covering c LEFT JOIN logged_sessions s ON s.session = c.session
 SELECT client, message, station, place, wall, reason FROM skipped WHERE fate = 'missing' AND NOT by_journal
 
 -- check unverified if any('skipped')
--- says host {host} never acknowledged {message}, and {reason}, and session {le} before it is in no log
+-- says no log shows that host {host} acknowledged {message}, although {reason}; the log of its earlier session {le} is missing
 SELECT 'undecided' AS severity, client, message, station, place, wall, reason, le
 FROM skipped WHERE fate = 'unverified' AND NOT by_journal
 

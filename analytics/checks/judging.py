@@ -80,7 +80,8 @@ def _check_files(workspace: Workspace, loaded: Loaded, roster: Roster, options: 
     mentioned = {row["slot"] for row in workspace.fetch("mentioned_stations")}
     mentioned |= {row[column] for row in roster.closures for column in ("slot", "heir")}
     files = loaded.table()
-    return completeness.segments(files, before, options.until) + completeness.stations(files, mentioned, before)
+    gaps = completeness.segments(files, before, options.until)
+    return gaps + completeness.stations(files, mentioned, before, loaded.first_later_day)
 
 
 def _define_evidence(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 
 import pyarrow as pa  # type: ignore[import-untyped]
@@ -54,6 +54,8 @@ class Report:
     """The stations whose logs are incomplete."""
     folded: Sequence[Finding] = ()
     """The findings of the receivers that also have unlisted ones, each with its `FINGERPRINT`."""
+    listed_names: Mapping[int, str] = field(default_factory=dict)
+    """The id of each station that the key files list."""
 
     @cached_property
     def verdict(self) -> str:
@@ -81,6 +83,11 @@ class Report:
         """The id of each station, as its newest segment has it."""
         files = sorted((file for file in self.loaded.segments if file.station), key=lambda file: file.header["seq"])
         return {file.station: str(file.header["id"]) for file in sorted(files, key=lambda file: file.log)}
+
+    @cached_property
+    def known_names(self) -> dict[int, str]:
+        """`station_names`, and the ids of the stations that only the key files name."""
+        return {**self.listed_names, **self.station_names}
 
     def batches(self, name: str) -> Iterator[pa.RecordBatch]:
         """Stream one of the tables in `SCHEMAS`."""

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from datetime import date, timedelta
 from typing import Any
 
 import pyarrow as pa  # type: ignore[import-untyped]
@@ -25,9 +26,12 @@ from roamcast.analytics.ingest.decoding import (
 )
 from roamcast.analytics.ingest.folders import SegmentSource
 from roamcast.analytics.model import tables
+from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import FOREIGN, OK, Segment, SegmentFile, rows, without_copies
 from roamcast.analytics.model.tables import INFO, UNDECIDED
 from roamcast.middleware.model.delivery_log import EVENTS
+
+_EPOCH = date(1970, 1, 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +48,13 @@ class Loaded:
     """The number of carried segments. Their `file` is -1, -2 and so on."""
     findings: list[dict[str, Any]]
     """About the files that are not used."""
+
+    @property
+    def first_later_day(self) -> str:
+        """The UTC day on which the earliest of the `later` segments was opened, or an empty string."""
+        opened = [int(file.header["opened"]) for file in self.later if file.readable]
+        days = min(opened, default=0) // DAY
+        return str(_EPOCH + timedelta(days)) if 0 < days <= (date.max - _EPOCH).days else ""
 
     def table(self) -> pa.Table:
         """Return `segments` as `tables.SEGMENTS`."""

@@ -20,6 +20,7 @@ from roamcast.analytics.engines.interface import Engine, Say, silent
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.decoding import PEEK, READ, SKIP, Decoder
 from roamcast.analytics.ingest.folders import SegmentSource
+from roamcast.analytics.ingest.keys import Keys as TrustedKeys
 from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.ingest.reading import Keys
 from roamcast.analytics.model import tables
@@ -91,7 +92,7 @@ def audit_whole(source: Source, options: Options | None = None) -> Night:
     workspace = Workspace(source.engine, source.say)
     loaded = load(workspace, source.segments, Decoder(_Selection(source.group), source.keys))
     report = judge(workspace, loaded, replace(options or Options(), sizes=source.sizes), source.doubts)
-    return Night(report, Carried(WHOLE))
+    return Night(_with_listed_names(report, source), Carried(WHOLE))
 
 
 def audit_night(
@@ -139,7 +140,14 @@ def audit_night(
     ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
     state = replace(settled(report, carried, day, hold), reported=frozenset(keys).union(*folded.values()))
-    return Night(report, state)
+    return Night(_with_listed_names(report, source), state)
+
+
+def _with_listed_names(report: Report, source: Source) -> Report:
+    """Add the stations' names from the key files, for those whose logs are missing."""
+    if not isinstance(source.keys, TrustedKeys):
+        return report
+    return replace(report, listed_names=source.keys.names(report.loaded.group or source.group or ""))
 
 
 def key_of(finding: Mapping[str, Any]) -> str:

@@ -147,7 +147,7 @@ class Figures:
             rows.append(
                 {
                     "station": slot,
-                    "id": names.get(slot, ""),
+                    "id": self._report.known_names.get(slot, ""),
                     **_delivery_columns(home, index),
                     "relayed": int(relay.count[index]),
                     "relay_p50_us": rounded(relay.p50[index]),

@@ -1,4 +1,4 @@
-"""Title, explanation and suggested action for each kind of finding."""
+"""Title, explanation and suggested action for each kind of finding. remedies.py fills in the actions' fields."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ _REPORT = "Keep the logs of these stations and report the fault. The rows below 
 _LIVE = "Check the stations' clocks. Keep their logs and report the fault; the rows below are the proof."
 _HOST = "Check whether two devices use that host's identity, or whether its state was restored from a copy."
 _LOGS = "The logs contradict each other. Run `mss-station logs verify DIR` at these stations to find a changed one."
-_FETCH = "Run `mss-station logs upload DIR DEST` at that station, and audit the day again."
-_FILE = (
-    "Run `mss-station logs upload --repair DIR DEST` at that station, and audit the day again. If no station has "
-    "written the file, remove it."
-)
+FETCH = "Run `mss-station logs upload DIR {destination}` at {stations}, and audit the day again."
+REPAIR = "Run `mss-station logs upload --repair DIR {destination}` at {stations}, and audit the day again."
+_FOREIGN = REPAIR + " If the finding remains, no station wrote the file: move it out of the logs."
 _KEYS = (
-    "Run `mss-station logs upload DIR DEST` at every station, which rewrites keys.json. With --keys, export that file "
-    "again with `mss-station logs keys DIR`."
+    "Run `mss-station logs upload DIR {destination}` at every station, which rewrites keys.json. With --keys, export "
+    "that file again with `mss-station logs keys DIR`."
+)
+_KEY_FILE = (
+    "Move that keys.json out of the logs, run `mss-station logs upload DIR {destination}` at every station, and audit "
+    "the day again."
 )
 _JOURNAL = "Copy the journal's folder from the host again, or remove it from the logs."
 _INBOX = "If it is undecided, it has waited for a day: check the addressee's inbox and the link."
@@ -192,9 +194,9 @@ KINDS: dict[str, Kind] = {
     ),
     "file_ignored": Kind("Ignored files", "A file has neither the name nor the first bytes of a log segment.", _NOTE),
     "unverified": Kind(
-        "Cannot be verified",
+        "Deliveries that cannot be verified",
         "A session marks messages as delivered, and the previous session is in no log.",
-        _FETCH,
+        FETCH,
         SESSION,
     ),
     "below_window": Kind(
@@ -204,46 +206,49 @@ KINDS: dict[str, Kind] = {
         HOST,
     ),
     "evidence": Kind(
-        "Hosts that cannot be checked", "A station that may know more about the host has an incomplete log.", _FETCH
+        "Hosts that cannot be checked", "A station that may know more about the host has an incomplete log.", FETCH
     ),
     "journal_ahead": Kind(
         "Journal is ahead of the logs",
         "A host's journal has deliveries that the stations' logs do not reach.",
-        "Run `mss-station logs upload DIR DEST` at every station once its open segment is closed, and audit again.",
+        "Run `mss-station logs upload DIR {destination}` at every station once its open segment is closed, and audit "
+        "again.",
     ),
     "no_logs": Kind("No logs", "There is no log of any station.", _PATH),
     "station_log_missing": Kind(
-        "No log of a station", "Other logs mention a station whose own log is not here.", _FETCH
+        "No log of a station", "Other logs mention a station whose own log is not here.", FETCH
     ),
-    "segment_missing": Kind("Segments are missing", "The segment numbers of a log have a gap.", _FETCH),
+    "segment_missing": Kind("Segments are missing", "The segment numbers of a log have a gap.", FETCH),
     "head_missing": Kind(
-        "Newest segments are missing", "Other stations have seen a closed segment that is not here.", _FETCH
+        "Newest segments are missing", "Other stations have seen a closed segment that is not here.", FETCH
     ),
-    "log_ends_early": Kind("A log ends early", "A log does not reach the end of the day.", _FETCH),
+    "log_ends_early": Kind("A log ends early", "A log does not reach the end of the day.", FETCH),
     "positions_missing": Kind(
-        "Rows are missing", "Some positions of a station's order are not in its log.", _FETCH, ORDER
+        "Rows are missing", "Some positions of a station's order are not in its log.", FETCH, ORDER
     ),
-    "messages_unknown": Kind("Messages in no log", "Hosts or stations refer to messages that no log has.", _FETCH),
-    "origin_log_missing": Kind("Not in the log of its station", "Only other stations have logged a message.", _FETCH),
+    "messages_unknown": Kind("Messages in no log", "Hosts or stations refer to messages that no log has.", FETCH),
+    "origin_log_missing": Kind(
+        "Messages missing from their origin's log", "Only other stations have logged a message.", FETCH
+    ),
     "segment_open": Kind(
-        "A segment has no end", "A file was copied while it was being written, or was cut off.", _FILE
+        "A segment has no end", "A file was copied while it was being written, or was cut off.", REPAIR
     ),
-    "segment_torn": Kind("A segment is torn", "A file ends in the middle of a block.", _FILE),
-    "segment_damaged": Kind("A file is damaged", "A segment file was changed, or cannot be read.", _FILE),
+    "segment_torn": Kind("A segment is torn", "A file ends in the middle of a block.", REPAIR),
+    "segment_damaged": Kind("A file is damaged", "A segment file was changed, or cannot be read.", REPAIR),
     "segment_forged": Kind(
-        "Signature not verified", "A segment is not signed by the station that it names, so it was not used.", _FILE
+        "Signature not verified", "A segment is not signed by the station that it names, so it was not used.", _FOREIGN
     ),
-    "segment_fork": Kind("Two versions of a segment", "Two different segments have the same number.", _FILE),
-    "chain_broken": Kind("A chain is broken", "A segment does not continue the one before it.", _FILE),
+    "segment_fork": Kind("Two versions of a segment", "Two different segments have the same number.", REPAIR),
+    "chain_broken": Kind("A chain is broken", "A segment does not continue the one before it.", REPAIR),
     "head_differs": Kind(
-        "Not the segment that others saw", "Other stations have seen this segment with another end.", _FILE
+        "Not the segment that others saw", "Other stations have seen this segment with another end.", REPAIR
     ),
     "keys_missing": Kind("No public keys", "The signatures of a station could not be checked.", _KEYS),
     "key_unvouched": Kind("A key nobody vouches for", "A station signs with a key that no other station lists.", _KEYS),
     "keys_differ": Kind(
         "Stations disagree on keys", "A station does not list a key that another one lists for it.", _KEYS
     ),
-    "keys_damaged": Kind("A list of keys is damaged", "A keys.json cannot be used.", _KEYS),
+    "keys_damaged": Kind("A list of keys is damaged", "A keys.json cannot be used.", _KEY_FILE),
     "logs_given_up": Kind(
         "Not waited for any longer", "Logs have been missing for a week, so the audit continues without them.", _LATE
     ),
@@ -266,7 +271,7 @@ KINDS: dict[str, Kind] = {
         SESSION,
     ),
     "segment_of_other_group": Kind(
-        "Of another group", "A file names another group, and no station of that group has signed it.", _FILE
+        "Of another group", "A file names another group, and no station of that group has signed it.", _FOREIGN
     ),
     "order_short": Kind(
         "An order that ends too early", "Hosts have acknowledged more than their station's log has.", _LOGS, ORDER

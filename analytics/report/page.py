@@ -135,9 +135,10 @@ def _findings(summary: Mapping[str, Any], examples: int) -> str:
         return f"<h2>{title}</h2>" + (f'<p class="soft">{note}</p>' if note else "") + proofs(groups) if groups else ""
 
     if causes and rest:
-        titles = escape(listed([kind_of(each["kind"]).title.lower() for each in rest]))
+        titles = escape("; ".join(f"{kind_of(each['kind']).title.lower()} ({each['count']:,})" for each in rest))
         open_cases = (
-            f'<details class="consequences"><summary>Undecided as a result: {titles}</summary>{proofs(rest)}</details>'
+            f'<details class="consequences"><summary>Consequences of the missing evidence: {titles}</summary>'
+            f"{proofs(rest)}</details>"
         )
     else:
         open_cases = section("What is undecided", "The logs lack the evidence to decide these cases.", rest)

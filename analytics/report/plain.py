@@ -70,7 +70,10 @@ def _ignored(summary: Mapping[str, Any]) -> list[str]:
 def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:
     if not rows:
         return []
-    head = ("station", "deliveries", "p50", "p99", "in", "out", "longest gap", "closed", "open", "bad")
+    head = (
+        "\nstation", "\ndeliveries", "latency\np50", "latency\np99", "handoffs\nin", "handoffs\nout",
+        "longest\nhandoff gap", "segments\nclosed", "segments\nopen", "segments\nbad",
+    )  # fmt: skip
     cells = [
         (
             f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(), f"{row['deliveries']:,}",

@@ -59,7 +59,7 @@ class Proofs:
         items = "".join(f"<li>{self._pair(pair, i < OPENED)}</li>" for i, pair in enumerate(pairs))
         rest = group["rows"] - sum(map(len, pairs))
         more = f'<li class="soft">{rest:,} more in {FINDINGS_FILE}</li>' if rest else ""
-        note = " ".join(part for part in (kind.means, kind.do) if part)
+        note = " ".join(part for part in (kind.means, group.get("remedy", "")) if part)
         return (
             f'<section class="sheet kind {escape(group["severity"])}"><header><h3>{escape(kind.title)}</h3>'
             f'<span class="tag">{group["count"]:,}{hosts} · <code>{escape(group["kind"])}</code></span></header>'
@@ -70,9 +70,9 @@ class Proofs:
         first = pair[0]
         told = _isolated(first["witness"], first["host"])
         if first["sender"]:
-            told += f' <span class="tag">{escape(first["message"])} is from {name(first["sender"])}</span>'
+            told += f' <span class="tag">({escape(first["message"])} was sent by {name(first["sender"])})</span>'
         if first["count"] > 1:
-            told += f' <span class="tag">counts as {first["count"]:,}</span>'
+            told += f' <span class="tag">({first["count"]:,} cases in this entry)</span>'
         also = [name(each["host"]) if each["host"] else f"station {each['station']}" for each in pair[1:]]
         if also:
             rest = [f"{len(also) - ALSO_MAX:,} more"] if len(also) > ALSO_MAX else []

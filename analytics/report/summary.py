@@ -22,6 +22,7 @@ from roamcast.analytics.report import live
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.positions import Positions
+from roamcast.analytics.report.remedies import Remedies
 from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
@@ -58,9 +59,10 @@ def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: F
     """Return the content of report.json. `reopened` lists the earlier days that this run has audited again."""
     report = night.report
     figures = figures or Figures(report)
-    rows = [row | {"witness": _with_names(row["witness"], report.station_names)} for row in report.findings.to_pylist()]
+    rows = [row | {"witness": _with_names(row["witness"], report.known_names)} for row in report.findings.to_pylist()]
     missing = [row for row in rows if row["severity"] == UNDECIDED and row["kind"] in EVIDENCE]
     missing.sort(key=lambda row: EVIDENCE.index(row["kind"]))
+    remedies = Remedies(report, about.logs, missing)
     stations = figures.by_station(row["station"] for row in missing)
     hosts = figures.hosts(WORST, SLOWEST)
     latency = figures.latency()
@@ -82,8 +84,8 @@ def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: F
             "pending": hosts["pending"],
             "findings": {severity: _by_kind(rows, severity) for severity in (VIOLATION, UNDECIDED, INFO)},
         },
-        "missing": _missing(missing),
-        "findings": _groups(rows, report),
+        "missing": _missing(missing, remedies),
+        "findings": _groups(rows, report, remedies),
         "stations": stations,
         "live": live.by_station(report),
         "hosts": {name: value for name, value in hosts.items() if name not in ("active", "pending")},
@@ -126,12 +128,12 @@ def _by_kind(rows: Iterable[Mapping[str, Any]], severity: str) -> dict[str, int]
     return dict(sorted(counts.items()))
 
 
-def _missing(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def _missing(rows: Sequence[Mapping[str, Any]], remedies: Remedies) -> dict[str, Any]:
     """Return the evidence that is missing or cannot be trusted. `rows` begins with the root cause."""
     return {
         "stations": sorted({row["station"] for row in rows} - {0}),
         "count": len(rows),
-        "remedy": kind_of(rows[0]["kind"]).do if rows else "",
+        "remedy": remedies.of([row for row in rows if row["kind"] == rows[0]["kind"]]) if rows else "",
         "list": [
             {"kind": row["kind"], "station": row["station"], "witness": shown(row["witness"])} for row in _capped(rows)
         ],
@@ -148,7 +150,7 @@ def _capped(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     return made
 
 
-def _groups(rows: Iterable[Mapping[str, Any]], report: Report) -> list[dict[str, Any]]:
+def _groups(rows: Iterable[Mapping[str, Any]], report: Report, remedies: Remedies) -> list[dict[str, Any]]:
     """Return the findings grouped by severity and kind, violations first."""
     by: dict[tuple[str, str], list[Mapping[str, Any]]] = defaultdict(list)
     for row in rows:
@@ -158,7 +160,7 @@ def _groups(rows: Iterable[Mapping[str, Any]], report: Report) -> list[dict[str,
     return [
         {
             "kind": kind, "severity": severity, "count": sum(row["count"] for row in mine), "rows": len(mine),
-            "hosts": len({row["host"] for row in mine} - {""}),
+            "hosts": len({row["host"] for row in mine} - {""}), "remedy": remedies.of(mine),
             "examples": [_example(row, positions) for row in mine[:EXAMPLES]],
         }
         for (severity, kind), mine in sorted(by.items(), key=lambda item: (order.index(item[0][0]), item[0][1]))

@@ -97,10 +97,17 @@ def test_the_advised_command_repairs_an_uploaded_segment(
     data[len(data) // 2] ^= 1
     s3().pipe_file(path, bytes(data))
     assert damaged_files() == 1
-    assert "logs upload --repair DIR DEST" in capsys.readouterr().out
+    assert f"logs upload --repair DIR {bucket}/logs`" in capsys.readouterr().out
     for directory in directories:
         assert station(["logs", "upload", "--repair", str(directory), f"{bucket}/logs"]) == 0
     assert damaged_files() == 0
+
+
+def test_an_upload_creates_no_bucket(bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    directory = min(unpack("group", tmp_path).rglob("station.toml")).parent
+    assert station(["logs", "upload", str(directory), f"{bucket}-typo/logs"]) == 3
+    assert "bucket does not exist" in capsys.readouterr().err
+    assert not s3().exists(f"{bucket}-typo")
 
 
 KILLED = """

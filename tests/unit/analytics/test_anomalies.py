@@ -148,7 +148,7 @@ CASES: dict[str, Case] = {
     "unearned": Case(third_session, {"base_unearned"}, "session 2 of host bob at station 2 marks 2:5", hosts={"bob"}),
     "unverified": Case(
         lambda w: (w.change(2, "session", {"host": A, "e": 2}, le=7, base=[0, 5, 3])), {"unverified"},
-        "session 7 before it is in no log", UNDECIDED, {"ann"},
+        "the log of its earlier session 7 is missing", UNDECIDED, {"ann"},
     ),
     "invented": Case(spool(1, 99), {"invented"}, "received 1:99 by station 2, but no station", hosts={"ann"}),
     "not meant": Case(spool(1, 4), {"not_meant"}, "ann received 1:4, which is not for it", hosts={"ann"}),

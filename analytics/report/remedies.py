@@ -1,0 +1,91 @@
+"""The suggested action for a group of findings, with the stations' names and the real upload destination."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
+from roamcast.analytics.report.words import NAME_MAX, listed, shown
+from roamcast.analytics.storage.locations import Location
+from roamcast.transport.url_secrets import shown as redacted
+
+Rows = Sequence[Mapping[str, Any]]
+
+STATIONS_MAX = 5
+"""The number of stations that a remedy names."""
+
+_DIRECTORY = " DIR is the station's own directory, as given to `mss-station run`."
+_FOLLOWS = "Fix the root cause first, as described under the verdict."
+_STRAY = "Move that file out of the logs: it is not where a station uploads to, so no upload replaces it. "
+_PATH_MAX = 4096
+
+
+class Remedies:
+    """The remedies of one report.
+
+    Args:
+        report: The result of the checks.
+        logs: The folder or URL of the logs.
+        missing: The findings about missing evidence, beginning with the root cause.
+    """
+
+    def __init__(self, report: Report, logs: str, missing: Rows) -> None:
+        self._report = report
+        self._root = [row for row in missing if row["kind"] == missing[0]["kind"] and row["kind"] in CAUSES]
+        files = (*report.loaded.segments, *report.loaded.later)
+        self._destinations = {file.path: _destination(file.path, report.loaded.group) for file in files if file.path}
+        # If no file lies where an upload put it, a new upload into the logs is read all the same.
+        local = Location(logs).local_path
+        self._usual = min(
+            filter(None, self._destinations.values()),
+            key=lambda path: (path.count("/"), path),
+            default=redacted(logs) if local is None else os.path.abspath(local),
+        )
+
+    def of(self, rows: Rows) -> str:
+        """Return the remedy for findings of one kind and severity."""
+        first = rows[0]
+        if first["kind"] == "no_logs" and (day := self._report.loaded.first_later_day):
+            return f"Audit the first day with `--date {day}` once it is over, or all logs with `--date all`."
+        if self._follows_from_root(rows):
+            return _FOLLOWS
+        action, destination = kind_of(first["kind"]).do, self._usual
+        for path, its_destination in self._destinations.items() if action == REPAIR else ():
+            if first["witness"].startswith((f"{path},", f"{path} ")):
+                destination = its_destination or destination
+                if not its_destination:
+                    action = _STRAY + (REPAIR if first["station"] else "Then audit the day again.")
+                break
+        text = action.format(destination=shlex.quote(shown(destination, _PATH_MAX)), stations=self._stations(rows))
+        return text + _DIRECTORY if " DIR" in action else text
+
+    def _follows_from_root(self, rows: Rows) -> bool:
+        kind = rows[0]["kind"]
+        if not self._root or kind == self._root[0]["kind"] or rows[0]["severity"] != UNDECIDED:
+            return False
+        if kind not in CAUSES:
+            return kind in CONSEQUENCES or kind_of(kind).do == FETCH
+        return kind_of(kind).do == FETCH and {row["station"] for row in rows} <= {row["station"] for row in self._root}
+
+    def _stations(self, rows: Rows) -> str:
+        """Return the stations that must upload. Other findings than `CAUSES` may be at one that has done so."""
+        slots = sorted({row["station"] for row in rows})
+        if 0 in slots or len(slots) > STATIONS_MAX or rows[0]["kind"] not in CAUSES:
+            return "every station"
+        names = self._report.known_names
+        stations = [f"{slot} ({shown(names[slot], NAME_MAX)})" if slot in names else str(slot) for slot in slots]
+        return f"{'station' if len(slots) == 1 else 'stations'} {listed(stations)}"
+
+
+def _destination(path: str, group: str) -> str:
+    """Return DEST for a path of the form DEST/GROUP/ID-GENERATION/SEQ.rclog, and otherwise an empty string."""
+    path = path if "://" in path else os.path.abspath(path)
+    folder = re.escape(group) or "[^/]+"
+    match = re.fullmatch(rf"(.*)/{folder}/[^/]+-[0-9a-f]{{16}}/[0-9]+\.rclog", path, re.DOTALL)
+    return (match[1] or "/") if match else ""
