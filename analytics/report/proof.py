@@ -59,7 +59,7 @@ class Proofs:
         items = "".join(f"<li>{self._pair(pair, i < OPENED)}</li>" for i, pair in enumerate(pairs))
         rest = group["rows"] - sum(map(len, pairs))
         more = f'<li class="soft">{rest:,} more in {FINDINGS_FILE}</li>' if rest else ""
-        note = " ".join(part for part in (kind.means, group.get("remedy", "")) if part)
+        note = " ".join(part for part in (kind.means, group["remedy"]) if part)
         return (
             f'<section class="sheet kind {escape(group["severity"])}"><header><h3>{escape(kind.title)}</h3>'
             f'<span class="tag">{group["count"]:,}{hosts} · <code>{escape(group["kind"])}</code></span></header>'

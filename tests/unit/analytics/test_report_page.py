@@ -155,7 +155,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,
-         "examples": [example] * 100}
+         "remedy": KINDS[kind].do, "examples": [example] * 100}
         for kind in KINDS for severity in ("violation", "undecided", "info")
     ]  # fmt: skip
     made["stations"] = [{**made["stations"][0], "station": i, "id": bad} for i in range(1, 1_024)]

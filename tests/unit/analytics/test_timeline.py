@@ -115,9 +115,8 @@ def test_a_host_lists_what_it_received(world: World, tmp_path: Path) -> None:
 def test_negative_positions_are_explained(tmp_path: Path) -> None:
     world = story()
     world.change(1, "order", {"slot": 1, "n": 4}, taken_c=-1)
-    timelines = published(world, tmp_path)
-    assert timeline.NEGATIVE_POSITIONS in timelines.of_message(1, 4)
-    assert timeline.NEGATIVE_POSITIONS not in timelines.of_message(1, 1)
+    assert timeline.NEGATIVE_POSITIONS in published(world, tmp_path).of_message(1, 4)
+    assert timeline.NEGATIVE_POSITIONS not in published(story(), tmp_path).of_message(1, 4)
 
 
 def test_a_control_entry_has_its_kind(tmp_path: Path) -> None:
