@@ -6,6 +6,7 @@ import argparse
 import dataclasses
 import importlib
 from collections.abc import Iterator
+from contextlib import suppress
 from unittest import mock
 
 from roamcast.middleware.simulator.campaign import SCENARIOS, draw
@@ -29,15 +30,16 @@ def describe() -> Surface:
 
 def _parser_of(module: str) -> argparse.ArgumentParser:
     """Run the program until it starts to parse its arguments."""
+    parsers: list[argparse.ArgumentParser] = []
 
     def stop(parser: argparse.ArgumentParser, *_: object) -> None:
-        raise _ParserFound(parser)
+        parsers.append(parser)  # the program may catch the exception itself
+        raise _ParserFound
 
-    try:
-        with mock.patch.object(argparse.ArgumentParser, "parse_known_args", stop):
-            importlib.import_module(module).main([])
-    except _ParserFound as found:
-        return found.args[0]
+    with suppress(_ParserFound), mock.patch.object(argparse.ArgumentParser, "parse_known_args", stop):
+        importlib.import_module(module).main([])
+    if parsers:
+        return parsers[0]
     raise AssertionError(f"{module} does not use argparse")
 
 
