@@ -48,6 +48,12 @@ class Workspace:
         while self._relations:
             self.engine.drop(self._relations.popitem()[1])
 
+    def discard(self, *names: str) -> None:
+        """Drop some relations, so that they are computed again when a query refers to them."""
+        for name in names:
+            if name in self._relations:
+                self.engine.drop(self._relations.pop(name))
+
     # ---- inputs ----
 
     def create(self, name: str, store: Callable[[str], None]) -> None:
@@ -58,8 +64,7 @@ class Workspace:
     def put(self, name: str, rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> None:
         """Define or replace a small relation with the driver's rows."""
         table = pa.Table.from_pylist(list(rows), schema)
-        if name in self._relations:
-            self.engine.drop(self._relations.pop(name))
+        self.discard(name)
         self._unsent[name] = table
         self._sizes[name] = table.num_rows
 

@@ -98,6 +98,7 @@ class Timelines:
 
     def of_message(self, slot: int, n: int) -> str:
         """Return where a message was sent, ordered and acknowledged, and for whom it is pending. Raises NotInTables."""
+        self._workspace.discard("chosen_entries", "chosen_orders")
         self._workspace.define(slot=slot, n=n)
         entries = self._workspace.fetch("message_entries")
         if not entries:

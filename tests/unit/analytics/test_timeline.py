@@ -51,6 +51,12 @@ def test_tables_that_are_replaced_while_they_are_read_are_refused(tmp_path: Path
         Timelines(engine(), Replaced(tmp_path), WHOLE)
 
 
+def test_each_message_has_its_own_timeline(tmp_path: Path) -> None:
+    timelines = published(story(), tmp_path)
+    assert "1:4 is accepted" in timelines.of_message(1, 4)
+    assert "1:5 is accepted" in timelines.of_message(1, 5)
+
+
 def test_a_direct_message(tmp_path: Path) -> None:
     text = published(story(), tmp_path).of_message(1, 4)
     assert events(text) == [
