@@ -108,8 +108,9 @@ def _settings(master: str | None, conf: Mapping[str, str], scratch: str) -> tupl
         settings["spark.master"] = master
     if master is None or not master.startswith("local"):
         return settings, {}
-    configured = " ".join([*conf.values(), *os.environ.values(), _defaults(os.environ)])
-    settings |= tuning.on_one_machine(configured) | {
+    configured = f"{dict(conf)} {dict(os.environ)} {_defaults(os.environ)}"
+    memory_mib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") >> 20
+    settings |= tuning.on_one_machine(configured, os.cpu_count() or 1, memory_mib) | {
         "spark.driver.host": "127.0.0.1",
         "spark.driver.bindAddress": "127.0.0.1",
         "spark.ui.enabled": "false",

@@ -18,21 +18,32 @@ COMPILER_OPTIONS = (
 )
 """Each step generates new code, on which Java's optimising compiler spends a third of the CPU time by default."""
 
+SERIAL_CORES_MAX = 4
+"""With so few cores, a parallel garbage collector costs more CPU time than it saves."""
+
+HEAP_MIB_PER_CORE = 512
+
 EVENTS_PER_PARTITION = 625_000
 PARTITION_BYTES = "16m"
-"""The size to which Spark merges shuffled partitions. Two of them, as hash tables, must fit a heap of 1 GiB."""
+"""The size to which Spark merges shuffled partitions. As a hash table, one must fit a core's share of the heap."""
 
 FEW_EVENTS = 100_000
 """Below this number, planning and generating code take longer than running it."""
 
 
-def on_one_machine(configured: str) -> dict[str, str]:
-    """Return the settings for a local master. `configured` is the user's configuration as text."""
-    collector = "" if re.search(r"-XX:\+Use\w+GC", configured) else " -XX:+UseParallelGC"  # Java refuses a second one
-    return {
-        "spark.driver.defaultJavaOptions": COMPILER_OPTIONS + collector,
+def on_one_machine(configured: str, cores: int, memory_mib: int) -> dict[str, str]:
+    """Return the settings for a local master, except those that `configured`, the user's configuration, mentions."""
+    settings = {
+        "spark.driver.defaultJavaOptions": COMPILER_OPTIONS,
         "spark.sql.adaptive.advisoryPartitionSizeInBytes": PARTITION_BYTES,
     }
+    if not re.search(r"-XX:\+Use\w+GC", configured):  # Java refuses a second collector
+        collector = "Serial" if cores <= SERIAL_CORES_MAX else "Parallel"
+        settings["spark.driver.defaultJavaOptions"] += f" -XX:+Use{collector}GC"
+    if not re.search(r"(?i)driver[-._]memory", configured):
+        heap_mib = max(2 * HEAP_MIB_PER_CORE, min(cores * HEAP_MIB_PER_CORE, memory_mib // 2))
+        settings["spark.driver.memory"] = f"{heap_mib}m"
+    return settings
 
 
 def for_size(events: int, cores: int) -> dict[str, str]:

@@ -50,9 +50,21 @@ def test_partitions_grow_with_the_events(events, partitions):
     assert tuning.for_size(events, cores=4)["spark.sql.shuffle.partitions"] == str(partitions)
 
 
-def test_the_users_garbage_collector_is_kept():
-    assert "GC" in tuning.on_one_machine("-Xss2m")["spark.driver.defaultJavaOptions"]
-    assert "GC" not in tuning.on_one_machine("-Xss2m -XX:+UseZGC")["spark.driver.defaultJavaOptions"]
+@pytest.mark.parametrize(
+    ("cores", "memory_mib", "heap", "collector"),
+    [(1, 1_024, "1024m", "Serial"), (16, 65_536, "8192m", "Parallel"), (64, 8_192, "4096m", "Parallel")],
+)
+def test_the_heap_grows_with_the_cores(cores, memory_mib, heap, collector):
+    settings = tuning.on_one_machine("", cores, memory_mib)
+    assert settings["spark.driver.memory"] == heap
+    assert f"Use{collector}GC" in settings["spark.driver.defaultJavaOptions"]
+
+
+@pytest.mark.parametrize("memory", ["--driver-memory 2g", "spark.driver.memory 2g", "SPARK_DRIVER_MEMORY=2g"])
+def test_the_users_heap_and_garbage_collector_are_kept(memory):
+    settings = tuning.on_one_machine(f"{memory} -XX:+UseZGC", 2, 4_096)
+    assert "spark.driver.memory" not in settings
+    assert "GC" not in settings["spark.driver.defaultJavaOptions"]
 
 
 def test_a_statement_gets_more_memory_if_it_cannot_spill(monkeypatch):
