@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 HOST, SENT, SESSION, ORDER, MAIL, LIVE, NOWHERE = "host", "sent", "session", "order", "mail", "live", ""
-"""What `place` of a finding is: where its host was given something; where it sent; the number of a session; a position
-in the order of `station`; one in its inbox of station mail; of what is live: as HOST or ORDER; none of these."""
+"""The meanings of a finding's `place`: where its host received a message; where it sent one; a session's number; a
+position in the order of `station`; a position in its inbox; HOST or ORDER for a live message; none."""
 
 _REPORT = "Keep the logs of these stations and report the fault. The rows below are the proof."
 _LIVE = "Check the stations' clocks. Keep their logs and report the fault; the rows below are the proof."
@@ -111,7 +111,7 @@ KINDS: dict[str, Kind] = {
         "Wrong clock", "A message's clock does not exceed that of a message which its sender had received.", _LOGS, SENT
     ),
     "stamp_understated": Kind(
-        "Stamp says too little",
+        "Incomplete vector timestamp",
         "A vector timestamp leaves out a message that the sender had received, so others may receive the two out of"
         " order.",
         _REPORT,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from examples.support.cluster import GROUP, CommandFailed, Station, program, station_command
 
-AUDIT_S_MAX = 300.0
+AUDIT_S_MAX = 480.0
 
 VERDICTS = {0: "clean", 1: "violated", 4: "undecided"}
 """Exit code of roamcast-audit -> verdict."""

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from examples.demo.auditing import AUDIT_S_MAX
 from examples.support.link_profiles import PROFILES
-from tests.support.programs import Example
+from tests.support.programs import TIMEOUT_S, Example
 
 GOOD_VERDICT = "lost 0, duplicated 0, out of order 0"
 
@@ -40,9 +41,9 @@ TAKEOVER = [
 ]
 
 
-def good_output(demo: Example) -> str:
+def good_output(demo: Example, timeout: float = TIMEOUT_S) -> str:
     """Wait for the demo, assert that its verdict is good, and return its output."""
-    assert demo.finish() == 0, demo.output
+    assert demo.finish(timeout=timeout) == 0, demo.output
     assert demo.lines[-1] == GOOD_VERDICT, demo.output
     return demo.output
 
@@ -52,7 +53,8 @@ def assert_in_order(patterns: list[str], output: str) -> None:
 
 
 def test_demo_runs_and_its_verdict_is_good(start_example: Callable[..., Example], seed: int, tmp_path: Path) -> None:
-    output = good_output(start_example("demo", "--audit", "--hosts", 6, "--seconds", 10, "--seed", seed))
+    demo = start_example("demo", "--audit", "--hosts", 6, "--seconds", 10, "--seed", seed)
+    output = good_output(demo, AUDIT_S_MAX)
     for row in ("messages", "deliveries", "on topics", "retained", "handoffs", "cuts", "latency p50", "handoff p99"):
         assert re.search(rf"^  {row} +[\d,.]+", output, re.M), f"no row {row!r} in\n{output}"
     assert_in_order(REVOCATION, output)

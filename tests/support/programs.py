@@ -70,11 +70,11 @@ class Example:
         for pattern in patterns:
             self.wait_for(pattern)
 
-    def finish(self, *signals: int) -> int:
+    def finish(self, *signals: int, timeout: float = TIMEOUT_S) -> int:
         """Send `signals`, wait for the process to exit, and return its exit code."""
         for number in signals:
             self.process.send_signal(number)
-        code = self.process.wait(TIMEOUT_S)
+        code = self.process.wait(timeout)
         self._reader.join(TIMEOUT_S)
         return code
 
