@@ -19,7 +19,7 @@ from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
 
 MEMORY_LIMITS = ("512MB", "1GB", "2GB", "4GB")
-"""What DuckDB may hold before it spills to the staging directory. A statement that fails is repeated with the next."""
+"""The limits at which DuckDB spills to the staging directory. A statement that fails is repeated with the next."""
 
 THREADS_MAX = 2
 """Each thread needs its own share of the memory limit."""

@@ -22,7 +22,7 @@ from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT
 from roamcast.transport.segment.format import MAGIC
 
 SKIP, READ, PEEK, VERIFY = range(4)
-"""What a run needs of a segment: nothing, its events, its header, or its header and status."""
+"""The part of a segment that a run needs: nothing, its events, its header, or its header and status."""
 
 Wanted = Callable[[Mapping[str, Any]], int]
 """Returns what a run needs of the segment with a header, which is empty if the file has none."""

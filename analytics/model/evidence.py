@@ -60,7 +60,7 @@ class Segment:
 
 @dataclass(slots=True)
 class SegmentFile(Segment):
-    """What the driver knows about a segment. Its events stay on the engine, so `events` is empty."""
+    """The driver's summary of a segment. Its events stay on the engine, so `events` is empty."""
 
     file: int = 0
     """The value of the column `file` in its events."""
@@ -71,7 +71,7 @@ class SegmentFile(Segment):
 
 
 def rows(columns: Columns) -> int:
-    """How many events there are."""
+    """The number of events."""
     return len(columns["wall"]) if columns else 0
 
 

@@ -19,7 +19,7 @@ Followed = tuple[int, int, int, str]
 
 @dataclass(frozen=True, slots=True)
 class Before:
-    """What is known about the logs apart from the segments that the run reads."""
+    """Facts about the logs, apart from the segments that the run reads."""
 
     heads: Mapping[tuple[int, int], Head] = field(default_factory=dict)
     """(slot, generation) -> the last segment that earlier nights have verified."""
@@ -33,7 +33,7 @@ class Before:
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """How the work is divided and limited. Only the last two can change a finding."""
+    """The sizes that divide and limit the work. Only the last two can change a finding."""
 
     block_bits: int = 16
     """A window function sees at most 2 ** block_bits positions or numbers."""

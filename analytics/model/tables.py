@@ -140,7 +140,7 @@ GIVEN = _schema(
 SENT = _schema(
     ("client", _i32), ("row", _i64), ("number", _i64), ("e", _i64), ("c", _i64), ("addressee", _text), ("wall", _i64)
 )
-"""What an application received (`GIVEN`) and sent (`SENT`) by its journal, in the order `row`. A message is received at
+"""An application's receipts (`GIVEN`) and sends (`SENT`) from its journal, in the order `row`. A message is received at
 position `c` of session `e`. Its row is written when it is acknowledged, so it may follow the row of a later send."""
 
 HEARD = _schema(

@@ -36,7 +36,7 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
 
 
 def missing(summary: Mapping[str, Any]) -> list[str]:
-    """What evidence is missing, a line each."""
+    """Return one line for each piece of missing evidence."""
     return [each["witness"] for each in summary["missing"]["list"]]
 
 
@@ -88,7 +88,7 @@ def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:
 
 
 def _live(rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    """What became of live messages, if there were any."""
+    """Return the statistics of live messages, if there were any."""
     if not rows:
         return []
     head = ("live at station", "taken", "handed down", "deliveries", "over", "missed, by cause")

@@ -45,7 +45,7 @@ class About:
     engine: str
     """The engine's description, such as `spark 4.3.0` or `local`."""
     keys: str
-    """How signatures were checked, in words."""
+    """The source of the trusted keys, in words."""
     software: str
     group: str
     run: str
