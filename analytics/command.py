@@ -27,7 +27,7 @@ FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 
 @dataclass(frozen=True, kw_only=True)
 class Request:
-    """What to audit. The fields are the options of `roamcast-audit`."""
+    """The subject of an audit. The fields are the options of `roamcast-audit`."""
 
     logs: str
     day: str
@@ -42,7 +42,7 @@ class Audit:
     Args:
         engine: The engine that runs the checks.
         output: The folder of the reports and states.
-        request: What to audit.
+        request: The logs, the day and the options.
         say: Receives lines of progress.
 
     Raises:
