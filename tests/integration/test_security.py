@@ -23,6 +23,7 @@ from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.credential import Credential, read_credential, read_keys
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
+from roamcast.transport.limits import UP_FRAME_BYTES_MAX
 from roamcast.transport.sockets.agent import connect_host
 from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.wire.host import decode_down, encode_up
@@ -170,7 +171,11 @@ def test_hostile_bytes_of_enrolled_hosts(make_bench: Callable[..., Bench]) -> No
     bench = make_bench(stations=1)
     bench.hosts({"b": "s1", "c": "s1"})
     frames = hostile_frames(bench.rng)
-    crowd = [f"x{i}" for i in range(len(frames) // FRAMES_EACH + 1)]
+    # The station closes a connection at an oversized frame, so nothing may follow one.
+    fitting = [frame for frame in frames if len(frame) <= UP_FRAME_BYTES_MAX]
+    shares = [fitting[start : start + FRAMES_EACH] for start in range(0, len(fitting), FRAMES_EACH)]
+    shares += [[frame] for frame in frames if len(frame) > UP_FRAME_BYTES_MAX]
+    crowd = [f"x{i}" for i in range(len(shares))]
     bench.cluster.enrol(crowd)
     station = bench.station("s1")
     assert station.process is not None
@@ -178,9 +183,9 @@ def test_hostile_bytes_of_enrolled_hosts(make_bench: Callable[..., Bench]) -> No
     before = memory_mib(station.process.pid)
     context = new_context()
     links = [dealer(context, read_credential(bench.cluster.credentials[name]), station.hosts) for name in crowd]
-    for i, frame in enumerate(frames):
-        parts = [frame, frame] if i % 7 == 6 else [frame]
-        links[i // FRAMES_EACH].send_multipart(parts)
+    for link, share in zip(links, shares, strict=True):
+        for i, frame in enumerate(share):
+            link.send_multipart([frame, frame] if i % 7 == 6 else [frame])
 
     def refused() -> int:
         status = station.status()
