@@ -33,6 +33,8 @@ from pathlib import Path
 from examples.support.relay import free_port
 
 TIMEOUT_S = 120
+SPARK_TIMEOUT_S = 480
+"""Spark needs over a minute of CPU for any audit, and shares two cores with four other test workers in CI."""
 RETRY_S = 30
 
 GROUP = """
@@ -62,6 +64,7 @@ class Step:
     code: str
     directives: dict[str, str] = field(default_factory=dict)
     output: list[str] = field(default_factory=list)
+    timeout_s: float = TIMEOUT_S
 
 
 def steps(markdown: str) -> list[Step]:
@@ -119,7 +122,7 @@ class Terminal:
         expected_code = int(step.directives.get("exit", 0))
         deadline = time.monotonic() + (RETRY_S if "retry" in step.directives else 0)
         while True:
-            exit_code, printed = self._run(step.language, code)
+            exit_code, printed = self._run(step.language, code, step.timeout_s)
             missing = missing_lines(expected, printed)
             if exit_code == expected_code and not missing:
                 return
@@ -135,7 +138,7 @@ class Terminal:
     def _with_free_ports(self, text: str) -> str:
         return re.sub(r"(?<=:)7\d\d\d\b", lambda port: str(self._ports[port[0]]), text)
 
-    def _run(self, language: str, code: str) -> tuple[int | None, str]:
+    def _run(self, language: str, code: str, timeout_s: float) -> tuple[int | None, str]:
         """Return the exit code, None after a timeout, and the output."""
         program = [sys.executable, "-u"] if language == "python" else ["bash", "-e", "-o", "pipefail"]
         # A file, because a background process would keep a pipe open.
@@ -152,5 +155,5 @@ class Terminal:
             )
         self._processes.append(process)
         with suppress(subprocess.TimeoutExpired):
-            process.wait(TIMEOUT_S)
+            process.wait(timeout_s)
         return process.returncode, log.read_text()

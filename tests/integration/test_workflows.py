@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.mh_agent import Agent, Live, Presence
-from tests.docs.pages import GROUP, Step, Terminal
+from tests.docs.pages import GROUP, SPARK_TIMEOUT_S, Step, Terminal
 from tests.support.harness import until
 
 
@@ -144,11 +144,8 @@ def test_hosts_continue_after_their_station_is_declared_lost(own_group):
 
 def test_the_default_audit_runs_on_spark_and_cannot_decide_a_day_without_logs(shared_group):
     run(shared_group, "mss-station logs upload north uploaded; mss-station logs upload south uploaded")
-    shared_group.perform(
-        Step(
-            "sh", "roamcast-audit --logs uploaded --out audit", {"exit": "4"}, ["UNDECIDED...no log of any station..."]
-        )
-    )
+    command = "roamcast-audit --logs uploaded --out audit"
+    shared_group.perform(Step("sh", command, {"exit": "4"}, ["UNDECIDED...no log of any station..."], SPARK_TIMEOUT_S))
     report = json.loads(next((shared_group.home / "audit").glob("20*/report.json")).read_text())
     assert report["verdict"] == "undecided"
     assert report["run"]["engine"].startswith("spark")

@@ -56,7 +56,7 @@ def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
     environment = {**os.environ, "PATH": f"{submit.parent}:{os.environ['PATH']}"}
     environment |= {"JAVA_HOME": home} if home else {}
     done = subprocess.run(
-        [*map(str, command), "--date", DAY], capture_output=True, text=True, timeout=180, env=environment
+        [*map(str, command), "--date", DAY], capture_output=True, text=True, timeout=480, env=environment
     )
     assert done.returncode == 4, done.stdout + done.stderr
     assert "notes.txt is not a log segment" in done.stdout
