@@ -10,7 +10,7 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Self, cast
 
@@ -20,18 +20,25 @@ from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
 from roamcast.mh_agent.events import Event, Live, event_of
+from roamcast.mh_agent.group_commit import GroupCommit, Submission
 from roamcast.mh_agent.options import (
     BESIDE,
     Acknowledge,
     Body,
     State,
+    Sync,
+    batch_bytes,
     body_bytes,
+    broadcast_kind,
     check_acknowledge,
+    check_limit,
+    check_sync,
     locate_state,
     settings_with,
 )
 from roamcast.mh_agent.readers import current_reader, in_signal_handler
 from roamcast.mh_agent.receipt import Receipt
+from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
@@ -73,6 +80,9 @@ class Agent(Driver):
         settings: Limits and timers.
         journal: A folder in which to record sent and received messages for the audit.
         ping_idle: Seconds between pings on an idle connection, from 1 to 86,400. Overrides `settings`.
+        sync: `"always"` syncs a message to the state before the sending call returns. With `"deferred"` the call only
+            writes it, and the agent syncs in the background before it sends anything. Until then the message survives
+            the end of the process, but not a loss of power.
 
     Attributes:
         name (str): The host's name.
@@ -84,7 +94,7 @@ class Agent(Driver):
         StateError: The state is damaged, or in use by another agent.
         OSError: The state file or the journal folder cannot be opened.
         TypeError: An argument has the wrong type.
-        ValueError: `acknowledge` or `ping_idle` is invalid.
+        ValueError: `acknowledge`, `ping_idle` or `sync` is invalid.
     """
 
     def __init__(
@@ -97,8 +107,10 @@ class Agent(Driver):
         settings: AgentSettings | None = None,
         journal: str | os.PathLike[str] | None = None,
         ping_idle: float | None = None,
+        sync: Sync = "always",
     ) -> None:
         check_acknowledge(acknowledge)
+        check_sync(sync)
         settings = settings_with(settings, ping_idle)
         credential, path = load_credential(file)
         self._auto = acknowledge == "auto"
@@ -106,6 +118,7 @@ class Agent(Driver):
         self._end_code = ""
         self._closing = False
         self._submitted = 0
+        self._group_commit = GroupCommit(self._commit)
         folder = None if journal is None else Path(journal).absolute()
         super().__init__(credential, locate_state(state, path), settings, on_status, folder)
         _open_agents.add(self)
@@ -168,8 +181,27 @@ class Agent(Driver):
             TypeError: An argument has the wrong type.
             ValueError: `deadline` is out of range, or was combined with `retain`.
         """
-        kind = Kind.RETAINED if retain else Kind.BROADCAST if topic is None else Kind.TOPIC
-        return self._submit(body, topic, kind, deadline)
+        return self._submit(body, topic, broadcast_kind(topic, retain), deadline)
+
+    def broadcast_many(self, bodies: Iterable[Body], topic: str | None = None) -> list[Receipt]:
+        """Send several durable messages to every host or to a topic, with one write and one sync.
+
+        All of them are queued, in order, or none is: if the call raises, no message is sent, and a crash leaves all or
+        none in the state. Recipients get them as separate messages.
+
+        Args:
+            bodies: The bodies, each as for `broadcast`. Together they must fit the outbox.
+            topic: As for `broadcast`.
+
+        Returns:
+            One receipt for each body.
+
+        Raises:
+            OutboxFull: The outbox has no room for all of them.
+            TypeError: `bodies` is a single body, or holds something that is not a body.
+            Error: As for `broadcast`.
+        """
+        return self._submit_many(batch_bytes(bodies), topic, broadcast_kind(topic))
 
     def send(self, host: str, body: Body, deadline: float | None = None) -> Receipt:
         """Send a direct message to one host, in the same causal order as broadcasts.
@@ -187,6 +219,21 @@ class Agent(Driver):
             Error: As for `broadcast`.
         """
         return self._submit(body, host, Kind.MAIL, deadline)
+
+    def send_many(self, host: str, bodies: Iterable[Body]) -> list[Receipt]:
+        """Send several durable messages to one host: all or none, with one write and one sync.
+
+        Args:
+            host: As for `send`.
+            bodies: As for `broadcast_many`.
+
+        Returns:
+            One receipt for each body.
+
+        Raises:
+            Error: As for `send` and `broadcast_many`.
+        """
+        return self._submit_many(batch_bytes(bodies), host, Kind.MAIL)
 
     def subscribe(self, topic: str) -> Receipt:
         """Subscribe to `topic`. The subscription lasts across moves and restarts.
@@ -239,17 +286,44 @@ class Agent(Driver):
 
     def _submit(self, body: Body, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
         data = body_bytes(body)
+        if deadline_s is None:
+            return self._submit_many((data,), to, kind)[0]
         with self._lock:
-            if deadline_s is None:
-                number = self._tick(lambda core: core.submit(data, to, kind), submits=True)
-                self._submitted += 1
-                receipt = Receipt(self._wait_for_station, number)
-                receipt.key = self._key_of(number)
-            else:
-                room = sum(isinstance(effect, do.SendLive) for effect in self._todo) < LIVE_TODO_MAX
-                live = self._tick(lambda core: core.send_live(data, deadline_of(deadline_s), to, kind, room))
-                receipt = Receipt(self._wait_for_station, live.number, live.state, live.reason)
-            self._receipts[receipt.number] = receipt
+            room = sum(isinstance(effect, do.SendLive) for effect in self._todo) < LIVE_TODO_MAX
+            live = self._tick(lambda core: core.send_live(data, deadline_of(deadline_s), to, kind, room))
+            receipt = self._receipts[live.number] = Receipt(
+                self._wait_for_station, live.number, live.state, live.reason
+            )
+        return receipt
+
+    def _submit_many(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
+        return self._group_commit.submit(Submission(bodies, to, kind), self._lock)
+
+    def _commit(self, group: Sequence[Submission]) -> None:
+        """Save the submissions in one tick, and set their outcomes. The caller holds the lock."""
+        accepted: list[tuple[Submission, range]] = []
+
+        def queue(core: AgentCore) -> None:
+            for one in group:
+                try:
+                    accepted.append((one, core.submit_many(one.bodies, one.to, one.kind)))
+                except (LocalProtocolError, TypeError, UnicodeError) as error:
+                    one.outcome = error
+
+        try:
+            self._tick(queue, submits=True)
+        except AgentClosed as error:
+            for one in group:
+                if one.outcome is None:
+                    one.fail(error)
+            return
+        for one, numbers in accepted:
+            self._submitted += len(numbers)
+            one.outcome = [self._new_receipt(number) for number in numbers]
+
+    def _new_receipt(self, number: int) -> Receipt:
+        receipt = self._receipts[number] = Receipt(self._wait_for_station, number)
+        receipt.key = self._key_of(number)
         return receipt
 
     def _flush_condition(self) -> Callable[[], bool]:
@@ -278,15 +352,41 @@ class Agent(Driver):
             AgentEnded: The host's membership has ended, and all its events have been delivered.
             AgentClosed: The agent is closed.
         """
+        events = self._receive(1, timeout)
+        return events[0] if events else None
+
+    def receive_many(self, limit: int, timeout: float | None = None) -> list[Event]:
+        """Wait for the next event, and return it together with those that have already arrived behind it.
+
+        In auto mode the caller's next call or normal `close` acknowledges the whole batch. In manual mode, `ack` on its
+        last event does. A live message is within its deadline when the call returns.
+
+        Args:
+            limit: The largest number of events to return; at least 1.
+            timeout: Seconds to wait for the first event; None waits indefinitely.
+
+        Returns:
+            The events in order, or an empty list if none arrived within `timeout`.
+
+        Raises:
+            AgentEnded: The host's membership has ended, and all its events have been delivered.
+            AgentClosed: The agent is closed.
+            TypeError: `limit` is not an int.
+            ValueError: `limit` is less than 1.
+        """
+        check_limit(limit)
+        return self._receive(limit, timeout)
+
+    def _receive(self, limit: int, timeout: float | None) -> list[Event]:
         end = None if timeout is None else time.monotonic() + timeout
         request = self._request()
         with self._lock:
-            while (event := self._poll(request)) is None:
+            while not (events := self._poll(request, limit)):
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
                     break
                 self._changed.wait(_finite(left))
-            return event
+            return events
 
     def drain(self, timeout: float = 30.0) -> Drain:
         """Attach, yield all waiting events, send all queued messages, and suspend. Use it after a push notification.
@@ -326,34 +426,42 @@ class Agent(Driver):
     def _request(self) -> Request:
         return Request(current_reader(), sys.exception(), self._acks.deliveries)
 
-    def _poll(self, request: Request) -> Event | None:
-        delivery = self._tick(lambda _: self._take(request))
-        if delivery is None:
-            if self._closing:
-                raise AgentClosed("the agent is closed")
-            return None
-        if isinstance(delivery, do.Ended):
-            self._end_code = delivery.code
-            raise AgentEnded(f"{delivery.code}: {delivery.text}")
-        if isinstance(delivery, do.LiveDelivered):  # its token is that of an earlier event, perhaps another reader's
-            return event_of(delivery, lambda _: self._acknowledge(self._acks.finish_before, request))
-        return event_of(delivery, functools.partial(self._acknowledge, self._acks.finish_through))
+    def _poll(self, request: Request, limit: int) -> list[Event]:
+        events, end = self._tick(lambda _: self._take(request, limit))
+        if not events and self._closing:
+            raise AgentClosed("the agent is closed")
+        if not events and end is not None:
+            self._end_code = end.code
+            raise AgentEnded(f"{end.code}: {end.text}")
+        return events
 
-    def _take(self, request: Request) -> do.Delivery | None:
+    def _take(self, request: Request, limit: int) -> tuple[list[Event], do.Ended | None]:
+        """Deliver up to `limit` events. Also return the end of the stream, if that follows them."""
         self._finish_previous(request)
-        if self._closing:
-            return None
-        delivery = self._acks.next_abandoned() or self._core.parking.take() or self._core.take()
-        if delivery is not None and not isinstance(delivery, (do.Ended, do.LiveDelivered)):
-            self._acks.deliver(delivery, request)
-        return delivery
+        events: list[Event] = []
+        acknowledge = functools.partial(self._acknowledge, self._acks.finish_through)
+        finish_earlier = functools.partial(self._acknowledge, self._acks.finish_before, request)
+        durable: Event | None = None
+        while len(events) < limit and not self._closing:
+            delivery = self._acks.next_abandoned() or self._core.parking.take() or self._core.take()
+            if delivery is None or isinstance(delivery, do.Ended):
+                return events, delivery
+            if isinstance(
+                delivery, do.LiveDelivered
+            ):  # its token is that of an earlier event, perhaps another reader's
+                events.append(event_of(delivery, _without_token(finish_earlier if durable is None else durable.ack)))
+            else:
+                self._acks.deliver(delivery, request)
+                events.append(durable := event_of(delivery, acknowledge))
+        return events, None
 
-    def _put_back(self, event: Event) -> None:
-        """Deliver `event` again, unless it is live and might miss its deadline."""
-        if not isinstance(event, Live):
-            with self._lock:
-                self._acks.put_back(event._token)
-                self._notify()
+    def _put_back(self, events: list[Event]) -> None:
+        """Deliver `events` again, except live ones, which might miss their deadlines."""
+        with self._lock:
+            for event in events:
+                if not isinstance(event, Live):
+                    self._acks.put_back(event._token)
+            self._notify()
 
     def _finish_previous(self, request: Request) -> None:
         if self._acks.collect(request.reader if self._auto else RETURNED_READERS):
@@ -547,6 +655,10 @@ class Agent(Driver):
             if now >= end or state in ("off", "ended") or self._state.error is not None:
                 break
             self._changed.wait(POLL_S)
+
+
+def _without_token(acknowledge: Callable[[], None]) -> Callable[[int], None]:
+    return lambda _: acknowledge()
 
 
 def _finite(timeout: float | None) -> float | None:

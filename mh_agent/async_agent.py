@@ -1,10 +1,11 @@
 """The agent's interface for asyncio.
 
 Everything that takes the agent's lock may wait for the disk, so it runs in one worker thread, in the order of the
-calls. Waiting for the network happens in the event loop and never occupies the worker.
+calls. Waiting for the network happens in the event loop and never occupies the worker. Consecutive durable sends go to
+the worker as one job, and share a sync.
 
-`receive` and `close` are plain functions that return coroutines. They must identify the calling task, and
-`asyncio.wait_for`, `gather` and `shield` run a coroutine in another one.
+`receive`, `receive_many` and `close` are plain functions that return coroutines. They must identify the calling task,
+and `asyncio.wait_for`, `gather` and `shield` run a coroutine in another one.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import inspect
 import os
 import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
@@ -26,12 +27,27 @@ from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.errors import AgentClosed
 from roamcast.mh_agent.events import Event
-from roamcast.mh_agent.options import BESIDE, Acknowledge, Body, State, body_bytes, check_acknowledge, settings_with
+from roamcast.mh_agent.group_commit import Submission
+from roamcast.mh_agent.options import (
+    BESIDE,
+    Acknowledge,
+    Body,
+    State,
+    Sync,
+    batch_bytes,
+    body_bytes,
+    broadcast_kind,
+    check_acknowledge,
+    check_limit,
+    check_sync,
+    settings_with,
+)
 from roamcast.mh_agent.readers import Outcome, Reader, current_reader
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.model.rows import Kind
 from roamcast.transport.identity.credential import CredentialSource
 
 T = TypeVar("T")
@@ -75,18 +91,30 @@ class AsyncAgent:
         settings: AgentSettings | None = None,
         journal: str | os.PathLike[str] | None = None,
         ping_idle: float | None = None,
+        sync: Sync = "always",
     ) -> None:
         check_acknowledge(acknowledge)
+        check_sync(sync)
         settings = settings_with(settings, ping_idle)
         callback = None if on_status is None else functools.partial(self._call_back, on_status)
         self._make: Callable[[], Agent] = lambda: Agent(
-            file, state=state, acknowledge=acknowledge, on_status=callback, settings=settings, journal=journal
+            file,
+            state=state,
+            acknowledge=acknowledge,
+            on_status=callback,
+            settings=settings,
+            journal=journal,
+            sync=sync,
         )
         self._agent: Agent | None = None
         self._snapshot: dict[str, Any] = {}
         self._deliveries = 0
         """Deliveries that have reached the event loop; the worker may be one ahead."""
         self._receivers = 0
+        self._sends: dict[Submission, asyncio.Future[None]] = {}
+        """Durable sends that have not gone to the worker yet, each with the future that its caller awaits."""
+        self._commits = 0
+        """Jobs of durable sends that the worker has not finished."""
         self._callbacks: set[asyncio.Future[object]] = set()
 
     async def __aenter__(self) -> Self:
@@ -150,19 +178,27 @@ class AsyncAgent:
         self, body: Body, topic: str | None = None, retain: bool = False, deadline: float | None = None
     ) -> Receipt:
         """Send a message to every host or to a topic, like `Agent.broadcast`. A cancelled call may still send it."""
-        return await self._call(self.agent.broadcast, body_bytes(body), topic, retain, deadline)
+        return await self._send(body, topic, broadcast_kind(topic, retain), deadline)
+
+    async def broadcast_many(self, bodies: Iterable[Body], topic: str | None = None) -> list[Receipt]:
+        """Send all messages or none, like `Agent.broadcast_many`. A cancelled call may still send all of them."""
+        return await self._send_many(batch_bytes(bodies), topic, broadcast_kind(topic))
 
     async def send(self, host: str, body: Body, deadline: float | None = None) -> Receipt:
         """Send a direct message to one host, like `Agent.send`. A cancelled call may still send it."""
-        return await self._call(self.agent.send, host, body_bytes(body), deadline)
+        return await self._send(body, host, Kind.MAIL, deadline)
+
+    async def send_many(self, host: str, bodies: Iterable[Body]) -> list[Receipt]:
+        """Send all messages or none, like `Agent.send_many`. A cancelled call may still send all of them."""
+        return await self._send_many(batch_bytes(bodies), host, Kind.MAIL)
 
     async def subscribe(self, topic: str) -> Receipt:
         """Subscribe to `topic`, like `Agent.subscribe`."""
-        return await self._call(self.agent.subscribe, topic)
+        return await self._send(b"", topic, Kind.SUB)
 
     async def unsubscribe(self, topic: str) -> Receipt:
         """Cancel the subscription to `topic`, like `Agent.unsubscribe`."""
-        return await self._call(self.agent.unsubscribe, topic)
+        return await self._send(b"", topic, Kind.UNSUB)
 
     async def flush(self, timeout: float | None = None) -> bool:
         """Wait up to `timeout` seconds until no earlier message is pending, like `Agent.flush`."""
@@ -194,7 +230,12 @@ class AsyncAgent:
     @coroutine_method
     def receive(self, timeout: float | None = None) -> Coroutine[Any, Any, Event | None]:
         """Return the next event, like `Agent.receive`. Cancelling the call loses no durable event."""
-        return self._receive(self._request(), timeout)
+        return self._receive_one(self._request(), timeout)
+
+    @coroutine_method
+    def receive_many(self, limit: int, timeout: float | None = None) -> Coroutine[Any, Any, list[Event]]:
+        """Return up to `limit` events, like `Agent.receive_many`. Cancelling the call loses no durable event."""
+        return self._receive(self._request(), limit, timeout)
 
     async def ack(self, event: Event) -> None:
         """Acknowledge an event and its reader's earlier ones. Unlike `event.ack()`, this does not block the event loop.
@@ -219,7 +260,7 @@ class AsyncAgent:
                 await self.resume()
                 end = time.monotonic() + timeout
             while time.monotonic() < end and not await self._call(agent._tick, lambda core: core.drained):
-                if (event := await self._receive(request, POLL_S)) is not None:
+                if (event := await self._receive_one(request, POLL_S)) is not None:
                     return event
                 await self._call(agent._tick, AgentCore.probe)
             return await self._call(agent._end_drain, request)
@@ -262,16 +303,58 @@ class AsyncAgent:
         reader: Reader = current_reader() if task is None else TaskReader(task)
         return Request(reader, sys.exception(), self._deliveries)
 
+    async def _send(self, body: Body, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
+        data = body_bytes(body)
+        if deadline_s is None:
+            return (await self._send_many((data,), to, kind))[0]
+        return await self._call(self.agent._submit, data, to, kind, deadline_s)
+
+    async def _send_many(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
+        """Join the sends that start in this turn of the loop, or while the worker commits earlier ones."""
+        self.agent._require_own_process()
+        loop = asyncio.get_running_loop()
+        if not self._sends and not self._commits:
+            loop.call_soon(self._commit_sends)
+        submission = Submission(bodies, to, kind)
+        committed = self._sends[submission] = loop.create_future()
+        await committed
+        return submission.result()
+
+    def _commit_sends(self) -> None:
+        sends, self._sends = self._sends, {}
+        if not sends:
+            return
+
+        def finish(job: asyncio.Future[None]) -> None:
+            self._commits -= 1
+            for committed in sends.values():
+                if committed.cancelled():
+                    continue
+                if (error := job.exception()) is None:
+                    committed.set_result(None)
+                else:
+                    committed.set_exception(error)
+            if not self._commits:
+                self._commit_sends()
+
+        self._commits += 1
+        asyncio.wrap_future(self._submit(self.agent._commit, list(sends))).add_done_callback(finish)
+
     async def _next(self, request: Request) -> Event:
         try:
-            return cast(Event, await self._receive(request, None))
+            return cast(Event, await self._receive_one(request, None))
         except (AgentClosed, AgentEnded) as error:
             if self.ended_well:
                 raise StopAsyncIteration from error
             raise
 
-    async def _receive(self, request: Request, timeout: float | None) -> Event | None:
-        """Wait for an event. Overlapping calls take turns, so that the earlier call gets the earlier event."""
+    async def _receive_one(self, request: Request, timeout: float | None) -> Event | None:
+        events = await self._receive(request, 1, timeout)
+        return events[0] if events else None
+
+    async def _receive(self, request: Request, limit: int, timeout: float | None) -> list[Event]:
+        """Wait for events. Overlapping calls take turns, so that the earlier call gets the earlier events."""
+        check_limit(limit)
         agent = self.agent
         end = None if timeout is None else time.monotonic() + timeout
         self._receivers += 1
@@ -282,24 +365,25 @@ class AsyncAgent:
                 async with asyncio.timeout(timeout):
                     await self._receiving.acquire()
             except TimeoutError:
-                return await self._poll(request)
+                return await self._poll(request, limit)
             try:
-                return await self._until(lambda: self._poll(request), None if end is None else end - time.monotonic())
+                left = None if end is None else end - time.monotonic()
+                return await self._until(lambda: self._poll(request, limit), left)
             finally:
                 self._receiving.release()
         finally:
             self._receivers -= 1
 
-    async def _poll(self, request: Request) -> Event | None:
-        async with self._polling:  # the event of a cancelled call must be back before the next call takes one
-            job = self._submit(self.agent._poll, request)
+    async def _poll(self, request: Request, limit: int) -> list[Event]:
+        async with self._polling:  # the events of a cancelled call must be back before the next call takes any
+            job = self._submit(self.agent._poll, request, limit)
             try:
-                event = await asyncio.shield(asyncio.wrap_future(job))
+                events = await asyncio.shield(asyncio.wrap_future(job))
             except asyncio.CancelledError:
                 self._submit(self._undo_poll, job)
                 raise
             self._deliveries = self.agent._acks.deliveries
-            return event
+            return events
 
     async def _close(self, request: Request, timeout: float | None, failed: bool) -> None:
         agent = self._agent
@@ -337,6 +421,7 @@ class AsyncAgent:
 
     def _submit(self, function: Callable[..., T], *arguments: object) -> Future[T]:
         lock = self.agent._lock
+        self._commit_sends()  # they started earlier
 
         def job() -> T:
             with lock:
@@ -371,9 +456,9 @@ class AsyncAgent:
             agent.watchers.append(self._on_change)
         return agent
 
-    def _undo_poll(self, job: Future[Event | None]) -> None:
-        if job.exception() is None and (event := job.result()) is not None:
-            self.agent._put_back(event)
+    def _undo_poll(self, job: Future[list[Event]]) -> None:
+        if job.exception() is None and (events := job.result()):
+            self.agent._put_back(events)
 
     def _on_change(self) -> None:
         self._snapshot = self.agent._status()

@@ -36,6 +36,7 @@ from roamcast.mh_agent.status_callback import StatusCallback
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state import Queued
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
@@ -128,9 +129,12 @@ class Driver:
 
     @property
     def _lock(self) -> threading.RLock:
-        if self._pid != os.getpid():  # in a forked child the lock may be held forever
-            raise AgentClosed("forked: this agent belongs to the parent process; a child needs one of its own")
+        self._require_own_process()  # in a forked child the lock may be held forever
         return self._mutex
+
+    def _require_own_process(self) -> None:
+        if self._pid != os.getpid():
+            raise AgentClosed("forked: this agent belongs to the parent process; a child needs one of its own")
 
     @property
     def _stopped(self) -> bool:
@@ -143,7 +147,7 @@ class Driver:
     def _tick(self, call: Callable[[AgentCore], T], submits: bool = False) -> T:
         """Run one call of the application and save what it changed.
 
-        If the call `submits` a message, that is synced; or it is withdrawn, and StateWriteError is raised.
+        If the call `submits` messages, they are synced; or they are withdrawn, and StateWriteError is raised.
         """
         with self._lock:
             self._require_open()
@@ -176,13 +180,14 @@ class Driver:
                 self._connection_changes_requested += not isinstance(effect, do.SendUp)
         if error is None:
             return
-        if submits:
-            number = self._core.session.outbox.highest
-            self._core.withdraw(number)
-            self._state.withdraw(number)
+        facts = [fact for effect in effects if isinstance(effect, do.Save) for fact in effect.facts]
+        withdrawn = [fact.number for fact in facts if submits and isinstance(fact, Queued)]
+        if withdrawn:
+            self._core.withdraw(withdrawn[0])
+            self._state.withdraw(withdrawn[0])
         self._go_offline(error)
         if submits:
-            self._repair()  # the store may hold the withdrawn message
+            self._repair()  # the store may hold the withdrawn messages
             raise StateWriteError(f"the message was not sent: {_write_problem(error)}") from error
 
     def _settle(self, effect: do.Receipt) -> None:

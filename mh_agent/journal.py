@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
+from collections.abc import Sequence
 from contextlib import ExitStack
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -108,17 +109,18 @@ class JournalingCore(AgentCore):
             self._due = self._now + BATCH_AGE
         return effects
 
-    def submit(self, body: bytes, to: str | None = None, kind: Kind = Kind.BROADCAST) -> int:
-        """Queue a message and record `sent`."""
+    def submit_many(self, bodies: Sequence[bytes], to: str | None = None, kind: Kind = Kind.BROADCAST) -> range:
+        """Queue messages and record `sent` for each."""
         inbox = self.session.inbox
-        number = super().submit(body, to, kind)
-        self._record(SENT, number, inbox.last_epoch, inbox.delivered_position, _addressee(to, kind))
-        return number
+        numbers = super().submit_many(bodies, to, kind)
+        for number in numbers:
+            self._record(SENT, number, inbox.last_epoch, inbox.delivered_position, _addressee(to, kind))
+        return numbers
 
-    def withdraw(self, number: int) -> None:
-        """Undo the last `submit` and its event."""
-        super().withdraw(number)
-        self._tick_events.pop()
+    def withdraw(self, first: int) -> None:
+        """Undo the messages from number `first` on, and their events."""
+        del self._tick_events[first - self.session.outbox.highest - 1 :]
+        super().withdraw(first)
 
     def take(self) -> do.Delivery | None:
         """Return the next delivery, and remember it until it is acknowledged."""

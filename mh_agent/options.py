@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import dataclasses
 import os
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, Literal
 
 from roamcast.mh_agent.state_log import StateStore
 from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import PING_S_MAX
@@ -16,6 +18,7 @@ from roamcast.transport.limits import PING_S_MAX
 BESIDE: Final = "beside the credential"
 
 Acknowledge = Literal["auto", "manual"]
+Sync = Literal["always", "deferred"]
 Body = bytes | bytearray | memoryview | str
 State = str | os.PathLike[str] | StateStore | None
 
@@ -24,6 +27,20 @@ def check_acknowledge(acknowledge: object) -> None:
     """Raise ValueError for an unknown acknowledgement mode."""
     if acknowledge not in ("auto", "manual"):
         raise ValueError('acknowledge must be "auto" or "manual"')
+
+
+def check_sync(sync: object) -> None:
+    """Raise ValueError for an unknown sync mode."""
+    if sync not in ("always", "deferred"):
+        raise ValueError('sync must be "always" or "deferred"')
+
+
+def check_limit(limit: object) -> None:
+    """Validate the size of a batch of events. Raises TypeError, ValueError."""
+    if isinstance(limit, bool) or not isinstance(limit, int):
+        raise TypeError(f"limit must be an int, not {type(limit).__name__}")
+    if limit < 1:
+        raise ValueError(f"limit must be at least 1, not {limit}")
 
 
 def settings_with(settings: AgentSettings | None, ping_idle: float | None) -> AgentSettings:
@@ -54,6 +71,20 @@ def locate_state(state: State, credential: Path | None) -> Path | StateStore | N
     if state is not None and not (hasattr(state, "load") and hasattr(state, "append")):
         raise TypeError(f"state must be a path, a StateStore or None, not {type(state).__name__}")
     return state
+
+
+def broadcast_kind(topic: str | None, retain: bool = False) -> Kind:
+    """Return the kind of a message for every host or for a topic."""
+    return Kind.RETAINED if retain else Kind.BROADCAST if topic is None else Kind.TOPIC
+
+
+def batch_bytes(bodies: Iterable[Body]) -> list[bytes]:
+    """Return the bodies of a batch as by `body_bytes`. Raises TypeError, and whatever the iteration raises."""
+    if isinstance(bodies, Body):
+        raise TypeError(
+            f"bodies must be an iterable of message bodies, not one {type(bodies).__name__}; put it in a list"
+        )
+    return list(map(body_bytes, bodies))
 
 
 def body_bytes(body: Body) -> bytes:

@@ -149,12 +149,13 @@ class StateLog:
                 raise
             self._unsynced = False
 
-    def withdraw(self, number: int) -> None:
-        """Forget the newest queued message, whose write failed, so that `repair` does not save it."""
-        self._current.outbox.pop(number, None)
-        self._current.timestamps.pop(number, None)
-        self._current.highest = number - 1
-        self._current.highest_sent = min(self._current.highest_sent, number - 1)
+    def withdraw(self, first: int) -> None:
+        """Forget the messages from number `first` on, whose write failed, so that `repair` does not save them."""
+        for number in range(first, self._current.highest + 1):
+            self._current.outbox.pop(number, None)
+            self._current.timestamps.pop(number, None)
+        self._current.highest = first - 1
+        self._current.highest_sent = min(self._current.highest_sent, first - 1)
 
     def repair(self) -> bool:
         """Try to rewrite the store after a failed write. Return whether it holds the current state."""

@@ -220,8 +220,12 @@ class AgentCore:
         Raises:
             OutboxFull, MessageTooLarge, BadAddressee, TypeError, AgentEnded: nothing has changed.
         """
+        return self.submit_many((body,), to, kind)[0]
+
+    def submit_many(self, bodies: Sequence[bytes], to: str | None = None, kind: Kind = Kind.BROADCAST) -> range:
+        """Queue all messages or none, like `submit`, and return their sequence numbers."""
         self._check_member()
-        return self._session.submit(body, to, int(kind))
+        return self._session.submit(bodies, to, int(kind))
 
     def send_live(
         self, body: bytes, deadline: float, to: str | None = None, kind: Kind = Kind.BROADCAST, room: bool = True
@@ -250,9 +254,12 @@ class AgentCore:
         """Count a live message that the driver could not send, and return its receipt. This needs no tick."""
         return self._session.drop_live(number, reason)
 
-    def withdraw(self, number: int) -> None:
-        """Undo the last `submit`, whose Save failed. The driver discards that tick's frames and ends the session."""
-        self._session.outbox.withdraw(number)
+    def withdraw(self, first: int) -> None:
+        """Undo the messages from number `first` on, whose Save failed.
+
+        The driver discards that tick's frames and ends the session.
+        """
+        self._session.outbox.withdraw(first)
 
     def _check_member(self) -> None:
         if self._end is not None or self._leaving:

@@ -10,7 +10,7 @@ its station, even if it has appeared in the host's stream. Like receipts, this k
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
@@ -61,28 +61,42 @@ class Outbox:
         """The lowest number that no station has acknowledged."""
         return next(iter(self.entries), self.highest + 1)
 
-    def append(self, to: str | None, body: bytes, cursor: int, kind: int) -> int:
-        """Queue a message and return its number.
+    def extend(self, to: str | None, bodies: Sequence[bytes], cursor: int, kind: int) -> range:
+        """Queue all messages or none, and return their numbers.
 
         Raises:
             OutboxFull, MessageTooLarge, BadAddressee, TypeError: no number was used.
         """
-        self.check(to, body, kind, self.message_bytes_max)
-        settings = self._settings
-        if len(self.entries) >= settings.outbox_entries or self._size + len(body) > settings.outbox_bytes:
+        self.check(to, max(bodies, key=len, default=b""), kind, self.message_bytes_max)
+        size = sum(map(len, bodies))
+        if bodies:
+            self._require_room(len(bodies), size)
+        numbers = range(self.highest + 1, self.highest + 1 + len(bodies))
+        kind = 0 if kind == Kind.MAIL else kind
+        for number, body in enumerate(bodies, numbers.start):
+            self.entries[number] = OutEntry(to, body, cursor, kind)
+        self.highest += len(bodies)
+        self._size += size
+        return numbers
+
+    def _require_room(self, count: int, size: int) -> None:
+        entries_max, bytes_max = self._settings.outbox_entries, self._settings.outbox_bytes
+        if count > entries_max or size > bytes_max:
+            raise OutboxFull(
+                f"{count} message(s) of {size} bytes can never fit the outbox, which holds {entries_max} messages and "
+                f"{bytes_max} bytes; send less at once, or raise outbox_entries and outbox_bytes in AgentSettings"
+            )
+        if len(self.entries) + count > entries_max or self._size + size > bytes_max:
             raise OutboxFull(
                 f"the outbox is full: {len(self.entries)} messages of {self._size} bytes are waiting for a station; "
                 "wait with flush(), or raise outbox_entries and outbox_bytes in AgentSettings"
             )
-        self.highest += 1
-        self.entries[self.highest] = OutEntry(to, body, cursor, 0 if kind == Kind.MAIL else kind)
-        self._size += len(body)
-        return self.highest
 
-    def withdraw(self, number: int) -> None:
-        """Undo the last `append`, which returned `number`. The message must not have been sent."""
-        self._size -= len(self.entries.pop(number).body)
-        self.highest = number - 1
+    def withdraw(self, first: int) -> None:
+        """Remove the messages from number `first` on, and free their numbers. They must not have been sent."""
+        for number in range(first, self.highest + 1):
+            self._size -= len(self.entries.pop(number).body)
+        self.highest = first - 1
         self.highest_sent = min(self.highest_sent, self.highest)
 
     def check(self, to: str | None, body: bytes, kind: int, body_bytes_max: int) -> None:

@@ -12,14 +12,14 @@ when they arrive late, and outgoing ones are dropped by `LiveUplink`. Both resum
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Container, Iterable, Sequence
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
 from roamcast.middleware.mobile_host.inbox import Inbox
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
-from roamcast.middleware.mobile_host.outbox import Outbox, OutEntry
+from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Stamped, Welcomed
@@ -144,9 +144,9 @@ class Session:
         if self.outbox.highest > self.outbox.highest_sent:
             self.outbox.highest_sent = self.outbox.highest
             self._effects.save(Sent(self.outbox.highest_sent))
-        for number, entry in self.outbox.entries.items():
+        for entry in self.outbox.entries.values():
             entry.cursor = frame.at
-            self._send_data(number, entry)
+        self._send_data(self.outbox.entries)
         if leaving:
             self.send_leave()
 
@@ -322,8 +322,7 @@ class Session:
         if self.liveness.waiting is not None:  # the station accepts messages again, and ignored those sent meanwhile
             self.liveness.stop_waiting()
             self.liveness.progress(self.now, bool(self.outbox))
-            for number, entry in self.outbox.entries.items():
-                self._send_data(number, entry)
+            self._send_data(self.outbox.entries)
         return None
 
     def _accepted(self, last_number: int, last_id: tuple[int, int] | None) -> None:
@@ -355,17 +354,18 @@ class Session:
 
     # ---- sending ----
 
-    def submit(self, body: bytes, to: str | None, kind: int) -> int:
-        """Queue a message and, in an open session, send it. Raises as `AgentCore.submit`."""
-        number = self.outbox.append(to, body, self.inbox.delivered_position, kind)
-        self._effects.save(Queued(number, to, body, self.is_open, self.outbox.entries[number].kind))
-        if self.is_open:
-            self.outbox.highest_sent = number
-            self._stamp((number,))
-            if len(self.outbox) == 1:
+    def submit(self, bodies: Sequence[bytes], to: str | None, kind: int) -> range:
+        """Queue messages and, in an open session, send them. See `AgentCore.submit_many`."""
+        numbers = self.outbox.extend(to, bodies, self.inbox.delivered_position, kind)
+        entries = self.outbox.entries
+        self._effects.save(*[Queued(n, to, entries[n].body, self.is_open, entries[n].kind) for n in numbers])
+        if self.is_open and numbers:
+            self.outbox.highest_sent = numbers[-1]
+            self._stamp(numbers)
+            if len(entries) == len(numbers):
                 self.liveness.progress(self.now, outstanding=True)
-            self._send_data(number, self.outbox.entries[number])
-        return number
+            self._send_data(numbers)
+        return numbers
 
     def _stamp(self, numbers: Iterable[int]) -> None:
         """Give the topic messages among `numbers` their timestamps, unless the station does or they have one."""
@@ -500,13 +500,15 @@ class Session:
         self.liveness.ack_at = NEVER
         self._cursor_dirty = True
 
-    def _send_data(self, number: int, entry: OutEntry) -> None:
-        self._sent_data = True
-        if entry.kind:
-            frame = TopicData(
-                self._epoch, number, entry.cursor, Kind(entry.kind), entry.to or "", entry.body, entry.timestamp
-            )
-            self._effects.send(frame)
-        else:
-            self._effects.send(Data(self._epoch, number, entry.cursor, entry.to, entry.body))
-        self.liveness.record_traffic(self.now)
+    def _send_data(self, numbers: Collection[int]) -> None:
+        epoch, send = self._epoch, self._effects.send
+        for number in numbers:
+            entry = self.outbox.entries[number]
+            if entry.kind:
+                kind = Kind(entry.kind)
+                send(TopicData(epoch, number, entry.cursor, kind, entry.to or "", entry.body, entry.timestamp))
+            else:
+                send(Data(epoch, number, entry.cursor, entry.to, entry.body))
+        if numbers:
+            self._sent_data = True
+            self.liveness.record_traffic(self.now)
