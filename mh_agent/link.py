@@ -15,7 +15,7 @@ from roamcast.mh_agent.connection import Connection, Monitored
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.model.host_frames import (
-    VERSION_1_3,
+    VERSION_1_4,
     Data,
     DownFrame,
     Hello,
@@ -24,6 +24,7 @@ from roamcast.middleware.model.host_frames import (
     TopicData,
     UpFrame,
 )
+from roamcast.middleware.model.runs import coalesce
 from roamcast.transport.errors import DecodeError, UnknownKind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import connect_host
@@ -51,7 +52,8 @@ class Link:
         self._open: Connection | None = None
         self._out: deque[bytes] = deque()
         self._reassembly = Reassembly()
-        self._station_accepts_fragments = False
+        self._options: LinkOptions | None = None
+        """The extensions that the station has accepted on the current connection."""
         self._wakeup_reader, self._wakeup_writer = socket.socketpair()
         self._wakeup_reader.setblocking(False)
         self._wakeup_writer.setblocking(False)
@@ -101,7 +103,12 @@ class Link:
     def perform(self, todo: list[Connect | Disconnect | SendUp]) -> list[tuple[int, str]]:
         """Perform the effects in order. Return number and reason of each live message that was dropped."""
         dropped = []
+        frames: list[UpFrame] = []
         for effect in todo:
+            if type(effect) is SendUp:
+                frames.append(effect.frame)
+                continue
+            self._send_together(frames)
             if isinstance(effect, Connect):
                 self._close_except((effect.connection, *effect.keep))
                 if effect.connection not in self._connections:
@@ -113,7 +120,14 @@ class Link:
                 self._select(None)
             elif (reason := self.send(effect.frame)) and isinstance(effect, SendLive):
                 dropped.append((-effect.frame.tag, reason))
+        self._send_together(frames)
         return dropped
+
+    def _send_together(self, frames: list[UpFrame]) -> None:
+        """Queue `frames`, in runs if the station accepts those, and empty the list."""
+        for frame in coalesce(frames) if self._options is not None and self._options.runs else frames:
+            self.send(frame)
+        frames.clear()
 
     def connect(self, endpoint: str, key: str) -> Connection:
         """Return a new connection to the station with this CURVE key. A running lookup of its name is shared."""
@@ -135,9 +149,9 @@ class Link:
             return self._send_live(frame)
         if isinstance(frame, Hello):
             # The core offers 1.1. Later versions need fragments, which the driver implements.
-            frame = replace(frame, version=VERSION_1_3)
+            frame = replace(frame, version=VERSION_1_4)
         data = encode_up(frame)
-        if len(data) > FRAGMENT_BYTES and self._station_accepts_fragments and isinstance(frame, Data | TopicData):
+        if len(data) > FRAGMENT_BYTES and self._options is not None and isinstance(frame, Data | TopicData):
             self._out.extend(map(encode_up, split(data)))
         else:
             self._out.append(data)
@@ -188,7 +202,7 @@ class Link:
             frame = decode_down(data)
             frames.append(frame)
             if isinstance(frame, LinkOptions):
-                self._station_accepts_fragments = True
+                self._options = frame
             elif isinstance(frame, Fragment):
                 try:
                     whole = self._reassembly.add(frame)
@@ -213,7 +227,7 @@ class Link:
             self._open = connection
             self._out.clear()
             self._reassembly = Reassembly()
-            self._station_accepts_fragments = False
+            self._options = None
 
     def _close_except(self, keep: Container[int], linger_ms: int = 0) -> None:
         for number in [number for number in self._connections if number not in keep]:

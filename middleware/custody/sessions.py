@@ -24,6 +24,7 @@ from roamcast.middleware.model.host_frames import (
     VERSION_1_1,
     VERSION_1_2,
     VERSION_1_3,
+    VERSION_1_4,
     DownFrame,
     Grant,
     Hello,
@@ -88,7 +89,7 @@ class Sessions:
             self._log_session(record, hello, alone)
         station.save(record, *writes)
         if hello.version >= VERSION_1_2:
-            station.send_to_host(channel, LinkOptions(settings.window_bytes))
+            station.send_to_host(channel, LinkOptions(settings.window_bytes, runs=hello.version >= VERSION_1_4))
         station.send_to_host(channel, self._welcome(record, hello, ended))
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.send_wait(channel)

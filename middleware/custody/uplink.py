@@ -20,6 +20,7 @@ from roamcast.middleware.model.host_frames import (
     VERSION_1_3,
     Ack,
     Data,
+    DataRun,
     Detach,
     Heard,
     Leave,
@@ -32,10 +33,12 @@ from roamcast.middleware.model.host_frames import (
     Progress,
     Rejected,
     TopicData,
+    TopicRun,
     Uack,
     UpFrame,
 )
 from roamcast.middleware.model.rows import TOPIC_KINDS, Kind, Row, Vector, covers
+from roamcast.middleware.model.runs import expand
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
 from roamcast.middleware.state.backpressure import Backpressure
@@ -103,6 +106,10 @@ class Uplink:
             case Data() | TopicData():
                 if self._first_frame(channel, record):
                     self._data(channel, record, frame)
+            case DataRun() | TopicRun():
+                if self._first_frame(channel, record):
+                    for message in expand(frame):
+                        self._data(channel, record, message)
             case Ping(_, cursor, acked):
                 record.unanswered_acks = 0
                 if self._acknowledge(channel, record, cursor, acked):

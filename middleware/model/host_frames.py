@@ -28,9 +28,16 @@ HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends 
 VERSION_1_3 = (1, 3)
 """The version with the resume token (docs/internals/failover.md). An agent offers it in HELLO, and a station accepts it
 with a `Grant` in WELCOME."""
+
+VERSION_1_4 = (1, 4)
+"""The version with DATA_RUN and TOPIC_RUN. An agent offers it in HELLO, and a station accepts it with `runs` in
+LINK_OPTIONS."""
+
 PROTOCOL_VERSION = VERSION_1_1
 """The version that every agent and station supports. A station answers another major version with REFUSED."""
 
+RUN_MESSAGES_MAX = 64
+"""The most messages in one DATA_RUN or TOPIC_RUN."""
 
 JOINED_AT = -(1 << 32)
 """The value of `Welcome.at` in the first session of an incarnation that replaces an older one. It is far below zero, so
@@ -121,6 +128,32 @@ class TopicData:
     body: bytes
     timestamp: int = 0
     """For TOPIC and RETAINED, the message's timestamp in UTC microseconds; 0 if the station sets it."""
+
+
+@dataclass(slots=True, frozen=True)
+class DataRun:
+    """Several `Data` frames with consecutive numbers that differ only in their bodies. See `model.runs`."""
+
+    epoch: int
+    number: int
+    """The sequence number of the first message."""
+    cursor: int
+    to: str | None
+    messages: tuple[bytes, ...]
+    """The bodies."""
+
+
+@dataclass(slots=True, frozen=True)
+class TopicRun:
+    """Several `TopicData` frames of kind TOPIC with consecutive numbers, on one topic. See `model.runs`."""
+
+    epoch: int
+    number: int
+    """The sequence number of the first message."""
+    cursor: int
+    topic: str
+    messages: tuple[tuple[bytes, int], ...]
+    """(body, timestamp) of each message."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -439,6 +472,8 @@ class LinkOptions:
 
     window_bytes: int
     """The station waits for an ACK once this many bytes are unacknowledged."""
+    runs: bool = False
+    """Whether the station accepts version 1.4."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -461,7 +496,22 @@ class Rejected:
     """The cause of the refusal."""
 
 
-UpFrame = Hello | Ack | Data | TopicData | Ping | Detach | Leave | Seen | Heard | LiveData | Fragment | LiveFlow
+UpFrame = (
+    Hello
+    | Ack
+    | Data
+    | TopicData
+    | Ping
+    | Detach
+    | Leave
+    | Seen
+    | Heard
+    | LiveData
+    | Fragment
+    | LiveFlow
+    | DataRun
+    | TopicRun
+)
 DownFrame = (
     Welcome
     | Msg

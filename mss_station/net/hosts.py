@@ -28,6 +28,7 @@ from roamcast.middleware.model.host_frames import (
     VERSION_1_2,
     Ack,
     Data,
+    DataRun,
     Detach,
     DownFrame,
     Hello,
@@ -38,6 +39,7 @@ from roamcast.middleware.model.host_frames import (
     Ping,
     Refused,
     TopicData,
+    TopicRun,
     UpFrame,
 )
 from roamcast.middleware.model.settings import SECOND, Settings
@@ -169,17 +171,21 @@ class HostPort:
     # ---- receiving ----
 
     def drain(self, limit: int, now: int, feed: Feed) -> int:
-        """Read up to `limit` messages and return how many were read. Live messages are queued for `feed_live`."""
+        """Read frames until they count as `limit`, and return their count. A run counts once for each message.
+
+        Live messages are queued for `feed_live`.
+        """
         recv = self.socket.recv
         known = self._known
         backlogs = self._streams.backlogs
         self.is_flooded = False
-        shed = 0
-        for count in range(limit):
+        shed = count = 0
+        while count < limit:
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:
-                return count
+                break
+            count += 1
             part = recv(0, False)
             surplus = part.more
             if surplus:
@@ -200,7 +206,7 @@ class HostPort:
                     self._report_dropped("live_shed", dropped, channel, now)
                     shed += 1
                     if shed == SHED_MAX:
-                        return count + 1
+                        break
                 continue
             if self._live.size and not data.startswith(ACKNOWLEDGING, 1):
                 self._feed_earlier_live(channel, owner.number, now, feed)
@@ -209,9 +215,11 @@ class HostPort:
                 frame = self._link_frame(channel, owner, frame, now)
             if frame is not None:
                 feed(channel, owner.number, frame)
+            if type(frame) is DataRun or type(frame) is TopicRun:
+                count += len(frame.messages[1:])
             if channel in backlogs:
                 self._streams.flush(channel)
-        return limit
+        return count
 
     def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:
         """Apply a frame to its connection. Return the frame for the core, if any."""

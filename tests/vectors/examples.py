@@ -142,6 +142,8 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "live-data": hf.LiveData(9, 43, "weather/\u96ea", True, 200_000, b"21.5", 7),
     "up-fragment": Fragment(4_096, 4_100, b"tail"),
     "live-flow": hf.LiveFlow(paused=True),
+    "data-run": hf.DataRun(7, 41, 1_000, "bob", (b"one", b"", b"three")),
+    "topic-run": hf.TopicRun(7, 41, 1_000, "news", ((b"one", 0), (b"two", 1_700_000_000_000_000))),
     "hello-token": hf.Hello(
         (1, 3), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, hf.ResumeToken(ACKED, GIVEN, PAST)
     ),
@@ -178,6 +180,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "live-refused": hf.LiveRefused("clock", "the clock of this station is 90 ms behind those of the others", 7),
     "down-fragment": Fragment(0, 200_000, b"head"),
     "link-options": hf.LinkOptions(1 << 20),
+    "link-options-runs": hf.LinkOptions(1 << 20, runs=True),
     "progress": hf.Progress(),
     "rejected": hf.Rejected(9, 44, 3, 70_003, "no member host 'nobody'"),
     "unsubscribed": hf.Unsubscribed(9, ((5, 9, "weather/\u96ea"),)),

@@ -37,9 +37,10 @@ The versions of the host link are constants in `middleware/model/host_frames.py`
 never raise an existing one: stations compare with `>=`, so they would silently treat 1.2 agents as 1.1 agents.
 
 - Offer: the agent states its highest version in HELLO.
-- Negotiation: `middleware/custody/sessions.py` sets `Record.extended` and chooses the version in WELCOME, and
-  `mss_station/net/hosts.py` enables fragments for the connection. A `Grant` in WELCOME accepts version 1.3.
-- Sending: for the frames of 1.2, a station checks `Record.extended`, and an agent checks that LINK_OPTIONS has arrived.
+- Negotiation: `middleware/custody/sessions.py` sets `Record.version` and chooses the version in WELCOME, and
+  `mss_station/net/hosts.py` enables fragments for the connection. A `Grant` in WELCOME accepts version 1.3, and
+  `LinkOptions.runs` version 1.4.
+- Sending: for the frames of 1.2, a station checks `Record.version`, and an agent checks that LINK_OPTIONS has arrived.
 
 Stations exchange `LINK_VERSION` (`middleware/model/station_frames.py`) in `Link`, and refuse another major version.
 A feature of a new minor version may be used only towards a peer whose `LinkPeer.version` has it, so that stations can

@@ -203,6 +203,8 @@ _ON_TOPIC = text(0, limits.TOPIC_BYTES_MAX)
 _STORED = array(NATURAL, frames.STORED_MAX)
 _ABSENT = array(NATURAL, limits.ABSENT_MAX)
 _FRAGMENT = octets(1, FRAGMENT_BYTES)
+_RUN_BODIES = array(_BODY, frames.RUN_MESSAGES_MAX)
+_RUN_STAMPED_BODIES = array(group(_BODY, NATURAL), frames.RUN_MESSAGES_MAX)
 _DATA_KIND = Field(_read_data_kind, int)
 _TOKEN = optional(record(frames.ResumeToken, VECTOR, VECTOR, VECTOR))
 _GRANT = optional(record(frames.Grant, VECTOR, VECTOR, NATURAL))
@@ -235,6 +237,8 @@ UP: Final[Link[frames.UpFrame]] = Link(
     Layout(27, frames.LiveData, NATURAL, NATURAL, optional(_TOPIC), FLAG, NATURAL, _BODY, NATURAL),
     Layout(90, Fragment, NATURAL, integer(1, limits.UP_FRAME_BYTES_MAX), _FRAGMENT),
     Layout(91, frames.LiveFlow, FLAG),
+    Layout(96, frames.DataRun, NATURAL, NATURAL, POSITION, optional(NAME), _RUN_BODIES),
+    Layout(97, frames.TopicRun, NATURAL, NATURAL, POSITION, _TOPIC, _RUN_STAMPED_BODIES),
 )
 DOWN: Final[Link[frames.DownFrame]] = Link(
     limits.DOWN_FRAME_BYTES_MAX,
@@ -285,7 +289,7 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
     ),
     Layout(29, frames.LiveRefused, sentence(limits.CODE_BYTES_MAX), _TEXT, NATURAL),
     Layout(92, Fragment, NATURAL, integer(1, limits.DOWN_FRAME_BYTES_MAX), _FRAGMENT),
-    Layout(93, frames.LinkOptions, NATURAL),
+    Layout(93, frames.LinkOptions, NATURAL, added=(FLAG,)),
     Layout(94, frames.Progress),
     Layout(95, frames.Rejected, NATURAL, NATURAL, SLOT, COUNTER, _TEXT),
 )

@@ -77,6 +77,15 @@ def boundary_values(kind: str) -> tuple[list[Any], list[Any]]:
         return [unit * least, unit * most], [unit * (most + 1), *([unit[:0]] if least else []), 0, None, [], {}]
     if kind == "bool":
         return [False, True], [0, 1, None, "", []]
+    if re.fullmatch(r"\[\*\d+ body\]", kind):
+        return [[], [b"", bytes(limits.BODY_BYTES_MAX)]], [
+            0,
+            None,
+            {},
+            ["x"],
+            [None],
+            [bytes(limits.BODY_BYTES_MAX + 1)],
+        ]
     if match := re.match(r"\[\*(\d+) ", kind):
         return [], [0, None, {}, [b"\xff"] * 1, [None]]
     if re.match(r"\[[a-z]", kind):
@@ -86,7 +95,7 @@ def boundary_values(kind: str) -> tuple[list[Any], list[Any]]:
 
 def complete_vector(rule: str) -> list[Any]:
     """Return the plain form of a rule's golden vector, with all optional elements."""
-    name = f"{rule}-token" if "?" in RULES[rule] else rule
+    name = {"link-options": "link-options-runs"}.get(rule, f"{rule}-token") if "?" in RULES[rule] else rule
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain
 

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Data, Msg, Uack, Wait, Welcome
+from roamcast.middleware.model.host_frames import (
+    VERSION_1_3,
+    VERSION_1_4,
+    Data,
+    DataRun,
+    LinkOptions,
+    Msg,
+    Uack,
+    Wait,
+    Welcome,
+)
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 
@@ -137,3 +147,29 @@ def test_a_direct_message_goes_beside_the_shared_frame(net, pair):
     b.own = 2
     b.write(b"next")
     assert a.got == [b"mail", b"all", b"next"] and b.got == [b"all", b"next"]
+
+
+@pytest.mark.rules()
+def test_a_run_that_overlaps_stored_messages_adds_only_the_new_ones(net, pair):
+    a, b = pair
+    a.send(b"1", "b")
+    answers = a.transmit(DataRun(a.last_epoch, 1, a.received_to, "b", (b"1", b"2", b"3")))
+    net.deliver()
+    assert [(type(frame), frame.last_number) for frame in answers] == [(Uack, 3)]
+    assert b.got == [b"1", b"2", b"3"]
+
+
+@pytest.mark.rules()
+def test_a_run_after_a_gap_is_not_stored(net, pair):
+    a, b = pair
+    answers = a.transmit(DataRun(a.last_epoch, 2, a.received_to, "b", (b"2", b"3")))
+    net.deliver()
+    assert [(type(frame), frame.last_number) for frame in answers] == [(Uack, 0)]
+    assert b.got == []
+
+
+@pytest.mark.parametrize(("version", "runs"), [(VERSION_1_3, False), (VERSION_1_4, True)])
+def test_runs_are_accepted_only_if_offered(pair, version, runs):
+    a, _ = pair
+    a.attach(1, version=version)
+    assert a.last_frame(LinkOptions).runs is runs

@@ -3,7 +3,7 @@
 import pytest
 
 from roamcast.middleware.model.fragments import Fragment, split
-from roamcast.middleware.model.host_frames import VERSION_1_2, Ack, Data, LiveFlow, NoSession
+from roamcast.middleware.model.host_frames import VERSION_1_2, Ack, Data, DataRun, LiveFlow, NoSession
 from roamcast.mss_station.net.host_streams import BACKLOG_FRAMES_MAX, CHANNELS_PER_HOST, PROGRESS_INTERVAL
 from roamcast.mss_station.net.hosts import Failure
 from roamcast.transport.wire.host import encode_down, encode_up
@@ -100,3 +100,10 @@ def test_live_messages_pause_for_one_connection(port):
     from_ann(port, LiveFlow(paused=False))
     port.port.deliver_live((A, B), b"2")
     assert port.router.sent == [(B, b"1"), (A, b"2"), (B, b"2")]
+
+
+def test_each_message_of_a_run_counts_towards_the_limit_of_a_read(port):
+    runs = [DataRun(1, number, 0, None, (b"",) * 40) for number in (1, 41, 81)]
+    for run in runs:
+        port.router.arrive(A, "host:ann", encode_up(run))
+    assert [frame for _, _, frame in port.drain(limit=64)] == runs[:2]
