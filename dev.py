@@ -16,19 +16,20 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from benchmarks import debian_packages
 
 ROOT = Path(__file__).resolve().parent
 VENV = ROOT / ".venv"
 TYPING_ROOT = ROOT / ".typing-root"
 PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
-BROKERS = {"--links": "mosquitto", "--failover": "nats-server"}
-"""The program and Debian package that a benchmark compares with, by option."""
+BROKERS = {"--links": ["mosquitto"], "--failover": ["nats-server"], "--peers": ["mosquitto", "nats-server"]}
+"""The programs and Debian packages that a benchmark compares with, by option."""
 SYSTEM_PACKAGES_FLAG = "--install-system-packages"
 
 
@@ -197,39 +198,10 @@ def link_typing_root() -> None:
             link.symlink_to(os.path.relpath(ROOT / folder, link.parent))
 
 
-def has_broker(name: str) -> bool:
-    """Return whether the system or `.venv` has the program `name`, one of `BROKERS`."""
-    search_path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", str(VENV / name / "usr/sbin")])
-    return shutil.which(name, path=search_path) is not None
-
-
-def unpack_broker(name: str) -> None:
-    """Unpack Debian's package `name` into `.venv`. This leaves the system alone; installing it starts a service."""
-    if has_broker(name) or shutil.which("apt-get") is None:
-        return
-    report(f"unpacking {name} into .venv")
-    with tempfile.TemporaryDirectory(dir=VENV) as scratch:
-
-        def output_of(*argv: str) -> str:
-            return subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=True).stdout
-
-        try:
-            plan = output_of("apt-get", "install", "--simulate", "--no-install-recommends", name)
-            packages = [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
-            output_of("apt-get", "download", *packages)
-            for package in Path(scratch).glob("*.deb"):
-                output_of("dpkg-deb", "--extract", package.name, "unpacked")
-        except subprocess.CalledProcessError as error:
-            report(f"cannot download {name}; run `apt-get update` as root, or install it.\n{error.stderr}")
-            return
-        shutil.rmtree(VENV / name, ignore_errors=True)
-        Path(scratch, "unpacked").rename(VENV / name)
-
-
 def install_system_packages() -> None:
     """Provide Chromium and mosquitto with apt-get. Tests that need a missing program are skipped, except in CI."""
     has_browser = any(map(shutil.which, BROWSERS))
-    if has_browser and has_broker("mosquitto"):
+    if has_browser and debian_packages.find_server("mosquitto"):
         return
     if shutil.which("apt-get") is None or os.geteuid() != 0:
         report("installing Chromium and mosquitto needs apt-get and root; install them with your package manager")
@@ -241,16 +213,22 @@ def install_system_packages() -> None:
         command = ["apt-get", "-qq", "install", "-y", "--no-install-recommends", "chromium"]
         if subprocess.call(command, env=environment, stdout=subprocess.DEVNULL):
             report("cannot install chromium")
-    unpack_broker("mosquitto")
+    debian_packages.provide("mosquitto", report)
+
+
+def brokers_for(options: Sequence[str]) -> list[str]:
+    """Return the brokers that a benchmark needs, except one whose path is given in an option of the same name."""
+    needed = [broker for option, brokers in BROKERS.items() if has_option(options, option) for broker in brokers]
+    return [broker for broker in needed if not has_option(options, f"--{broker}")]
 
 
 def prepare(name: str, options: list[str]) -> list[str]:
     """Install what the command needs, and return the options to pass on to it."""
     install(COMMANDS[name].extras_for(options))
     link_typing_root()
-    for option, broker in BROKERS.items():
-        if name == "bench" and has_option(options, option):
-            unpack_broker(broker)
+    if name == "bench":
+        for broker in brokers_for(options):
+            debian_packages.provide(broker, report)
     if name == "test":
         shutil.rmtree(ROOT / "build", ignore_errors=True)  # setuptools would put its stale files into the wheel
         if SYSTEM_PACKAGES_FLAG in options or os.environ.get("CI", "").lower() in ("true", "1"):

@@ -1,7 +1,7 @@
 """The command line of the benchmarks: `python3 dev.py bench`, or `python -m benchmarks`.
 
-Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each. Other load on the
-machine distorts absolute figures much more than the ratios between them.
+Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each, or with `--peers` the
+median. Other load on the machine distorts absolute figures much more than the ratios between them.
 """
 
 from __future__ import annotations
@@ -43,6 +43,9 @@ from benchmarks import (
     topic_tables,
 )
 from benchmarks.child import ChildFailed, Json
+from benchmarks.peers import options as peer_options
+from benchmarks.peers import run as peer_run
+from benchmarks.peers import tables as peer_tables
 from benchmarks.plan import Plan, default_plan, quick_plan
 from examples.support.cluster import CommandFailed
 
@@ -121,7 +124,9 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         help="attach time, goodput and reconnects on shaped links, against paho-mqtt with mosquitto "
         f"(default: all of {', '.join(links.LINKS)})",
     )
+    peer_options.add_arguments(parser, modes)
     args = parser.parse_args(arguments)
+    peer_options.check_arguments(parser, args)
     try:
         args.hosts = tuple(int(number) for number in args.hosts.split(","))
     except ValueError:
@@ -167,6 +172,9 @@ def measure(workdir: Path, plan: Plan) -> Json:
 
 def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json], str], Callable[[Json], bool]]:
     """Return the selected benchmark's functions: (measure, format the results, check the results)."""
+    if args.peers is not None:
+        options = peer_options.Options.of(args)
+        return lambda workdir, plan: peer_run.measure(workdir, plan, options), peer_tables.report, peer_run.passed
     if args.links is not None:
         names = args.links or list(links.LINKS)
         return lambda workdir, plan: links.measure(workdir, plan, names, args.quick), link_tables.report, links.passed
@@ -253,7 +261,7 @@ def main(arguments: list[str]) -> int:
     plan = (quick_plan if args.quick else default_plan)(args.hosts)
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    long = args.topics or args.live or args.headers or args.clusters or args.failover
+    long = args.topics or args.live or args.headers or args.clusters or args.failover or args.peers is not None
     signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))

@@ -53,6 +53,11 @@ class Child:
         threading.Thread(target=self._read, daemon=True).start()
         self.hello = self.ask("hello")
 
+    @property
+    def pid(self) -> int:
+        """The id of the process."""
+        return self._process.pid
+
     def _read(self) -> None:
         assert self._process.stdout is not None
         for line in self._process.stdout:

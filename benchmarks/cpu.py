@@ -53,6 +53,11 @@ def cpu_s() -> float:
     return total * TICK_S
 
 
+def process_cpu_s(pid: int) -> float:
+    """Return the CPU seconds of all threads of one process, from its CPU clock, which is finer than /proc."""
+    return time.clock_gettime(~pid << 3 | 2)  # the result of clock_getcpuclockid(3), which Python lacks
+
+
 def tree_usage(root: int | None = None) -> dict[int, Usage]:
     """Return the usage of each running process in a tree, by its id."""
     results = {}

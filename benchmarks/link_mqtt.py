@@ -13,6 +13,7 @@ from paho.mqtt.enums import CallbackAPIVersion
 
 from benchmarks import mosquitto
 from benchmarks.link_clients import FIXED, MOBILE, Engine
+from benchmarks.loopback import HOST
 from examples.support.relay import Relay
 
 CONNECT_TIMEOUT_S = 30
@@ -60,7 +61,7 @@ class MqttClient:
         self._client.loop_stop()
 
     def go_online(self) -> None:
-        self._client.connect_async(mosquitto.HOST, self._port)
+        self._client.connect_async(HOST, self._port)
         self._client.loop_start()
 
     def close(self) -> None:
@@ -80,7 +81,7 @@ class MqttClient:
 
 @contextmanager
 def serve(workdir: Path, relay: Relay) -> Iterator[Engine]:
-    with mosquitto.running(workdir) as port:
-        proxy = relay.proxy(f"tcp://{mosquitto.HOST}:{port}")
-        ports = {MOBILE: int(proxy.endpoint.rpartition(":")[2]), FIXED: port}
+    with mosquitto.running(workdir) as broker:
+        proxy = relay.proxy(f"tcp://{HOST}:{broker.port}")
+        ports = {MOBILE: int(proxy.endpoint.rpartition(":")[2]), FIXED: broker.port}
         yield Engine(proxy, lambda name: MqttClient(workdir, name, ports[name]))

@@ -3,34 +3,34 @@
 from __future__ import annotations
 
 import getpass
-import ipaddress
 import os
-import socket
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import NamedTuple
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
+from benchmarks.certificates import write_certificates
 from benchmarks.debian_packages import find_server, unpacked
-from examples.support.cluster import READY_S_MAX, CommandFailed
+from benchmarks.loopback import HOST, wait_listening
+from examples.support.cluster import CommandFailed
 from examples.support.relay import free_port
 from roamcast.middleware.model.settings import Settings
 
-HOST = "127.0.0.1"
 WINDOW = Settings().window_entries
 """Unacknowledged messages, as in Roamcast. MQTT's default of 20 would handicap it on long links."""
 
 MISSING = (
-    "mosquitto was not found, and the link benchmark compares Roamcast with it. Install it "
+    "mosquitto was not found, so Roamcast cannot be compared with it. Install it "
     "(Debian and Ubuntu: apt install mosquitto; macOS: brew install mosquitto) and put it on PATH."
 )
+
+
+class Broker(NamedTuple):
+    """A running broker."""
+
+    port: int
+    pid: int
 
 
 def find() -> str | None:
@@ -44,11 +44,10 @@ def version() -> str:
 
 
 @contextmanager
-def running(workdir: Path) -> Iterator[int]:
-    """Run a broker and yield its port. Clients find broker.crt, client.crt and client.key in `home`."""
+def running(workdir: Path) -> Iterator[Broker]:
+    """Run a broker that keeps messages in memory only. Its certificates are in `workdir`."""
     port = free_port()
-    for name in ("broker", "client"):
-        _write_certificate(workdir, name)
+    write_certificates(workdir)
     settings = [
         f"user {getpass.getuser()}",
         f"max_inflight_messages {WINDOW}",
@@ -67,12 +66,9 @@ def running(workdir: Path) -> Iterator[int]:
     log = workdir / "mosquitto.log"
     with log.open("wb") as errors, subprocess.Popen(command, cwd=workdir, stderr=errors, env=_environment()) as broker:
         try:
-            deadline = time.monotonic() + READY_S_MAX
-            while not _listens(port):
-                if broker.poll() is not None or time.monotonic() > deadline:
-                    raise CommandFailed(f"mosquitto did not start (version 2.0 or later is needed):\n{log.read_text()}")
-                time.sleep(0.02)
-            yield port
+            if not wait_listening(broker, port):
+                raise CommandFailed(f"mosquitto did not start (version 2.0 or later is needed):\n{log.read_text()}")
+            yield Broker(port, broker.pid)
         finally:
             broker.kill()
 
@@ -88,27 +84,3 @@ def _environment() -> dict[str, str]:
         return dict(os.environ)
     libraries = {str(library.parent) for library in unpacked("mosquitto").rglob("*.so*")}
     return {**os.environ, "LD_LIBRARY_PATH": os.pathsep.join(sorted(libraries))}
-
-
-def _listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((HOST, port)) == 0
-
-
-def _write_certificate(workdir: Path, name: str) -> None:
-    """Write a self-signed P-256 certificate. The peer pins it, as with CURVE keys, so no chain is sent."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-    certificate = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(datetime.now(UTC) - timedelta(days=1))
-        .not_valid_after(datetime.now(UTC) + timedelta(days=1))
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(HOST))]), critical=False)
-        .sign(key, hashes.SHA256())
-    )
-    (workdir / f"{name}.crt").write_bytes(certificate.public_bytes(Encoding.PEM))
-    (workdir / f"{name}.key").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))

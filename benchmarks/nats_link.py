@@ -10,8 +10,8 @@ from contextlib import closing
 from typing import NamedTuple
 
 from benchmarks.child import Json
+from benchmarks.loopback import HOST
 
-HOST = "127.0.0.1"
 PING_S = 0.5
 SILENCE_S = 2.0
 """The silence after which a server counts as failed. NATS client libraries wait for minutes by default."""

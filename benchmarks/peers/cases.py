@@ -1,0 +1,116 @@
+"""The cases of the comparison, and the systems that take part in each."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Literal
+
+SYSTEMS = {
+    "batched": "Roamcast, batched",
+    "plain": "Roamcast, one by one",
+    "deferred": "Roamcast, one by one, deferred sync",
+    "jetstream": "JetStream, synced",
+    "unsynced": "JetStream, unsynced",
+    "nats": "core NATS",
+    "mosquitto": "mosquitto, in memory",
+}
+"""The labels of the systems, by their names on the command line."""
+ROAMCAST = ("batched", "plain", "deferred")
+NATS = ("jetstream", "unsynced", "nats")
+
+
+@dataclass(frozen=True, slots=True)
+class Entrant:
+    """A system in one configuration."""
+
+    system: str
+    servers: int = 1
+    idle_hosts: int = 0
+    stream_per_pair: bool = False
+    """Give each pair of JetStream clients a stream of its own, instead of one stream for all."""
+
+    @property
+    def label(self) -> str:
+        """The name in tables and results."""
+        details = {
+            f"{self.servers} servers": self.servers > 1,
+            f"{self.idle_hosts:,} idle hosts": self.idle_hosts,
+            "a stream per pair": self.stream_per_pair,
+        }
+        return ", ".join([SYSTEMS[self.system], *(text for text, applies in details.items() if applies)])
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """A workload."""
+
+    title: str
+    kind: Literal["stream", "drain", "round trip", "paced", "live"]
+    """The function in rounds.py that runs a round."""
+    entrants: tuple[Entrant, ...]
+    messages: int
+    """Messages per sender and round."""
+    rounds: int = 5
+    pairs: int = 1
+    subscribers: int = 0
+    """If not 0, one sender publishes on a topic."""
+    rate: float = 0
+    """Messages per second in a paced or live case; 0 sends a burst."""
+    replicated: bool = False
+    """Store each message on a majority of the servers, and put sender and receiver at different ones."""
+
+    def shortened(self) -> Case:
+        """Return the case for `--quick`. A burst keeps its size."""
+        is_burst = self.kind == "live" and not self.rate
+        return replace(self, rounds=1, messages=self.messages if is_burst else self.messages // 2)
+
+
+def _entrants(*systems: str, servers: int = 1) -> tuple[Entrant, ...]:
+    return tuple(Entrant(system, servers) for system in systems)
+
+
+_PEERS = ("jetstream", "unsynced", "mosquitto")
+_LIVE = _entrants("plain", "nats", "mosquitto")
+
+CASES = {
+    "pipelined": Case("One to one, pipelined", "stream", _entrants(*ROAMCAST, *_PEERS), 10_000),
+    "pairs": Case(
+        "Ten pairs",
+        "stream",
+        (*_entrants("plain", "jetstream"), Entrant("jetstream", stream_per_pair=True), *_entrants(*_PEERS[1:])),
+        1_000,
+        rounds=3,
+        pairs=10,
+    ),
+    "topic": Case(
+        "Topic to 50 subscribers", "stream", _entrants("batched", "plain", *_PEERS), 1_000, rounds=3, subscribers=50
+    ),
+    "drain": Case("Draining a backlog", "drain", _entrants("batched", "plain", *_PEERS), 10_000, rounds=3),
+    "round-trip": Case("Round trip", "round trip", _entrants("plain", *_PEERS), 500),
+    "live-1000": Case("Live messages at 1,000/s", "live", _LIVE, 2_000, rounds=3, rate=1_000),
+    "live-5000": Case("Live messages at 5,000/s", "live", _LIVE, 10_000, rounds=3, rate=5_000),
+    "burst-60": Case("A burst of 60 live messages", "live", _LIVE, 60),
+    "burst-500": Case("A burst of 500 live messages", "live", _LIVE, 500),
+    "replicated": Case(
+        "Three servers, pipelined",
+        "stream",
+        _entrants("batched", "plain", "jetstream", "unsynced", servers=3),
+        5_000,
+        rounds=3,
+        replicated=True,
+    ),
+    "replicated-round-trip": Case(
+        "Three servers, round trip",
+        "round trip",
+        _entrants("plain", "jetstream", "unsynced", servers=3),
+        300,
+        rounds=3,
+        replicated=True,
+    ),
+    "idle-hosts": Case(
+        "Round trip beside idle hosts", "round trip", (Entrant("plain"), Entrant("plain", idle_hosts=1_000)), 500
+    ),
+    "stations": Case(
+        "A lone direct message", "paced", (Entrant("plain"), Entrant("plain", servers=8)), 100, rounds=3, rate=20
+    ),
+}

@@ -1,0 +1,162 @@
+"""The interface of a client process, and the timed commands that it serves in the same way for every system."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+
+from benchmarks.child import Json, percentile, serve
+from benchmarks.peers.bodies import faults, numbered, total
+
+TOPIC = "news"
+WINDOW = 500
+"""Messages that a sender may have sent without the server's confirmation."""
+BATCH = 100
+"""Messages per batch call in Roamcast, and per acknowledgement in JetStream."""
+PATIENCE_S = 30.0
+"""The silence after which a durable message counts as lost."""
+LIVE_DEADLINE_S = 0.5
+LIVE_PATIENCE_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The command-line argument of a client process."""
+
+    system: str
+    workdir: str
+    """The directory of the credentials or certificates."""
+    server: str
+    """A station's id, or a broker's port."""
+    names: list[str]
+    """One connection is opened for each name. The first one sends."""
+    subscribes: bool
+    """Whether the connections receive `TOPIC` instead of the messages to their names."""
+    live: bool
+
+    @property
+    def patience_s(self) -> float:
+        """The silence after which a receiver gives up."""
+        return LIVE_PATIENCE_S if self.live else PATIENCE_S
+
+
+class Client(ABC):
+    """The connections of one process. They are ready to send and receive when the constructor returns."""
+
+    @abstractmethod
+    def send(self, to: str, bodies: Sequence[bytes]) -> None:
+        """Send to a name or to `TOPIC` as fast as `WINDOW` allows, and wait until the server has confirmed all."""
+
+    @abstractmethod
+    def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
+        """Send single messages at `rate` per second, or back to back if that is 0."""
+
+    @abstractmethod
+    def receive(self, last: bytes, reply_to: str | None) -> list[list[bytes]]:
+        """Return the bodies that each connection receives up to `last` or a long silence, and echo to `reply_to`."""
+
+    @abstractmethod
+    def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
+        """Send each body after the reply to the previous one. Return the replies with their round trips in seconds."""
+
+    @abstractmethod
+    def suspend(self) -> None:
+        """Disconnect. The server keeps the messages that arrive meanwhile."""
+
+    @abstractmethod
+    def resume(self) -> None:
+        """Connect again."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Disconnect for good."""
+
+
+def schedule(bodies: Sequence[bytes], rate: float) -> Iterator[tuple[float, bytes]]:
+    """Yield each body with the seconds until it is due, which are not positive for a sender that is behind."""
+    began = time.monotonic()
+    for index, body in enumerate(bodies):
+        yield (began + index / rate - time.monotonic() if rate else 0.0), body
+
+
+def paced(bodies: Sequence[bytes], rate: float) -> Iterator[bytes]:
+    """Yield each body when it is due."""
+    for wait_s, body in schedule(bodies, rate):
+        if wait_s > 0:
+            time.sleep(wait_s)
+        yield body
+
+
+@contextmanager
+def _timed() -> Iterator[Json]:
+    """Record the start, the end, and the CPU time of all threads. All processes share the monotonic clock."""
+    cpu_s = time.process_time()
+    result = {"began": time.monotonic()}
+    yield result
+    result.update(ended=time.monotonic(), cpu_s=time.process_time() - cpu_s)
+
+
+class Commands:
+    """The benchmark's requests to a client. Bodies are built before the timed part, and checked after it."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._bodies: list[bytes] = []
+        self._received: list[list[bytes]] = []
+
+    def prepare(self, first: int, count: int) -> Json:
+        """Build the bodies of the next round."""
+        self._bodies = numbered(first, count)
+        self._received = []
+        return {}
+
+    def send(self, to: str) -> Json:
+        """See `Client.send`."""
+        with _timed() as result:
+            self._client.send(to, self._bodies)
+        return result
+
+    def offer(self, to: str, rate: float) -> Json:
+        """See `Client.offer`."""
+        with _timed() as result:
+            self._client.offer(to, self._bodies, rate)
+        return result
+
+    def receive(self, reply_to: str | None = None, resume: bool = False) -> Json:
+        """See `Client.receive`. With `resume`, the time includes connecting."""
+        with _timed() as result:
+            if resume:
+                self._client.resume()
+            self._received = self._client.receive(self._bodies[-1], reply_to)
+        return result
+
+    def ping(self, to: str) -> Json:
+        """See `Client.ping`."""
+        with _timed() as result:
+            replies = self._client.ping(to, self._bodies)
+        self._received = [[body for body, _ in replies]]
+        trips_ms = [1_000 * seconds for _, seconds in replies]
+        shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0}
+        return {**result, "trips": {name: percentile(trips_ms, share) for name, share in shares.items()}}
+
+    def suspend(self) -> Json:
+        """See `Client.suspend`."""
+        self._client.suspend()
+        return {}
+
+    def check(self) -> Json:
+        """Return the faults in what this process received in the round."""
+        return total([faults(self._bodies, received) for received in self._received])
+
+
+def main(connect: Callable[[Setup], Client]) -> None:
+    """Serve until stdin ends."""
+    with closing(connect(Setup(**json.loads(sys.argv[1])))) as client:
+        commands = Commands(client)
+        names = ("prepare", "send", "offer", "receive", "ping", "suspend", "check")
+        serve({"hello": dict, **{name: getattr(commands, name) for name in names}})

@@ -1,0 +1,159 @@
+"""A client process with nats-py: JetStream, or core NATS for live messages.
+
+Senders use `publish_async`. Receivers are durable push consumers with a callback, which costs nats-py less than `fetch`
+or `next_msg`. They acknowledge cumulatively, once per `BATCH` messages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import pairwise
+from pathlib import Path
+from typing import TypeVar
+
+from nats.aio.client import Client as Nats
+from nats.aio.msg import Msg
+
+from benchmarks.peers.client import BATCH, PATIENCE_S, TOPIC, WINDOW, Client, Setup, main, schedule
+from benchmarks.peers.streams import connect, delivery_subject
+
+T = TypeVar("T")
+
+
+class Connection:
+    """One nats-py client."""
+
+    def __init__(self, setup: Setup, name: str) -> None:
+        self._setup = setup
+        self._name = name
+        self._nats = Nats()
+        self._last = b""
+        self._complete = asyncio.Event()
+        self._react: Callable[[bytes], Awaitable[object]] | None = None
+        self._received: list[bytes] = []
+        self._unacknowledged: Msg | None = None
+
+    async def connect(self) -> None:
+        setup = self._setup
+        self._nats = await connect(Path(setup.workdir), int(setup.server))
+        self._jetstream = self._nats.jetstream(publish_async_max_pending=WINDOW)
+        live_subject = TOPIC if setup.subscribes else self._name
+        await self._nats.subscribe(live_subject if setup.live else delivery_subject(self._name), cb=self._on_message)
+        await self._nats.flush()
+
+    async def disconnect(self) -> None:
+        await self._nats.close()
+
+    async def publish(self, to: str, body: bytes) -> None:
+        if self._setup.live:
+            await self._nats.publish(to, body)
+        else:
+            await self._jetstream.publish_async(to, body)
+
+    async def settle(self) -> None:
+        """Wait until the server has confirmed all messages, and has read all acknowledgements."""
+        await asyncio.wait_for(self._jetstream.publish_async_completed(), PATIENCE_S)
+        await self._nats.flush()
+
+    async def _on_message(self, message: Msg) -> None:
+        self._received.append(body := message.data)
+        if self._react is not None:
+            await self._react(body)
+        self._unacknowledged = message
+        if len(self._received) % BATCH == 0:
+            await self._acknowledge()
+        if body == self._last:
+            self._complete.set()
+
+    async def _acknowledge(self) -> None:
+        message, self._unacknowledged = self._unacknowledged, None
+        if message is not None and not self._setup.live:
+            await message.ack()
+
+    async def receive(self, last: bytes, react: Callable[[bytes], Awaitable[object]] | None) -> list[bytes]:
+        """Return the bodies up to `last`, or up to a long silence. Each is passed to `react` as it arrives."""
+        self._last = last
+        self._react = react
+        if last in self._received:  # a short backlog can arrive while connecting
+            self._complete.set()
+        count = -1
+        while not self._complete.is_set() and count < len(self._received):
+            count = len(self._received)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._complete.wait(), self._setup.patience_s)
+        await self._acknowledge()
+        await self.settle()
+        self._complete.clear()
+        received, self._received = self._received, []
+        return received
+
+
+class NatsClient(Client):
+    """One connection per name, all in one event loop. The loop runs only during a command."""
+
+    def __init__(self, setup: Setup) -> None:
+        self._runner = asyncio.Runner()
+        self._connections = [Connection(setup, name) for name in setup.names]
+        self.resume()
+
+    def send(self, to: str, bodies: Sequence[bytes]) -> None:
+        async def run(connection: Connection) -> None:
+            for body in bodies:
+                await connection.publish(to, body)
+            await connection.settle()
+
+        self._runner.run(run(self._connections[0]))
+
+    def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
+        async def run(connection: Connection) -> None:
+            for wait_s, body in schedule(bodies, rate):
+                if rate:
+                    await asyncio.sleep(wait_s)
+                await connection.publish(to, body)
+            await connection.settle()
+
+        self._runner.run(run(self._connections[0]))
+
+    def receive(self, last: bytes, reply_to: str | None) -> list[list[bytes]]:
+        return self._each(lambda each: each.receive(last, partial(each.publish, reply_to) if reply_to else None))
+
+    def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
+        connection = self._connections[0]
+        waiting = iter(bodies)
+        times = []
+
+        async def send_next(_reply: bytes = b"") -> None:
+            times.append(time.monotonic())
+            if (body := next(waiting, None)) is not None:
+                await connection.publish(to, body)
+
+        async def run() -> list[bytes]:
+            await send_next()
+            return await connection.receive(bodies[-1], send_next)
+
+        replies = self._runner.run(run())
+        return [(reply, end - start) for reply, (start, end) in zip(replies, pairwise(times), strict=False)]
+
+    def suspend(self) -> None:
+        self._each(Connection.disconnect)
+
+    def resume(self) -> None:
+        self._each(Connection.connect)
+
+    def close(self) -> None:
+        self.suspend()
+        self._runner.close()
+
+    def _each(self, work: Callable[[Connection], Awaitable[T]]) -> list[T]:
+        async def run() -> list[T]:
+            return await asyncio.gather(*map(work, self._connections))
+
+        return self._runner.run(run())
+
+
+if __name__ == "__main__":
+    main(NatsClient)

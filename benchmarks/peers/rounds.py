@@ -1,0 +1,94 @@
+"""One round of each kind of case. A round returns its figures; CPU times are in microseconds per message sent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from benchmarks.child import Child, Json
+from benchmarks.peers.bodies import total
+from benchmarks.peers.cases import Case
+from benchmarks.peers.client import TOPIC
+from benchmarks.peers.servers import Deployment
+
+
+def run(deployment: Deployment, case: Case, first: int, count: int) -> Json:
+    """Let each sender send `count` messages with numbers from `first` on. Return the figures and the faults."""
+    clients = deployment.senders + deployment.receivers
+    _ask_all(clients, "prepare", first=first, count=count)
+    figures = _KINDS[case.kind](deployment, case, count)
+    faults = total(_ask_all(clients, "check"))
+    if case.kind == "live":
+        figures["delivered"] = 1 - faults["lost"] / count
+        faults["lost"] = 0
+    return {"figures": figures, "faults": faults}
+
+
+def _stream(deployment: Deployment, case: Case, count: int) -> Json:
+    """Time from the first send until every message is confirmed to its sender and received."""
+    cpu_s = deployment.server_cpu_s()
+    for receiver in deployment.receivers:
+        receiver.send("receive")
+    for sender, receiver in zip(deployment.senders, deployment.receivers, strict=False):
+        sender.send("send", to=TOPIC if case.subscribers else receiver.name)
+    sent = [sender.answer() for sender in deployment.senders]
+    received = [receiver.answer() for receiver in deployment.receivers]
+    seconds = max(each["ended"] for each in sent + received) - min(each["began"] for each in sent)
+    messages = count * case.pairs
+    return {"rate": messages / seconds, **_costs(messages, deployment.server_cpu_s() - cpu_s, sent, received)}
+
+
+def _drain(deployment: Deployment, case: Case, count: int) -> Json:
+    """Time from the receiver's call to reconnect until it has received the messages that were sent in its absence."""
+    (sender,), (receiver,) = deployment.senders, deployment.receivers
+    receiver.ask("suspend")
+    sender.ask("send", to=receiver.name)
+    cpu_s = deployment.server_cpu_s()
+    received = receiver.ask("receive", resume=True)
+    costs = _costs(count, deployment.server_cpu_s() - cpu_s, [], [received])
+    return {"rate": count / _seconds(received), "server_us": costs["server_us"], "receiver_us": costs["receiver_us"]}
+
+
+def _round_trip(deployment: Deployment, case: Case, count: int) -> Json:
+    """Time each message and its echo. A round trip counts as two messages."""
+    (sender,), (receiver,) = deployment.senders, deployment.receivers
+    cpu_s = deployment.server_cpu_s()
+    receiver.send("receive", reply_to=sender.name)
+    sent = sender.ask("ping", to=receiver.name)
+    received = receiver.answer()
+    return {**sent["trips"], **_costs(2 * count, deployment.server_cpu_s() - cpu_s, [sent], [received])}
+
+
+def _offer(deployment: Deployment, case: Case, count: int) -> Json:
+    """Send single messages at the case's rate. `offered` is the rate that the sender achieved."""
+    (sender,), (receiver,) = deployment.senders, deployment.receivers
+    cpu_s = deployment.server_cpu_s()
+    receiver.send("receive")
+    sent = sender.ask("offer", to=receiver.name, rate=case.rate)
+    received = receiver.answer()
+    return {"offered": count / _seconds(sent), **_costs(count, deployment.server_cpu_s() - cpu_s, [sent], [received])}
+
+
+def _ask_all(clients: Sequence[Child], command: str, **fields: object) -> list[Json]:
+    for client in clients:
+        client.send(command, **fields)
+    return [client.answer() for client in clients]
+
+
+def _seconds(timed: Json) -> float:
+    return float(timed["ended"] - timed["began"])
+
+
+def _costs(messages: int, server_s: float, sent: Sequence[Json], received: Sequence[Json]) -> Json:
+    sender_s = sum(each["cpu_s"] for each in sent)
+    receiver_s = sum(each["cpu_s"] for each in received)
+    seconds = {"server": server_s, "sender": sender_s, "receiver": receiver_s, "clients": sender_s + receiver_s}
+    return {f"{name}_us": 1e6 * used / messages for name, used in seconds.items()}
+
+
+_KINDS: dict[str, Callable[[Deployment, Case, int], Json]] = {
+    "stream": _stream,
+    "drain": _drain,
+    "round trip": _round_trip,
+    "paced": _offer,
+    "live": _offer,
+}

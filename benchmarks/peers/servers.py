@@ -1,0 +1,130 @@
+"""Start the servers and the client processes of one entrant in one case."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from benchmarks import mosquitto
+from benchmarks.certificates import write_certificates
+from benchmarks.child import Child
+from benchmarks.cpu import process_cpu_s
+from benchmarks.group import StationGroup, place_hosts
+from benchmarks.nats_server import Node
+from benchmarks.peers import streams
+from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
+from benchmarks.peers.client import TOPIC, Setup
+from examples.support.cluster import CommandFailed
+
+SUBSCRIBERS_PER_PROCESS = 10
+STARTING_MAX = 4
+"""Client processes that start at the same time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Role:
+    """A client process before its start."""
+
+    names: list[str]
+    server: int = 0
+    subscribes: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Servers:
+    """Running servers."""
+
+    pids: list[int]
+    addresses: list[str]
+    """Values for `Setup.server`."""
+    client_module: str
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """Running servers with their connected clients. A client process is named after its first connection."""
+
+    pids: list[int]
+    senders: list[Child]
+    receivers: list[Child]
+
+    def server_cpu_s(self) -> float:
+        """Return the CPU time of all servers so far."""
+        try:
+            return sum(map(process_cpu_s, self.pids))
+        except OSError:
+            raise CommandFailed("a server has exited, or this system is not Linux") from None
+
+
+def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_program: str | None) -> Deployment:
+    """Start everything in the new directory `workdir`. `stack` stops it."""
+    senders, receivers = _roles(case)
+    roles = senders + receivers
+    if entrant.system in ROAMCAST:
+        servers = _start_stations(stack, workdir, case, entrant, roles)
+    elif entrant.system in NATS:
+        servers = _start_nats(stack, workdir, case, entrant, roles, nats_program)
+    else:
+        workdir.mkdir()
+        broker = stack.enter_context(mosquitto.running(workdir))
+        servers = Servers([broker.pid], [str(broker.port)], "mqtt_client")
+
+    def start(role: Role) -> Child:
+        address = servers.addresses[role.server]
+        setup = Setup(entrant.system, str(workdir), address, role.names, role.subscribes, case.kind == "live")
+        child = Child(role.names[0], workdir, f"peers.{servers.client_module}", json.dumps(asdict(setup)))
+        return stack.enter_context(closing(child))
+
+    with ThreadPoolExecutor(STARTING_MAX) as pool:
+        clients = list(pool.map(start, roles))
+    return Deployment(servers.pids, clients[: len(senders)], clients[len(senders) :])
+
+
+def _roles(case: Case) -> tuple[list[Role], list[Role]]:
+    """Return the senders and the receivers."""
+    senders = [Role([f"sender{pair}"]) for pair in range(case.pairs)]
+    names = [f"receiver{index}" for index in range(case.subscribers or case.pairs)]
+    size = SUBSCRIBERS_PER_PROCESS if case.subscribers else 1
+    shares = [names[start : start + size] for start in range(0, len(names), size)]
+    return senders, [Role(share, 1 if case.replicated else 0, case.subscribers > 0) for share in shares]
+
+
+def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role]) -> Servers:
+    names = [name for role in roles for name in role.names]
+    idle = place_hosts(entrant.idle_hosts, entrant.servers, "idle")
+    group = stack.enter_context(closing(StationGroup(workdir, entrant.servers, idle, names, subscribed={TOPIC: []})))
+    group.wait_linked()
+    if case.replicated:
+        group.config_set("settings/failover", "on")  # this implies two copies
+        group.wait_setting("failover", "on")
+    if idle:
+        stack.enter_context(closing(group.fleet())).ask("attach")
+    return Servers([station.pid for station in group.stations], group.station_ids, "roamcast_client")
+
+
+def _start_nats(
+    stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role], program: str | None
+) -> Servers:
+    workdir.mkdir()
+    write_certificates(workdir)
+    synced = entrant.system == "jetstream"
+    nodes = [Node(workdir, f"n{index}", program, tls=True, synced=synced) for index in range(entrant.servers)]
+    for node in nodes:
+        stack.callback(node.kill)
+        node.start(nodes)
+    pids = [node.wait_ready() for node in nodes]
+    if entrant.system != "nats":
+        subjects = {name: TOPIC if role.subscribes else name for role in roles for name in role.names}
+        homes = {name: nodes[role.server].name for role in roles for name in role.names}
+        if case.kind != "round trip":  # a consumer without messages would still cost the server time
+            subjects = {name: subject for name, subject in subjects.items() if not name.startswith("sender")}
+        layout = {name: {name: name} for name in subjects} if entrant.stream_per_pair else {"bench": subjects}
+        try:
+            asyncio.run(streams.create(workdir, nodes[0].port, layout, homes, nodes[0].name, len(nodes)))
+        except TimeoutError:
+            raise CommandFailed("JetStream did not create its streams in time; try a less busy machine") from None
+    return Servers(pids, [str(node.port) for node in nodes], "nats_client")

@@ -1,0 +1,80 @@
+"""The performance targets, and their verdicts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal
+
+from benchmarks.child import Json
+from benchmarks.peers.cases import Entrant
+
+MET = "met"
+MISSED = "MISSED"
+NO_VERDICT = "no verdict"
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A bound on one figure of Roamcast, divided by that of a baseline if there is one."""
+
+    title: str
+    case: str
+    figure: str
+    subject: Entrant
+    baseline: Entrant | None
+    sense: Literal["at least", "at most"]
+    bound: float
+
+
+_BATCHED = Entrant("batched")
+_PLAIN = Entrant("plain")
+_SYNCED = Entrant("jetstream")
+
+TARGETS = (
+    Target("Pipelined, batched: rate / JetStream", "pipelined", "rate", _BATCHED, _SYNCED, "at least", 3),
+    Target("Pipelined, batched: server CPU / JetStream", "pipelined", "server_us", _BATCHED, _SYNCED, "at most", 0.6),
+    Target("Pipelined, batched: client CPU / nats-py", "pipelined", "clients_us", _BATCHED, _SYNCED, "at most", 1),
+    Target("Ten pairs, one by one: rate / JetStream", "pairs", "rate", _PLAIN, _SYNCED, "at least", 1.2),
+    Target("Topic, batched: rate / JetStream", "topic", "rate", _BATCHED, _SYNCED, "at least", 1.5),
+    Target(
+        "Topic, batched: server CPU / mosquitto", "topic", "server_us", _BATCHED, Entrant("mosquitto"), "at most", 0.15
+    ),
+    Target("Backlog, batched: rate / JetStream", "drain", "rate", _BATCHED, _SYNCED, "at least", 1),
+    Target("Round trip: p50 / JetStream", "round-trip", "p50_ms", _PLAIN, _SYNCED, "at most", 1.6),
+    Target("Live at 1,000/s: share delivered", "live-1000", "delivered", _PLAIN, None, "at least", 0.99),
+    Target("Live at 5,000/s: share delivered", "live-5000", "delivered", _PLAIN, None, "at least", 0.99),
+    Target("Live burst of 500: share delivered", "burst-500", "delivered", _PLAIN, None, "at least", 1),
+    Target(
+        "Round trip: p50 with 1,000 idle hosts / none",
+        "idle-hosts",
+        "p50_ms",
+        Entrant("plain", idle_hosts=1_000),
+        _PLAIN,
+        "at most",
+        1.1,
+    ),
+    Target("Lone message: CPU of 8 stations / 1", "stations", "server_us", Entrant("plain", 8), _PLAIN, "at most", 10),
+)
+
+
+def judge(cases: Json) -> list[Json]:
+    """Return the verdict on each target of the cases that ran."""
+    return [_judge(target, cases[target.case]["entrants"]) for target in TARGETS if target.case in cases]
+
+
+def _judge(target: Target, entrants: Json) -> Json:
+    """Compare the ratio of the medians with the bound. The spread is that of the ratios within each round."""
+    result = {"title": target.title, "sense": target.sense, "bound": target.bound}
+    figures = []
+    for entrant in filter(None, (target.subject, target.baseline)):
+        measured = entrants.get(entrant.label)
+        if measured is None or any(measured["faults"].values()):
+            reason = "was not measured" if measured is None else "delivered wrongly"
+            return {**result, "verdict": NO_VERDICT, "reason": f"{entrant.label} {reason}"}
+        figures.append(measured["figures"][target.figure])
+    value, rounds = figures[0]["median"], figures[0]["rounds"]
+    if target.baseline is not None:
+        value /= figures[1]["median"]
+        rounds = [ours / theirs for ours, theirs in zip(rounds, figures[1]["rounds"], strict=True)]
+    is_met = value >= target.bound if target.sense == "at least" else value <= target.bound
+    return {**result, "verdict": MET if is_met else MISSED, "value": value, "low": min(rounds), "high": max(rounds)}
