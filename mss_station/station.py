@@ -33,6 +33,7 @@ from roamcast.mss_station.net.dialer import Dialer, PeerSockets
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.listeners import Listeners, open_listeners
 from roamcast.mss_station.net.live import LivePort
+from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, LocalConfig, group_setting, open_store, record_start
@@ -324,7 +325,7 @@ class Station:
             alone=self._alone,
             mail=mail,
         )
-        live = LivePort(links, metrics, clock)
+        live = LivePort(links, metrics, clock, LiveBudget(lambda: state.current.core.live_sends))
         pubsub = PublishPort(
             links=links,
             metrics=metrics,
@@ -351,7 +352,7 @@ class Station:
             metrics=metrics,
             number_of=auth.number_of,
             ban=auth.ban,
-            share=live.share,
+            budget=live.budget,
         )
         loop.every_second(peers.maintain)
         return _Network(listeners, hosts, peers)

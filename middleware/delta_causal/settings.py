@@ -38,8 +38,10 @@ class LiveSettings:
     rule: Rule = Rule.HORIZON
     body_bytes_max: int = 64 << 10
     """The largest body."""
-    kept_max: int = 10_000
+    kept_max: int = 50_000
     """The most messages per sender that are waiting or were delivered within delta. More are dropped."""
+    waiting_max: int = 512
+    """The most waiting messages. With one more, the station gives up their predecessors and delivers them all."""
     waiting_bytes_max: int = 16 * MIB
     """The most bytes of waiting messages. Beyond it, a message that would have to wait is dropped."""
     tag_entries_max: int = 1 << 14

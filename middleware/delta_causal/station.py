@@ -109,6 +109,8 @@ class LiveStation:
         if why := self._dropped_for(message):
             return [Drop(message.src, message.stamp, why), *self._poll()]
         self._window.take(message, self._awaited(message), self._clock)
+        if self._window.blocked > self._settings.waiting_max:
+            self._window.settle(self._window.newest_blocked(), self._clock)
         return self._poll()
 
     def refusal(self, message: LiveMessage, now: int) -> DropReason | None:

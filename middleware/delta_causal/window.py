@@ -53,6 +53,15 @@ class Window:
         """Return the undelivered messages in timestamp order, which respects causality."""
         return [message for _, message in sorted(self._messages.items()) if message is not None]
 
+    @property
+    def blocked(self) -> int:
+        """The number of messages that wait for an obstacle."""
+        return len(self._blocks)
+
+    def newest_blocked(self) -> int:
+        """Return the largest timestamp of a message that waits for an obstacle. There must be one."""
+        return max(self._blocks)[0]
+
     def has_to_wait(self, awaited: Past, clock: int) -> bool:
         """Return whether a message with the predecessors `awaited` would have to wait."""
         return self._block(awaited, clock) is not None

@@ -33,7 +33,7 @@ from roamcast.middleware.live.skew import SkewCheck
 from roamcast.middleware.live.tags import HeldHorizon, TagTable, newest_of, pack, unpack
 from roamcast.middleware.model.effects import Broadcast, Channel, Deliver, Effect, Reject, SendLive, SendPeer
 from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX, LiveData, LiveMsg, LiveRefused
-from roamcast.middleware.model.live_past import NOTHING, Id, Lists
+from roamcast.middleware.model.live_past import NOTHING, Id, Lists, Past
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import MS, Settings
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
@@ -66,6 +66,8 @@ class Live:
         self.station = station
         self.counts: Counter[str] = Counter()
         """Status counters: accepted messages ('taken'), deliveries ('given'), and drops by cause."""
+        self.sends = 0
+        """The frames emitted, counted for each host and each peer. They measure the driver's work."""
         self.skew = SkewCheck(station)
         self._log = LiveLog(station)
         self.core: LiveStation
@@ -177,6 +179,7 @@ class Live:
         self.counts["taken"] += 1
         self._log.accepted(record, frame.number, cast)
         station.out.append(Broadcast(cast))
+        self.sends += len(self._peers)
         self._own.append(OwnMessage(message.id, cast, channel, record, frame.epoch, frame.tag))
         self.pump()
 
@@ -230,6 +233,10 @@ class Live:
         """Pass a message whose floor has been delivered to the delta-causal core."""
         self._perform(self.core.receive(message_id[1], _carried(message_id, cast), self.station.wall))
 
+    def give_up(self, stamp: int) -> None:
+        """Stop waiting for the messages up to `stamp`. Those that wait are delivered; later arrivals are dropped."""
+        self._perform(self.core.settle(Past((), stamp), self.station.wall))
+
     def _perform(self, effects: Iterable[LiveEffect]) -> None:
         """Carry out the effects of the delta-causal core."""
         for effect in effects:
@@ -281,6 +288,7 @@ class Live:
         for last, channels in groups.items():
             frame = LiveMsg(last, message_id, sender, cast.incarnation32, cast.kind, topic, left, at, cast.body)
             self.counts["given"] += len(channels)
+            self.sends += len(channels)
             plain, with_token = self._downlink.by_token(channels)
             if plain:
                 station.out.append(SendLive(plain, frame))

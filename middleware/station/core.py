@@ -241,6 +241,12 @@ class StationCore:
         elif not isinstance(frame, LanFrame):
             self._receive_group(slot, frame)
 
+    def receive_after_gap(self, slot: int, cast: LiveCast) -> None:
+        """Handle a live message from station `slot`, whose earlier ones the driver has dropped and are not awaited."""
+        if self.joining_station is None:
+            self.live.give_up(cast.stamp - 1)
+        self.receive_peer(slot, cast)
+
     def peer_transferring(self, slot: int) -> None:
         """Note that bulk data is arriving from `slot`: it is alive, although its heartbeats may be queued."""
         fifo = self.station.fifo
@@ -588,6 +594,11 @@ class StationCore:
     def backlog_bytes(self) -> int:
         """The total payload size of the backlog on disk."""
         return self.station.queues.bytes
+
+    @property
+    def live_sends(self) -> int:
+        """The number of live frames emitted so far, counted for each host and each peer."""
+        return self.live.sends
 
     @property
     def copies(self) -> int:

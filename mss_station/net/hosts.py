@@ -17,8 +17,9 @@ import errno
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from heapq import heappop, heappush
-from typing import Final, cast
+from typing import Final, NamedTuple
 
 import zmq
 
@@ -31,26 +32,31 @@ from roamcast.middleware.model.host_frames import (
     DataRun,
     Detach,
     DownFrame,
+    Heard,
     Hello,
     LiveData,
     LiveFlow,
     LiveRefused,
     NoSession,
     Ping,
+    Pong,
+    Progress,
     Refused,
     TopicData,
     TopicRun,
+    Uack,
     UpFrame,
 )
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.net.auth import Owner, has_chosen_id, user_id, user_of
 from roamcast.mss_station.net.host_streams import SNDMORE_NOBLOCK, HostStreams
-from roamcast.mss_station.net.live_admission import PER_TICK_MAX, LiveQueue, LiveShare, Waiting
+from roamcast.mss_station.net.live_budget import LiveBudget
+from roamcast.mss_station.net.live_queues import FairQueues, LiveOutput
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
-from roamcast.transport.wire.host import UP, encode_down
+from roamcast.transport.wire.host import DOWN, UP, encode_down
 from roamcast.transport.wire.host_fast import decode_up
 
 RETRY_FIRST_US: Final = 2_000
@@ -64,15 +70,19 @@ BAD_FRAMES_MAX: Final = 16
 BAN_US: Final = 60 * SECOND
 
 LIVE_DATA: Final = UP.mark(LiveData)
-ACKNOWLEDGING: Final = (UP.mark(Ack), UP.mark(Ping))
+DETACH: Final = UP.mark(Detach)
+OVERTAKING_UP: Final = tuple(UP.mark(frame) for frame in (Ack, Ping, Heard, LiveFlow))
 """Frames that may overtake their host's queued live messages. Those then only depend on more than they need to."""
+OVERTAKING_DOWN: Final = tuple(DOWN.mark(frame) for frame in (Uack, Pong, Progress, LiveRefused))
+"""Frames that may overtake a channel's live backlog, because they change neither its stream nor its session."""
 LINK_FRAMES: Final = frozenset((Hello, Fragment, LiveFlow, Detach))
 """Frames that change the state of their connection."""
 
-LIVE_BEFORE_DURABLE_MAX: Final = 4
-"""The most queued live messages of a host that are fed ahead of its durable frame. This bounds that frame's delay."""
-SHED_MAX: Final = 24
-"""The most live messages shed in one `drain`. This bounds the delay of durable frames during a flood."""
+QUEUED_SHARE_MAX: Final = 0.75
+"""The share of its lifetime that a live message may spend in its host's queue. The rest is for the way to its
+recipients; without that reserve, all messages of a lasting flood would expire on the way."""
+FLOOD_RATIO: Final = 8
+"""A `drain` is flooded if it reads this many live messages for each other frame."""
 
 BUSY: Final = LiveRefused("busy", "the station has no time for more live messages; send fewer")
 CHANNELS_KNOWN_MAX: Final = 65_536
@@ -80,6 +90,16 @@ NOBLOCK: Final = int(zmq.NOBLOCK)
 
 Feed = Callable[[bytes, int, UpFrame], None]
 """A consumer of (channel, host number, frame) from authenticated hosts."""
+
+
+class Waiting(NamedTuple):
+    """A queued live message, or a DETACH behind one, still encoded."""
+
+    channel: bytes
+    owner: Owner
+    data: bytes
+    since: int
+    """The time of arrival."""
 
 
 class FullQueues:
@@ -134,7 +154,7 @@ class HostPort:
         socket: A bound ROUTER with ROUTER_MANDATORY. Sends never block.
         number_of: Returns the number of an enrolled host by name, or None if the host is unknown or revoked.
         ban: Makes authentication refuse the named host until the given time.
-        share: The time budget for live messages.
+        budget: The budget for work on live messages.
     """
 
     def __init__(
@@ -144,29 +164,31 @@ class HostPort:
         metrics: Metrics,
         number_of: Callable[[str], int | None],
         ban: Callable[[str, int], None],
-        share: LiveShare,
+        budget: LiveBudget,
     ) -> None:
         self.socket = socket
         self.dropped = DropList()
         self.failed: dict[bytes, Failure] = {}
         """The channels with a failed send since the last `report`."""
         self.is_flooded = False
-        """Whether the last `drain` shed live messages. Durable frames should then not wait for the flood to end."""
+        """Whether the last `drain` found a few other frames in a flood of live ones. They must not wait for its end."""
+        self.live_input: FairQueues[int, Waiting] = FairQueues()
+        """The live messages that wait for `feed_live`, by host number."""
+        self.live_output: LiveOutput[bytes, zmq.Frame] = LiveOutput(
+            self._write_live, partial(metrics.count, "live_untaken")
+        )
         self._settings = settings
         self._metrics = metrics
         self._number_of = number_of
         self._ban = ban
-        self._share = share
+        self._budget = budget
         self._known: dict[bytes, Owner] = {}
         self._bad_frames: dict[bytes, int] = {}
         self._attachments = Buckets()
-        self._live = LiveQueue()
         self._busy: dict[bytes, int] = {}
         """By channel: the earliest time for the next "busy" refusal."""
         self._full = FullQueues()
         self._streams = HostStreams(socket, self._mark_lost)
-        self._live_blocked: set[bytes] = set()
-        """The channels whose queue had no room for a live message since the last `report`."""
 
     # ---- receiving ----
 
@@ -178,8 +200,8 @@ class HostPort:
         recv = self.socket.recv
         known = self._known
         backlogs = self._streams.backlogs
-        self.is_flooded = False
-        shed = count = 0
+        live = self.live_input
+        queued = count = 0
         while count < limit:
             try:
                 channel = recv(NOBLOCK)
@@ -200,15 +222,12 @@ class HostPort:
                 self._count_bad_frame(channel, owner, now, "a message of more than one part")
                 continue
             data = part.bytes
-            if data.startswith(LIVE_DATA, 1):
-                if dropped := self._live.put(Waiting(channel, owner, data, now)):
-                    self.is_flooded = True
+            if data.startswith(LIVE_DATA, 1) or (live.size and data.startswith(DETACH, 1) and owner.number in live):
+                if dropped := live.put(owner.number, Waiting(channel, owner, data, now), len(data)):
                     self._report_dropped("live_shed", dropped, channel, now)
-                    shed += 1
-                    if shed == SHED_MAX:
-                        break
+                queued += 1
                 continue
-            if self._live.size and not data.startswith(ACKNOWLEDGING, 1):
+            if live.size and owner.number in live and not data.startswith(OVERTAKING_UP, 1):
                 self._feed_earlier_live(channel, owner.number, now, feed)
             frame = self._decode(channel, owner, data, now)
             if frame is not None and type(frame) in LINK_FRAMES:
@@ -219,6 +238,7 @@ class HostPort:
                 count += len(frame.messages[1:])
             if channel in backlogs:
                 self._streams.flush(channel)
+        self.is_flooded = 0 < (count - queued) * FLOOD_RATIO <= queued
         return count
 
     def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:
@@ -260,37 +280,42 @@ class HostPort:
         return None
 
     def feed_live(self, now: int, feed: Feed) -> None:
-        """Feed queued live messages while the time budget lasts. `now` is the time at which the tick opened."""
-        while self._live.size and self._share.admits():
-            waiting = self._live.pop()
-            while waiting is not None and not self._feed_live(waiting, now, feed):
-                waiting = self._live.pop_of(waiting.owner.number)
+        """Feed the oldest live message of the host whose turn it is, after dropping those that have waited too long."""
+        number = self.live_input.next_turn()
+        while number is not None and self._budget.left > 0 and (waiting := self.live_input.pop_of(number)):
+            if self._feed_waiting(waiting, now, feed):
+                return
 
     def _feed_earlier_live(self, channel: bytes, number: int, now: int, feed: Feed) -> None:
-        """Feed or drop a host's queued live messages, which must not be ordered after its next durable frame."""
-        for _ in range(LIVE_BEFORE_DURABLE_MAX):
-            if not self._share.admits(2 * PER_TICK_MAX) or (waiting := self._live.pop_of(number)) is None:
-                break
-            self._feed_live(waiting, now, feed)
-        if dropped := self._live.drop(number):
+        """Feed a slice of a host's live messages and drop the rest. They must not follow its next durable frame."""
+        self._budget.grant_slice_once(now)
+        while self._budget.left > 0 and (waiting := self.live_input.pop_of(number)):
+            self._feed_waiting(waiting, now, feed)
+        if dropped := self.live_input.drop(number):
             self._report_dropped("live_shed", dropped, channel, now)
 
-    def _feed_live(self, waiting: Waiting, now: int, feed: Feed) -> bool:
-        """Feed a live message with its remaining lifetime. Return False if it has expired or is invalid."""
-        channel, owner = waiting.channel, waiting.owner
-        with self._share.timed():
-            frame = cast(LiveData | None, self._decode(channel, owner, waiting.data, now))
-            if frame is None:
-                return False
-            if (waited := now - waiting.since) > 0:
-                left = min(frame.deadline, self._settings.live_delta) - waited
-                if left <= 0:
-                    self._report_dropped("live_over", 1, channel, now)
-                    return False
-                frame = replace(frame, deadline=left)
+    def _feed_waiting(self, waiting: Waiting, now: int, feed: Feed) -> bool:
+        """Feed a queued frame, a live message with its remaining lifetime. Return False if it is too old or invalid."""
+        channel, owner, data, since = waiting
+        waited = max(0, now - since)
+        delta = self._settings.live_delta
+        if waited > QUEUED_SHARE_MAX * delta and data.startswith(LIVE_DATA, 1):
+            self._budget.charge_frame()
+            self._report_dropped("live_over", 1, channel, now)
+            return False
+        frame = self._decode(channel, owner, data, now)
+        if isinstance(frame, Detach):
+            frame = self._link_frame(channel, owner, frame, now)
+        elif isinstance(frame, LiveData) and waited:
+            if waited > QUEUED_SHARE_MAX * frame.deadline:
+                self._report_dropped("live_over", 1, channel, now)
+                frame = None
+            else:
+                frame = replace(frame, deadline=min(frame.deadline, delta) - waited)
+        if frame is not None:
             feed(channel, owner.number, frame)
-        self._share.count_accepted()
-        return True
+        self._budget.charge_message(len(data))
+        return frame is not None
 
     def _decode(self, channel: bytes, owner: Owner, data: bytes, now: int) -> UpFrame | None:
         try:
@@ -392,7 +417,11 @@ class HostPort:
         """Send one encoded frame to each channel, sharing its bytes. `prev` is that of a MSG frame, else None.
 
         After a failed send, a channel gets no more frames until `report` has run. Its host would otherwise see a gap.
+        The frame does not wait for a channel's live backlog, which is dropped unless it may follow the frame.
         """
+        if self.live_output.retries and not data.startswith(OVERTAKING_DOWN, 1):
+            for channel in channels:
+                self.live_output.drop(channel)
         shared = zmq.Frame(data)
         send, failed = self.socket.send, self.failed
         left = self._not_failed(channels, prev) if failed else iter(channels)
@@ -443,29 +472,32 @@ class HostPort:
     def _mark_lost(self, channel: bytes) -> None:
         self.failed[channel] = Failure(True, None)
 
-    def deliver_live(self, channels: Sequence[bytes], data: bytes) -> None:
-        """Send an encoded live message to each channel, skipping those that cannot accept it at once.
-
-        A skipped live message is not a gap in the host's stream. A channel with a full queue gets no more live
-        messages in this tick. A channel in `failed` gets none, because it lacks messages that precede them.
-        """
+    def deliver_live(self, channels: Sequence[bytes], data: bytes, now: int, expires_at: int) -> None:
+        """Send an encoded live message to each channel. Where the queue is full, it may wait until `expires_at`."""
         shared = zmq.Frame(data)
-        send, failed, blocked = self.socket.send, self.failed, self._live_blocked
-        backlogs, paused = self._streams.backlogs, self._streams.live_paused
+        send = self.live_output.send
         for channel in channels:
-            if channel in failed or channel in blocked or channel in backlogs or channel in paused:
-                self._metrics.count("live_untaken")
-                continue
-            try:
-                send(channel, SNDMORE_NOBLOCK)
-                send(shared, 0, False)
-            except zmq.Again:
-                self._metrics.count("live_untaken")
-                blocked.add(channel)
-            except zmq.ZMQError as error:
-                if error.errno != errno.EHOSTUNREACH:
-                    raise
-                failed[channel] = Failure(True, None)
+            send(channel, shared, now, expires_at)
+
+    def _write_live(self, channel: bytes, frame: zmq.Frame) -> bool:
+        """Send or skip a live frame. Return False if the channel's queue is full.
+
+        A skipped live message is not a gap in the host's stream. A channel in `failed` or with a backlog of other
+        frames is skipped, because it lacks messages that precede the frame.
+        """
+        if channel in self.failed or channel in self._streams.backlogs or channel in self._streams.live_paused:
+            self._metrics.count("live_untaken")
+            return True
+        try:
+            self.socket.send(channel, SNDMORE_NOBLOCK)
+            self.socket.send(frame, 0, False)
+        except zmq.Again:
+            return False
+        except zmq.ZMQError as error:
+            if error.errno != errno.EHOSTUNREACH:
+                raise
+            self.failed[channel] = Failure(True, None)
+        return True
 
     def report(self, core: StationCore, now: int) -> None:
         """Report failed sends to the core, and resume the channels whose retry is due. Call this when a tick opens."""
@@ -478,17 +510,14 @@ class HostPort:
                 core.channel_full(channel, failure.prev)
                 self._full.add(channel, now)
         self.failed.clear()
-        self._live_blocked.clear()
-        self._share.next_tick()
         for channel in self._full.pop_due(now):
             core.channel_writable(channel)
 
     def next_report(self, now: int) -> int | None:
-        """Return when `report` or `feed_live` has work, or None."""
+        """Return when `report` has work, or None."""
         if self.failed:
             return now
-        live = self._share.admits_at() if self._live.size else None
-        dues = self._full.next_deadline(), self._streams.next_retry(), live
+        dues = self._full.next_deadline(), self._streams.next_retry()
         return min((due for due in dues if due is not None), default=None)
 
     def _not_failed(self, channels: Iterable[bytes], prev: int | None) -> Iterator[bytes]:
@@ -503,7 +532,8 @@ class HostPort:
         """Ignore the channel; queued output is still sent. With `answer`, its next frame gets NO_SESSION."""
         owner = self._known.pop(channel, None)
         if owner is not None:
-            self._live.drop(owner.number, channel)
+            self.live_input.drop(owner.number, keep=lambda waiting: waiting.channel != channel)
+        self.live_output.drop(channel)
         self._bad_frames.pop(channel, None)
         self._busy.pop(channel, None)
         self._streams.close(channel)
@@ -524,7 +554,8 @@ class HostPort:
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
             del self._known[channel]
             self._streams.close(channel)
-        self._live.drop(number)
+            self.live_output.drop(channel)
+        self.live_input.drop(number)
         self._attachments.forget(number)
 
 

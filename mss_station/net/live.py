@@ -1,14 +1,15 @@
 """Separate connections to peers for live messages, so that live and durable traffic never wait for each other.
 
-There is one DEALER per peer, connected to the peer's ROUTER for stations. Its queue is short: a message that cannot
-leave at once is dropped here, where that is cheapest. The peer's main connection decides whether it is linked. Clock
-readings travel here too, because a station with a wrong clock refuses live messages (docs/internals/delta-causal.md).
+There is one DEALER per peer, connected to the peer's ROUTER for stations. The peer's main connection decides whether it
+is linked. Clock readings travel here too, because a station with a wrong clock refuses live messages
+(docs/internals/delta-causal.md).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import zmq
@@ -16,7 +17,8 @@ import zmq
 from roamcast.middleware.model.station_frames import LiveCast, LiveClock
 from roamcast.middleware.peer_link.clocks import INTERVAL, PeerClocks
 from roamcast.middleware.peer_link.core import Links
-from roamcast.mss_station.net.live_admission import LiveShare
+from roamcast.mss_station.net.live_budget import LiveBudget
+from roamcast.mss_station.net.live_queues import FairQueues, LiveOutput
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.peer import PEER, encode_peer
@@ -33,11 +35,23 @@ class ClockOffset:
     """Microseconds by which the peer's UTC clock is ahead of the local one."""
 
 
-class LivePort:
-    """The sending side of live traffic to peers, and the comparison of their clocks with the local one."""
+@dataclass(frozen=True, slots=True)
+class CastAfterGap:
+    """A peer's live message whose predecessors from that peer were dropped here, unread."""
 
-    def __init__(self, links: Links, metrics: Metrics, clock: Clock) -> None:
-        self.share = LiveShare(clock.now, metrics)
+    cast: LiveCast
+
+
+class LivePort:
+    """The queues and connections for live traffic with peers, and the comparison of their clocks with the local one."""
+
+    def __init__(self, links: Links, metrics: Metrics, clock: Clock, budget: LiveBudget) -> None:
+        self.budget = budget
+        self.input: FairQueues[int, bytes] = FairQueues()
+        """The peers' undecoded messages, by slot."""
+        self.gaps: set[int] = set()
+        """The peers whose queue has dropped messages since its last turn."""
+        self.output: LiveOutput[int, bytes] = LiveOutput(self._write, partial(metrics.count, "live_unsent"))
         self.now = clock.now
         self._links = links
         self._metrics = metrics
@@ -53,18 +67,28 @@ class LivePort:
     def remove(self, slot: int) -> None:
         """Stop using the DEALER to `slot`."""
         del self._dealers[slot]
+        self.output.drop(slot)
 
-    def broadcast(self, data: bytes, to: Iterable[int] | None = None) -> None:
-        """Send to the peers in `to`, or to all. Peers that are unlinked or have a full queue miss the message."""
+    def broadcast(self, data: bytes, lifetime: int, to: Iterable[int] | None = None) -> None:
+        """Send to the linked peers in `to`, or to all. Where the queue is full, wait up to `lifetime` microseconds."""
+        now = self.now()
         for slot in self._dealers if to is None else [slot for slot in to if slot in self._dealers]:
-            self._send(slot, data)
+            self.output.send(slot, data, now, now + lifetime)
 
-    def _send(self, slot: int, data: bytes) -> None:
+    def _write(self, slot: int, data: bytes) -> bool:
+        """Send a frame unless the peer is unlinked. Return False if its queue is full."""
         if self._links.is_linked(slot):
             try:
                 self._dealers[slot].send(data, NOBLOCK)
             except zmq.Again:
-                self._metrics.count("live_unsent")
+                return False
+        return True
+
+    def receive_cast(self, slot: int, data: bytes) -> None:
+        """Queue a linked peer's encoded message. A full queue is dropped whole, since each gap has a cost."""
+        if dropped := self.input.put(slot, data, len(data)):
+            self._metrics.count("live_shed_of_peers", dropped + self.input.drop(slot))
+            self.gaps.add(slot)
 
     def receive_clock(self, slot: int, frame: LiveClock) -> ClockOffset | None:
         """Handle a linked peer's clock reading. Return its offset if the reading completes a measurement."""
@@ -77,4 +101,5 @@ class LivePort:
             self._due = now + INTERVAL
             self._clocks.follow(frozenset(filter(self._links.is_linked, self._dealers)))
             for slot in self._dealers:
-                self._send(slot, encode_peer(self._clocks.sample(slot, *self._clock.both())))
+                if not self._write(slot, encode_peer(self._clocks.sample(slot, *self._clock.both()))):
+                    self._metrics.count("live_unsent")

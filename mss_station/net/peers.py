@@ -22,6 +22,7 @@ from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.middleware.model.fragments import PEER_FIRST_FRAGMENT_BYTES, Fragment, Reassembly
 from roamcast.middleware.model.mail_frames import MailLinkFrame
 from roamcast.middleware.model.station_frames import (
+    DataBatch,
     Link,
     LinkFrame,
     LiveCast,
@@ -41,7 +42,7 @@ from roamcast.middleware.peer_link.in_transit import Keys
 from roamcast.middleware.peer_link.publication import Audience
 from roamcast.mss_station.net.auth import has_chosen_id, kind_and_name
 from roamcast.mss_station.net.join import JoinPort
-from roamcast.mss_station.net.live import LIVE_CAST, ClockOffset, LivePort
+from roamcast.mss_station.net.live import LIVE_CAST, CastAfterGap, ClockOffset, LivePort
 from roamcast.mss_station.net.peer_sender import PeerSender, write
 from roamcast.mss_station.net.pubsub import PublishPort
 from roamcast.mss_station.system.metrics import Metrics
@@ -58,7 +59,7 @@ RETIRED: Final = "retired"
 """The code of the Refusal that informs a station that the group has ended its membership."""
 
 F = TypeVar("F", bound=StationFrame)
-PeerInput = PeerFrame | MailLinkFrame | ClockOffset
+PeerInput = PeerFrame | MailLinkFrame | ClockOffset | CastAfterGap
 Feed = Callable[[int, PeerInput], None]
 """A consumer of (slot, input) from linked peers."""
 
@@ -175,7 +176,10 @@ class PeerPort:
     # ---- receiving ----
 
     def drain(self, limit: int, now: int, wall: int, feed: Feed) -> int:
-        """Read up to `limit` messages from the ROUTER and feed those of linked peers. Return how many were read."""
+        """Read up to `limit` messages from the ROUTER and feed those of linked peers. Return how many were read.
+
+        Live messages are queued for `feed_live`.
+        """
         recv = self.socket.recv
         for count in range(limit):
             try:
@@ -202,7 +206,8 @@ class PeerPort:
                 continue
             data = part.bytes
             if data.startswith(LIVE_CAST, 1):
-                self._receive_cast(user, data, feed)
+                if self._may_send_live(user):
+                    self.live.receive_cast(user, data)
                 continue
             frame = self._decode(data, slot, channel)
             if frame is None:
@@ -220,6 +225,8 @@ class PeerPort:
                 if len(data) >= PEER_FIRST_FRAGMENT_BYTES:
                     self.transferring.add(slot)
                 whole = self._reassemble(slot, channel, frame) if isinstance(frame, Fragment) else frame
+                if self.live.input.size and type(whole) is DataBatch:
+                    self._feed_earlier_live(now, feed)
                 if whole is not None:
                     self._dispatch(slot, whole, feed)
         return limit
@@ -249,12 +256,23 @@ class PeerPort:
         else:
             feed(slot, frame)
 
-    def _receive_cast(self, user: int | None, data: bytes, feed: Feed) -> None:
-        if self.live.share.admits_peer():
-            with self.live.share.timed():
-                frame = self._decode(data, user, None)
-                if isinstance(frame, LiveCast) and self._may_send_live(user):
-                    feed(user, frame)
+    def feed_live(self, feed: Feed) -> None:
+        """Feed the oldest live message of the peer whose turn it is."""
+        live = self.live
+        slot = live.input.next_turn()
+        if slot is None or (data := live.input.pop_of(slot)) is None:
+            return
+        cast = self._decode(data, slot, None)
+        if isinstance(cast, LiveCast) and self._may_send_live(slot):
+            feed(slot, CastAfterGap(cast) if slot in live.gaps else cast)
+            live.gaps.discard(slot)
+        live.budget.charge_message(len(data))
+
+    def _feed_earlier_live(self, now: int, feed: Feed) -> None:
+        """Feed a slice of the peers' live messages before log entries, which would overtake them."""
+        self.live.budget.grant_slice_once(now)
+        while self.live.budget.left > 0 and self.live.input.size:
+            self.feed_live(feed)
 
     def _may_send_live(self, user: int | None) -> TypeGuard[int]:
         """Return whether the peer's main connection is linked. Its live connection has no Link of its own."""

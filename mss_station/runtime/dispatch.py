@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Any, Final, cast
+from typing import Any, cast
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.delivery_log import Logged
@@ -39,9 +39,6 @@ from roamcast.transport.wire.host import encode_down
 from roamcast.transport.wire.host_fast import encode_msg
 from roamcast.transport.wire.peer import encode_peer
 
-LIVE_FRAMES_MAX: Final = 32
-"""The most live frames per tick. This is half of a host's queue; the other half is left for durable messages."""
-
 
 class Dispatcher:
     """The performer of effects. It encodes frames and sends them; other effects go to handlers registered with `on`.
@@ -66,7 +63,6 @@ class Dispatcher:
         self._loaded: dict[tuple[int, int], bytes | None] = {}
         """The payloads read in this tick. Many hosts may need the same message."""
         self._opened_at = 0
-        self._live_frames = 0
         self.store_rolled_back = False
         """Whether the core has found that the store is older than data sent from it, which LINK did not reveal."""
         self._handlers: dict[type, Callable[[Any], None]] = {
@@ -100,7 +96,6 @@ class Dispatcher:
         sends = [effect for effect in effects if type(effect) is not Persist and type(effect) is not Logged]
         self._loaded.clear()
         self._opened_at = opened_at
-        self._live_frames = 0
         for i, effect in enumerate(sends):
             if persisted and i == (len(sends) + 1) // 2:
                 self._kill.reached("mid-send")
@@ -130,15 +125,11 @@ class Dispatcher:
         self._hosts.deliver((cast(bytes, effect.channel),), encode_down(effect.frame))
 
     def _send_live(self, effect: SendLive) -> None:
-        self._live_frames += 1
-        if effect.frame.left < self._peers.live.now() - self._opened_at:
+        now, expires_at = self._peers.live.now(), self._opened_at + effect.frame.left
+        if expires_at < now:
             self._metrics.count("live_over")
-            return
-        if self._live_frames > LIVE_FRAMES_MAX:
-            self._metrics.count("live_untaken", len(effect.channels))
-            return
-        with self._peers.live.share.timed():
-            self._hosts.deliver_live(cast(Sequence[bytes], effect.channels), encode_down(effect.frame))
+        else:
+            self._hosts.deliver_live(cast(Sequence[bytes], effect.channels), encode_down(effect.frame), now, expires_at)
 
     def _send_peer(self, effect: SendPeer) -> None:
         new = self._peers.without_copies(effect.slot, effect.frame)
@@ -148,8 +139,7 @@ class Dispatcher:
 
     def _broadcast(self, effect: Broadcast) -> None:
         if isinstance(effect.frame, LiveCast):
-            with self._peers.live.share.timed():
-                self._peers.live.broadcast(encode_peer(effect.frame), effect.to)
+            self._peers.live.broadcast(encode_peer(effect.frame), effect.frame.delta, effect.to)
             return
         frame = self._with_items(effect.frame)
         if frame is not None:

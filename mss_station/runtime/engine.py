@@ -28,7 +28,7 @@ from roamcast.mss_station.config.replicator import ConfigReplicator
 from roamcast.mss_station.errors import StoreNotCommitted, StoreWentBack
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.net.hosts import HostPort
-from roamcast.mss_station.net.live import ClockOffset
+from roamcast.mss_station.net.live import CastAfterGap, ClockOffset
 from roamcast.mss_station.net.peers import PeerInput, PeerPort
 from roamcast.mss_station.net.pubsub import claims_request
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, prime_core
@@ -36,6 +36,7 @@ from roamcast.mss_station.runtime.commit import CLOSED, RESERVE, Committer, Wait
 from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.item_budget import ItemBudget
+from roamcast.mss_station.runtime.live_step import LiveStep
 from roamcast.mss_station.runtime.participant import Participant
 from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.loop import Callback, EventLoop
@@ -115,6 +116,7 @@ class Engine:
         self._spacing_per_host = spacing_per_host
         self._participants: tuple[Participant, ...] = (replicator, *participants)
         self._receivers = {kind: each for each in self._participants for kind in each.frame_types}
+        self._live = LiveStep(hosts, peers)
         self._waiting_hosts = WaitingHosts(hosts, committer, current.slot)
         self._move = Move(())
         """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
@@ -284,16 +286,17 @@ class Engine:
         if self._stop_requested:
             self._continue_stopping(now)
         if self.committer.state == CLOSED:
-            self.hosts.feed_live(now, self._turn_away)
+            self._live.run(now, self._turn_away, self.feed_peer, is_idle=True)
             self._waiting_hosts.repeat(now, self.settings.wait_interval)
             return False
         self._handle_links(now)
         if not self._tick_open:
             due = (self._timer_at, self.hosts.next_report(now))
             if self._primed and not any(at is not None and at <= now for at in due):
-                return False
+                self._live.run(now, self._feed_host, self.feed_peer, is_idle=self._inputs < INPUTS_MAX)
+                return self._tick_open  # a tick of live messages has nothing to gain from waiting
             self.open_tick()
-        self.hosts.feed_live(self._opened_at, self._feed_host)
+        self._live.run(self._opened_at, self._feed_host, self.feed_peer, is_idle=False)
         return self._inputs >= INPUTS_MAX or now >= self._close_at
 
     def _continue_stopping(self, now: int) -> None:
@@ -314,7 +317,7 @@ class Engine:
             return 0
         hosts_at = self.hosts.next_report(self.clock.now())
         due = (self._timer_at, hosts_at, self.peers.next_deadline(), self._log.next_deadline(), self._stop_at)
-        return min((at for at in due if at is not None), default=None)
+        return min((at for at in (*due, self._live.next_deadline()) if at is not None), default=None)
 
     def _read_peers(self) -> None:
         self.peers.drain(PEER_INPUTS_MAX, self.clock.now(), self.clock.wall(), self.feed_peer)
@@ -356,6 +359,8 @@ class Engine:
             participant.receive(slot, frame)
         elif type(frame) is ClockOffset:
             self._current.core.peer_clock(slot, frame.ahead)
+        elif type(frame) is CastAfterGap:
+            self._current.core.receive_after_gap(slot, frame.cast)
         else:
             self._current.core.receive_peer(slot, cast(PeerFrame, frame))
 

@@ -6,11 +6,12 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import count, islice
 from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, LiveData, LiveMsg, LiveRefused, Welcome
+from roamcast.middleware.model.host_frames import Ack, Detach, LiveData, LiveMsg, LiveRefused, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.mss_station.cli import main
@@ -90,6 +91,29 @@ def test_live_messages_reach_other_stations_within_delta(group: Any) -> None:
     counts = group.running["s1"].status()["live"]
     assert counts["taken"] >= 2
     assert group.running["s2"].status()["live"]["given"] >= 1
+
+
+def test_a_burst_arrives_whole_at_both_stations_although_its_sender_detaches(
+    make_group: Callable[[int], Any], until: Callable[..., Any]
+) -> None:
+    group = make_group(2)
+    files = [group.enrol(name, station) for name, station in (("ann", "s1"), ("bob", "s1"), ("cat", "s2"))]
+    stations = [group.start(name) for name in group.names]
+    assert main(["config", "set", str(group.path("s1")), "settings/live-delta", "60s"]) == 0
+    for running in stations:
+        until(lambda running=running: running.station._engine.settings.live_delta == 60 * SECOND)
+        until(lambda name=running.path.name: all(group.knows(name, host) for host in ("ann", "bob", "cat")))
+        running.call(lambda engine: setattr(engine.core.live.core, "quiet_until", 0))  # saves a minute
+    ann, *hearers = (Talker(group.host(file, slot)) for file, slot in zip(files, (1, 1, 2), strict=True))
+    for hearer in hearers:
+        received(ann, hearer, b"warm")
+    burst = [b"%d" % i for i in range(500)]
+    for body in burst:
+        ann.host.send(LiveData(1, 0, None, False, 60 * SECOND, body))
+    ann.host.send(Detach(1))
+    for hearer in hearers:
+        bodies = (hearer.next(LiveMsg).body for _ in count())
+        assert list(islice((body for body in bodies if body != b"warm"), len(burst))) == burst
 
 
 def test_a_durable_message_that_was_sent_before_comes_before(group: Any) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 from roamcast.middleware.model.host_frames import DownFrame, Hello, UpFrame
 from roamcast.middleware.model.settings import Settings
 from roamcast.mss_station.net.hosts import HostPort
-from roamcast.mss_station.net.live_admission import LiveShare
+from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import decode_down, encode_up
 
@@ -15,12 +15,12 @@ A, B, C = b"\0aaaa", b"\0bbbb", b"\0cccc"
 
 
 class Port:
-    """A HostPort with a manual clock, and records of its bans and of the frames that it feeds."""
+    """A HostPort with records of its bans and of the frames that it feeds."""
 
     def __init__(self, router: Any, **settings: int) -> None:
         self.router = router
         self.metrics = Metrics()
-        self.time = 0
+        self.budget = LiveBudget(lambda: 0)
         self.hosts: dict[str, int] = {"ann": 11, "bob": 12}
         self.bans: list[tuple[str, int]] = []
         self.fed: list[tuple[bytes, int, UpFrame]] = []
@@ -30,7 +30,7 @@ class Port:
             self.metrics,
             self.hosts.get,
             lambda name, until: self.bans.append((name, until)),
-            LiveShare(lambda: self.time, self.metrics),
+            self.budget,
         )
 
     def drain(self, now: int = 0, limit: int = 1_000) -> list[tuple[bytes, int, UpFrame]]:
@@ -39,9 +39,11 @@ class Port:
         return list(self.fed)
 
     def live(self, now: int = 0) -> list[tuple[bytes, int, UpFrame]]:
-        """Return the live messages that one tick feeds."""
+        """Return the live messages that one slice feeds."""
         self.fed.clear()
-        self.port.feed_live(now, lambda *fed: self.fed.append(fed))
+        self.budget.grant_slice(now)
+        while self.budget.left > 0 and self.port.live_input.size:
+            self.port.feed_live(now, lambda *fed: self.fed.append(fed))
         return list(self.fed)
 
     def sent_frames(self) -> list[tuple[bytes, DownFrame]]:

@@ -13,6 +13,7 @@ import zmq
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity, Member
 from roamcast.mss_station.net.live import LivePort
+from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
 from roamcast.mss_station.system.clock import Clock
@@ -39,7 +40,8 @@ def make_peer_port(socket: Any, links: Links, metrics: Metrics, **options: Any) 
             peer_keys=frozenset,
         )
         weakref.finalize(socket, arguments["pubsub"].close)
-    return PeerPort(socket=socket, links=links, metrics=metrics, live=LivePort(links, metrics, Clock()), **arguments)
+    live = LivePort(links, metrics, Clock(), LiveBudget(lambda: 0))
+    return PeerPort(socket=socket, links=links, metrics=metrics, live=live, **arguments)
 
 
 MAINTAIN_S = 0.05

@@ -80,6 +80,13 @@ def test_a_flood_of_one_sender_is_bounded_and_harms_no_other(group):
     assert net.up[1].kept == 0 and net.up[1].waiting == 0 and net.up[1].next_deadline() is None
 
 
+def test_a_lost_message_is_given_up_when_too_many_wait(group):
+    net = group(2, waiting_max=3)
+    lost, *others = (net.send(0, str(number), None, T) for number in range(6))
+    assert [net.arrive(1, message, T) for message in others] == [[], [], [], ["1", "2", "3", "4"], ["5"]]
+    assert net.arrive(1, lost, T) == ["-overtaken"]
+
+
 def test_waiting_bytes_are_bounded_but_deliverable_messages_pass(group):
     net = group(3, waiting_bytes_max=30)
     never = Lists(Past(((T - 1, 2),)))

@@ -1,4 +1,4 @@
-"""Live messages at the host socket: they wait for the time budget, take turns, and delay nothing else."""
+"""Live messages at the host socket: they wait for the budget, take turns, and delay nothing else."""
 
 from __future__ import annotations
 
@@ -7,12 +7,28 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Data, LiveData, LiveRefused, UpFrame
+from roamcast.middleware.model.host_frames import (
+    Ack,
+    Data,
+    Detach,
+    DownFrame,
+    Heard,
+    LiveData,
+    LiveFlow,
+    LiveRefused,
+    Msg,
+    NoSession,
+    Ping,
+    Pong,
+    Uack,
+    UpFrame,
+)
 from roamcast.middleware.model.settings import SECOND, Settings
-from roamcast.mss_station.net.hosts import LIVE_BEFORE_DURABLE_MAX, SHED_MAX
-from roamcast.mss_station.net.live_admission import HOST_FRAMES_MAX, PER_TICK_MAX
-from roamcast.transport.wire.host import encode_up
-from tests.unit.mss_station.host_rig import A, B, Port, hello
+from roamcast.mss_station.net.hosts import Failure
+from roamcast.mss_station.net.live_budget import MESSAGE_COST, SLICE
+from roamcast.mss_station.net.live_queues import FRAMES_MAX
+from roamcast.transport.wire.host import encode_down, encode_up
+from tests.unit.mss_station.host_rig import A, B, C, Port, hello
 
 
 @pytest.fixture
@@ -21,12 +37,7 @@ def make_port(router: Any) -> Callable[..., Port]:
 
 
 LIVE = encode_up(LiveData(1, 0, None, False, 500_000, b"here"))
-
-
-def use_up(port: Port) -> None:
-    """Exhaust the time budget for live messages."""
-    with port.port._share.timed():
-        port.time += SECOND
+PER_SLICE = SLICE // MESSAGE_COST
 
 
 def live(body: bytes, deadline: int = 500_000) -> bytes:
@@ -38,32 +49,26 @@ def bodies(fed: list[tuple[bytes, int, UpFrame]]) -> list[bytes | str]:
     return [frame.body if isinstance(frame, LiveData) else type(frame).__name__ for _, _, frame in fed]
 
 
-def test_live_messages_wait_for_time_and_nothing_else_waits_for_them(make_port: Callable[..., Port]) -> None:
+def test_nothing_else_waits_for_live_messages(make_port: Callable[..., Port]) -> None:
     port = make_port()
-    use_up(port)
     port.router.arrive(A, "host:ann", LIVE)
     port.router.arrive(B, "host:bob", hello("bob"))
     assert bodies(port.drain()) == ["Hello"]
-    assert port.live() == []
-    due = port.port.next_report(port.time)
-    assert due is not None and due > port.time
-    port.time = due
     assert bodies(port.live()) == [b"here"]
-    assert port.port.next_report(port.time) is None and not port.metrics.counters
+    assert not port.metrics.counters
 
 
-def test_a_burst_is_fed_round_robin_over_the_next_ticks(make_port: Callable[..., Port]) -> None:
+def test_a_burst_is_fed_whole_and_round_robin_over_the_next_slices(make_port: Callable[..., Port]) -> None:
     port = make_port()
-    for i in range(20):
+    for i in range(500):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
     port.router.arrive(B, "host:bob", live(b"bob"))
     assert port.drain() == []
-    ticks = []
+    slices = []
     while reported := bodies(port.live()):
-        ticks.append(reported)
-        port.port._share.next_tick()
-    assert max(map(len, ticks)) <= PER_TICK_MAX and b"bob" in ticks[0]
-    assert [body for tick in ticks for body in tick if body != b"bob"] == [b"%d" % i for i in range(20)]
+        slices.append(reported)
+    assert max(map(len, slices)) == PER_SLICE and b"bob" in slices[0]
+    assert [body for each in slices for body in each if body != b"bob"] == [b"%d" % i for i in range(500)]
 
 
 def test_a_flood_loses_its_oldest_messages_and_its_host_is_notified_once_a_second(
@@ -71,47 +76,74 @@ def test_a_flood_loses_its_oldest_messages_and_its_host_is_notified_once_a_secon
 ) -> None:
     port = make_port()
     for now in (1, 2, SECOND, SECOND + 2):
-        for _ in range(HOST_FRAMES_MAX):
+        for _ in range(FRAMES_MAX):
             port.router.arrive(A, "host:ann", LIVE)
         while port.router.waiting:
             port.drain(now)
-    assert port.metrics.counters["live_shed"] == 3 * HOST_FRAMES_MAX
+    assert port.metrics.counters["live_shed"] == 3 * FRAMES_MAX
     reported = port.sent_frames()
     assert [(channel, frame.code) for channel, frame in reported if isinstance(frame, LiveRefused)] == [(A, "busy")] * 2
 
 
-def test_a_drain_ends_early_after_shedding_many_messages(make_port: Callable[..., Port]) -> None:
-    """The station can then serve its other input."""
+@pytest.mark.parametrize(("others", "is_flooded"), [(0, False), (1, True), (32, False)])
+def test_a_drain_reports_a_few_other_frames_in_a_flood(
+    make_port: Callable[..., Port], others: int, is_flooded: bool
+) -> None:
+    """The station then commits them without reading on."""
     port = make_port()
-    for _ in range(HOST_FRAMES_MAX + SHED_MAX + 1):
+    for _ in range(others):
+        port.router.arrive(B, "host:bob", encode_up(Ack(1, 7)))
+    for _ in range(100):
         port.router.arrive(A, "host:ann", LIVE)
-    port.drain()
-    assert port.port.is_flooded and len(port.router.waiting) == 2, "of one message"
-    while port.live():
-        port.port._share.next_tick()
-    port.drain()
-    assert not port.port.is_flooded
+    port.drain(limit=64)
+    assert port.port.is_flooded == is_flooded
 
 
 def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port: Callable[..., Port]) -> None:
     port = make_port()
-    for i in range(LIVE_BEFORE_DURABLE_MAX + 2):
+    for i in range(PER_SLICE + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
     port.router.arrive(B, "host:bob", live(b"bob"))
     port.router.arrive(A, "host:ann", encode_up(Data(1, 1, 0, None, b"durable")))
-    first = [b"%d" % i for i in range(LIVE_BEFORE_DURABLE_MAX)]
+    first = [b"%d" % i for i in range(PER_SLICE)]
     assert bodies(port.drain()) == [*first, "Data"]
     assert port.metrics.counters["live_shed"] == 2
     assert bodies(port.live()) == [b"bob"]
 
 
-def test_acknowledgements_overtake_live_messages_without_dropping_them(make_port: Callable[..., Port]) -> None:
+@pytest.mark.parametrize("frame", [Ack(1, 7), Ping(1, 7), Heard(1), LiveFlow(paused=True)])
+def test_control_frames_overtake_live_messages_without_dropping_them(
+    make_port: Callable[..., Port], frame: UpFrame
+) -> None:
     port = make_port()
-    for i in range(LIVE_BEFORE_DURABLE_MAX + 2):
+    for i in range(PER_SLICE + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
-    port.router.arrive(A, "host:ann", encode_up(Ack(1, 7)))
-    assert bodies(port.drain()) == ["Ack"]
-    assert len(port.live()) == LIVE_BEFORE_DURABLE_MAX + 2
+    port.router.arrive(A, "host:ann", encode_up(frame))
+    assert port.drain() == [(A, 11, frame)]
+    assert len(port.live() + port.live()) == PER_SLICE + 2
+
+
+def test_a_detach_waits_behind_live_messages_and_does_not_expire(
+    make_port: Callable[..., Port],
+) -> None:
+    port = make_port()
+    for data in (*[LIVE] * (PER_SLICE + 2), encode_up(Detach(1))):
+        port.router.arrive(A, "host:ann", data)
+    assert port.drain() == []
+    assert bodies(port.live()) == [b"here"] * PER_SLICE
+    assert bodies(port.live(now=SECOND)) == ["Detach"]
+
+
+@pytest.mark.parametrize("deadline", [100_000, 500_000, 86_400 * SECOND])
+def test_a_message_leaves_its_queue_with_a_quarter_of_its_lifetime_or_not_at_all(
+    make_port: Callable[..., Port], deadline: int
+) -> None:
+    port = make_port()
+    for now in (0, 1):
+        port.router.arrive(A, "host:ann", live(b"%d" % now, deadline))
+        port.drain(now)
+    assert bodies(port.live(now=min(deadline, Settings().live_delta) * 3 // 4 + 1)) == [b"1"]
+    assert port.metrics.counters["live_over"] == 1
 
 
 def test_queueing_time_counts_against_the_deadline(make_port: Callable[..., Port]) -> None:
@@ -139,3 +171,48 @@ def test_an_undecodable_live_message_is_a_bad_frame(make_port: Callable[..., Por
         port.router.arrive(A, "host:ann", data)
     assert port.drain() == [] and port.live() == []
     assert port.metrics.counters["reject.bad-frame"] == 3
+
+
+def retry(port: Port) -> None:
+    """Make room in all queues, and send from the backlogs."""
+    port.router.full.clear()
+    port.budget.grant_slice(0)
+    port.port.live_output.retry(0, port.budget)
+
+
+def test_a_live_message_waits_for_room_in_a_full_queue(make_port: Callable[..., Port]) -> None:
+    port = make_port()
+    port.router.full, port.router.gone = {A}, {C}
+    port.port.deliver_live([A, B, C], b"1", 0, 1)
+    assert port.port.failed == {C: Failure(True, None)}
+    port.router.full.clear()
+    port.port.deliver_live([A, B, C], b"2", 0, 1)
+    retry(port)
+    assert port.router.sent == [(B, b"1"), (B, b"2"), (A, b"1"), (A, b"2")]
+    assert port.metrics.counters["live_untaken"] == 1, "the second one for C"
+
+
+@pytest.mark.parametrize(
+    ("frame", "survives"),
+    [(Msg(1, 2, ()), False), (NoSession(), False), (Uack(1, 1, 1, 1), True), (Pong(1, 0, ()), True)],
+)
+def test_no_frame_waits_for_a_live_backlog_which_never_follows_a_change_of_the_stream(
+    make_port: Callable[..., Port], frame: DownFrame, survives: bool
+) -> None:
+    port = make_port()
+    port.router.full = {A}
+    port.port.deliver_live([A], b"live", 0, 1)
+    port.router.full.clear()
+    port.port.send(A, frame)
+    retry(port)
+    assert [data for _, data in port.router.sent] == [encode_down(frame), *[b"live"] * survives]
+    assert port.metrics.counters.get("live_untaken", 0) == (not survives)
+
+
+def test_a_closed_channel_gets_nothing_from_its_backlog(make_port: Callable[..., Port]) -> None:
+    port = make_port()
+    port.router.full = {A}
+    port.port.deliver_live([A], b"live", 0, 1)
+    port.port.close(A, answer=False)
+    retry(port)
+    assert not port.router.sent

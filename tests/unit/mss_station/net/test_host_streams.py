@@ -41,7 +41,7 @@ def test_frames_wait_in_order_behind_a_full_queue(port, trigger):
         port.port.deliver((A,), data)
     port.port.report(None, 0)
     port.router.full.clear()
-    port.port.deliver_live((A,), b"must not overtake")
+    port.port.deliver_live((A,), b"must not overtake", 0, 1)
     if trigger == "timer":
         port.port.report(None, port.port.next_report(0))
     else:
@@ -96,9 +96,9 @@ def test_old_connections_of_a_host_are_forgotten(port):
 
 def test_live_messages_pause_for_one_connection(port):
     from_ann(port, LiveFlow(paused=True))
-    port.port.deliver_live((A, B), b"1")
+    port.port.deliver_live((A, B), b"1", 0, 1)
     from_ann(port, LiveFlow(paused=False))
-    port.port.deliver_live((A, B), b"2")
+    port.port.deliver_live((A, B), b"2", 0, 1)
     assert port.router.sent == [(B, b"1"), (A, b"2"), (B, b"2")]
 
 

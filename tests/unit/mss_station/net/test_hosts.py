@@ -207,28 +207,12 @@ class Core:
         self.reports.append(("again", channel))
 
 
-def test_a_full_queue_skips_a_live_message_and_nothing_else(make_port: Callable[..., Port]) -> None:
-    port = make_port()
-    port.router.full, port.router.gone = {A}, {C}
-    port.port.deliver_live([A, B, C], b"live")
-    assert port.router.sent == [(B, b"live")]
-    assert port.port.failed == {C: Failure(True, None)}
-    port.router.full.clear()
-    port.port.deliver_live([A, B, C], b"more")
-    port.port.deliver([A, B], b"row", prev=7)
-    assert port.router.sent[1:] == [(B, b"more"), (A, b"row"), (B, b"row")], "A gets nothing live until the next tick"
-    assert port.metrics.counters["live_untaken"] == 3
-    port.port.report(Core(), 0)  # type: ignore[arg-type]
-    port.port.deliver_live([A], b"again")
-    assert port.router.sent[4:] == [(A, b"again")]
-
-
 def test_no_live_message_goes_to_a_host_that_missed_a_durable_one(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.full = {A}
     port.port.deliver([A], b"row", prev=7)
     port.router.full.clear()
-    port.port.deliver_live([A, B], b"live")
+    port.port.deliver_live([A, B], b"live", 0, 1)
     assert port.router.sent == [(B, b"live")]
 
 

@@ -15,6 +15,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import (
     LINK_VERSION,
+    DataBatch,
     Link,
     LiveCast,
     LiveClock,
@@ -28,6 +29,9 @@ from roamcast.middleware.model.station_frames import (
 from roamcast.middleware.peer_link.core import RETRY_MIN, UNSENT_RETRY, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, Seen
 from roamcast.mss_station.net.join import BAD_FRAMES_MAX, JOINS_BURST
+from roamcast.mss_station.net.live import CastAfterGap
+from roamcast.mss_station.net.live_budget import MESSAGE_COST, SLICE
+from roamcast.mss_station.net.live_queues import FRAMES_MAX
 from roamcast.mss_station.net.peer_sender import QUEUE_FRAMES_MAX
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP
@@ -310,7 +314,7 @@ def live(port: Port, make_connection: Callable[[], tuple[Any, Any]]) -> Any:
 def test_the_live_connection_needs_no_link_of_its_own(port: Port) -> None:
     port.link()
     port.arrive(CAST, channel=LIVE_CHANNEL)
-    assert port.drain() == [(2, CAST)] and port.answers() == []
+    assert port.drain() == [] and fed_live(port) == [(2, CAST)] and port.answers() == []
 
 
 @pytest.mark.parametrize("user", ["station:s2", "station:s3", "host:s2"])
@@ -329,29 +333,54 @@ def test_other_frames_are_refused_on_the_live_connection(port: Port) -> None:
     assert port.drain() == [] and port.answers() == [NoLink()]
 
 
-def test_live_messages_go_to_linked_peers_and_are_dropped_on_a_full_queue(port: Port, live: Any) -> None:
-    port.port.live.broadcast(b"early")
+def test_live_messages_go_to_linked_peers_and_wait_for_room_until_they_expire(port: Port, live: Any) -> None:
+    sender = port.port.live
+    sender.now = lambda: 0
+    sender.broadcast(b"early", 5)
     port.link()
     before = list(port.dealer.sent)
-    port.port.live.broadcast(b"one")
+    sender.broadcast(b"one", 5)
     live.full = True
-    port.port.live.broadcast(b"two")
-    assert live.sent == [b"one"] and port.dealer.sent == before
+    sender.broadcast(b"two", 4)
+    sender.broadcast(b"three", 5)
+    live.full = False
+    sender.budget.grant_slice(5)
+    sender.output.retry(5, sender.budget)
+    assert live.sent == [b"one", b"three"] and port.dealer.sent == before
     assert port.metrics.counters["live_unsent"] == 1
 
 
-def test_live_messages_are_dropped_undecoded_when_the_budget_is_exhausted(port: Port) -> None:
+def fed_live(port: Port) -> list[tuple[int, Any]]:
+    """Return all live messages that wait in the port."""
+    fed: list[tuple[int, Any]] = []
+    while port.port.live.input.size:
+        port.port.feed_live(lambda slot, frame: fed.append((slot, frame)))
+    return fed
+
+
+def test_a_full_live_queue_is_dropped_undecoded_and_the_gap_is_reported_once(port: Port) -> None:
     port.link()
-    share = port.port.live.share
-    share._left = -1_000_000_000
-    for _ in range(3):
+    for _ in range(FRAMES_MAX + 1):
         port.router.arrive(LIVE_CHANNEL, "station:s2", encode_peer(CAST) + b"no frame")
-    port.arrive(FRAME)
-    port.arrive(their_link())
-    port.arrive(FRAME)
-    assert port.drain() == [(2, FRAME)], "other frames are accepted"
-    assert port.metrics.counters["live_shed_of_peers"] == 3
+    for _ in range(2):
+        port.arrive(CAST, channel=LIVE_CHANNEL)
+    while port.router.waiting:
+        assert port.drain() == []
+    assert fed_live(port) == [(2, CastAfterGap(CAST)), (2, CAST)]
+    assert port.metrics.counters["live_shed_of_peers"] == FRAMES_MAX + 1
     assert not any(name.startswith("reject.peer") for name in port.metrics.counters)
+
+
+def test_log_entries_wait_for_one_slice_of_live_messages_and_other_frames_for_none(port: Port) -> None:
+    port.link()
+    port.arrive(their_link())
+    per_slice, batch = SLICE // MESSAGE_COST, DataBatch(2, ())
+    for _ in range(per_slice + 2):
+        port.arrive(CAST, channel=LIVE_CHANNEL)
+    for frame in (FRAME, batch, batch):
+        port.arrive(frame)
+    assert [frame for _, frame in port.drain()] == [FRAME, *[CAST] * per_slice, batch, batch]
+    assert fed_live(port) == [(2, CAST)] * 2
 
 
 def test_clocks_are_exchanged_and_compared(port: Port, live: Any) -> None:

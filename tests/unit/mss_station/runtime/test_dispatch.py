@@ -44,7 +44,7 @@ from roamcast.middleware.model.writes import LastValue
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity, Member
 from roamcast.mss_station.net.hosts import HostPort
-from roamcast.mss_station.runtime.dispatch import LIVE_FRAMES_MAX, Dispatcher
+from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import decode_down
@@ -81,7 +81,7 @@ class Bench:
         self.peers = peers = make_peer_port(router, links, self.metrics)
         self.live = live = peers.live
         self.link(2, connection)
-        hosts = HostPort(router, Settings(), self.metrics, {}.get, lambda name, until: None, live.share)
+        hosts = HostPort(router, Settings(), self.metrics, {}.get, lambda name, until: None, live.budget)
         self.hosts = hosts
         self.reads: list[int] = []
         self.asked: list[GroupEffect] = []
@@ -287,10 +287,12 @@ def test_a_live_message_that_expired_during_the_tick_is_not_sent(bench: Bench) -
     assert bench.metrics.counters["live_over"] == 1
 
 
-def test_a_tick_leaves_room_in_the_queues_for_durable_messages(bench: Bench) -> None:
-    bench.live.now = lambda: 0
-    bench.outputs.perform([live(5_000) for _ in range(LIVE_FRAMES_MAX + 2)], False)
-    assert len(bench.router.sent) == 2 * LIVE_FRAMES_MAX
-    assert bench.metrics.counters["live_untaken"] == 4
-    bench.outputs.perform([live(5_000)], False)
-    assert len(bench.router.sent) == 2 * LIVE_FRAMES_MAX + 2
+def test_a_live_message_waits_for_room_only_while_it_lives(bench: Bench) -> None:
+    bench.live.now = lambda: 100
+    bench.router.full = {A}
+    bench.outputs.perform([live(5_000), live(4_999)], False, 100)
+    bench.router.full.clear()
+    bench.live.budget.grant_slice(5_100)
+    bench.hosts.live_output.retry(5_100, bench.live.budget)
+    assert [channel for channel, _ in bench.router.sent] == [B, B, A]
+    assert bench.metrics.counters["live_untaken"] == 1

@@ -10,7 +10,7 @@ import pytest
 from roamcast.middleware.model.host_frames import NoSession, Wait
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.mss_station.net.hosts import Failure, HostPort
-from roamcast.mss_station.net.live_admission import LiveShare
+from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.runtime.commit import WaitingHosts
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import decode_down
@@ -25,9 +25,7 @@ class Rig:
     def __init__(self, router: Any) -> None:
         self.router = router
         metrics = Metrics()
-        self.port = HostPort(
-            router, Settings(), metrics, {}.get, lambda name, until: None, LiveShare(lambda: 0, metrics)
-        )
+        self.port = HostPort(router, Settings(), metrics, {}.get, lambda name, until: None, LiveBudget(lambda: 0))
         committer: Any = SimpleNamespace(reason="no room", since=77)
         self.waiting = WaitingHosts(self.port, committer, 3)
 
