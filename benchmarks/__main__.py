@@ -232,7 +232,7 @@ def measure_topics(workdir: Path, plan: Plan) -> Json:
 def measure_live(workdir: Path, plan: Plan) -> Json:
     """Run the benchmarks of `--live`."""
     load = [live_load.measure(workdir, stations, plan) for stations in plan.live_stations]
-    return {"load": load, "flood": live_flood.measure(workdir, load[0]["capacity"][live_load.STATION], plan)}
+    return {"load": load, "flood": live_flood.measure(workdir, plan)}
 
 
 def report(results: Json) -> str:

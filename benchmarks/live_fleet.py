@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import os
 import selectors
 import sys
 import time
@@ -25,7 +24,7 @@ from roamcast.middleware.model.host_frames import LiveMsg
 QUIET_S = 0.6
 """Silence after which no more live messages can arrive; longer than any deadline."""
 
-BURST_MAX = 32
+BURST_MAX = 64
 BEHIND_S_MAX = 0.1
 """Maximum sending backlog. Messages that are overdue by more are skipped."""
 
@@ -77,7 +76,9 @@ class LiveFleet(Fleet):
         deadline_us: int,
         publishers: Sequence[int] | None = None,
         notes: bool = True,
+        to: str | None = None,
         durable_rate: float = 0.0,
+        durable_to: Sequence[str] = (),
     ) -> Json:
         """Send `rate` live messages per second for `seconds`, then read until the group is quiet.
 
@@ -88,12 +89,15 @@ class LiveFleet(Fleet):
             deadline_us: Deadline of each live message.
             publishers: Indices of the hosts that take turns to send; None means all.
             notes: Whether to record latencies. Counting alone is cheaper.
+            to: The recipient of all live messages; None broadcasts them.
             durable_rate: Durable messages per second that the first publisher sends on the same connection.
+            durable_to: The hosts that receive those in turn.
         """
         self._begin(deadline_us, notes)
         hosts = self.hosts if publishers is None else [self.hosts[i] for i in publishers]
         turn = itertools.cycle(hosts)
         first = hosts[0]
+        recipients = itertools.cycle(durable_to)
         padding = b"." * (body_bytes - STAMP.size)
         sent = untaken = durable = 0
         began = now = time.monotonic()
@@ -101,17 +105,20 @@ class LiveFleet(Fleet):
         next_at = began if rate else began + seconds
         durable_at = began
         while now < end:
+            senders = set()
             for _ in range(BURST_MAX):
                 if next_at > now:
                     break
                 host = next(turn)
                 sent += 1
-                untaken += not host.publish_live(body_bytes, deadline_us)  # type: ignore[attr-defined]
-                self._drain(host)
+                untaken += not host.publish_live(body_bytes, deadline_us, to)  # type: ignore[attr-defined]
+                senders.add(host)
                 next_at += 1 / rate
+            for host in senders:
+                self._drain(host)
             next_at = max(next_at, now - BEHIND_S_MAX)
             if durable_rate and durable_at <= now:
-                first.publish(STAMP.pack(time.monotonic_ns()) + padding)
+                first.publish(STAMP.pack(time.monotonic_ns()) + padding, to=next(recipients))
                 durable += 1
                 durable_at += 1 / durable_rate
             if durable_rate:
@@ -137,8 +144,9 @@ class LiveFleet(Fleet):
                 seen = incoming
 
     def listen(self, seconds: float, body_bytes: int) -> Json:
-        """Record the durable messages that another fleet sends."""
+        """Record the durable direct messages that another fleet sends."""
         self._begin(0, False)
+        self._audiences((), mail=True)
         self.counts = counts = Counts()
         for host in self.hosts:
             host.counts = counts
@@ -160,11 +168,6 @@ class LiveFleet(Fleet):
         self._missing = expected - self.counts.deliveries
 
 
-def lower_priority() -> Json:
-    """Lower this process's priority, because real flooding hosts would not compete with the stations for CPU."""
-    return {"nice": os.nice(19)}
-
-
 def main(arguments: list[str]) -> None:
     """Serve until stdin ends."""
     config = json.loads(Path(arguments[0]).read_text())
@@ -175,7 +178,7 @@ def main(arguments: list[str]) -> None:
         "listen": fleet.listen,
         "beside": fleet.beside,
     }
-    serve({"hello": dict, "yield": lower_priority, **handlers})
+    serve({"hello": dict, **handlers})
     fleet.close()
 
 

@@ -1,9 +1,12 @@
-"""Interference between live and durable messages at two stations.
+"""Interference between live and durable messages, at one station and at two.
 
-The flood rounds measure the latency of durable messages as latency.py does: without load, during a flood of live
-broadcasts at ten times the capacity, and during the same flood at two other stations on this machine. The last shows
-how much of the slowdown is due to shared CPU and disk. Further rounds send both kinds on one connection. No durable
-message may be lost.
+The flood rounds measure the latency of durable direct messages without load, and during floods of live messages at more
+than a station can carry: from one host, from many, from a host at the other station, and on the durable sender's own
+connection. The flooding hosts are light: they send prepared frames to one host, which only counts them. No durable
+message may be lost, and p50 and p99 must stay within `RATIO_MAX` times their unloaded values.
+
+A flooded station keeps one core busy, and its I/O thread and the flooding process need part of another. The same flood
+therefore also runs at an unrelated group on this machine, which shows the slowdown that is due to shared cores alone.
 
 The reverse rounds send live messages at a moderate rate during saturating broadcasts. No live message may be delivered
 after its deadline. Like an agent, a host drops messages that expired in transit (`LiveAge`). Lateness is measured on
@@ -21,94 +24,128 @@ from pathlib import Path
 
 from benchmarks.child import Child, Json, difference, percentile
 from benchmarks.fan_out import IN_FLIGHT
-from benchmarks.group import StationGroup, place_hosts
+from benchmarks.group import Placement, StationGroup, place_hosts
 from benchmarks.latency import BODY_BYTES, RATE
 from benchmarks.live_load import PAUSE_S, causes, live_counts
 from benchmarks.plan import Plan
 
 HOSTS = 4
-FLOODERS = 4
-FLOOD_FACTOR = 10
-"""Flood rate as a multiple of the measured capacity."""
+FLOODERS = 16
+FLOOD_RATE = 30_000.0
+"""Live messages offered per second."""
+RATIO_MAX = 2.0
+SINK = "f-sink"
+LIVE_HOSTS = 4
+"""The hosts that exchange live messages in the reverse rounds."""
 
 LEAD_S = 0.5
 UNLOADED = "unloaded"
 ELSEWHERE = "flood elsewhere"
-FLOODED = "flooded"
+ONE_HOST = "flood from one host"
+MANY_HOSTS = f"flood from {FLOODERS} hosts"
+FROM_PEER = "flood from the other station"
 OWN_UNLOADED = "own connection, unloaded"
 OWN_FLOODED = "own connection, flooded"
+BASELINES = {ONE_HOST: UNLOADED, MANY_HOSTS: UNLOADED, FROM_PEER: UNLOADED, OWN_FLOODED: OWN_UNLOADED}
+"""The conditions that are judged, each with its unloaded counterpart."""
+MET, MISSED, UNDECIDED = "met", "missed", "undecided"
+PATHS = {"one": "1", "two": "2"}
+"""The label of the receiving hosts, by the number of stations that a durable message passes."""
+SHARES = {"p50": 0.5, "p99": 0.99}
+
 LIVE_RATE = 100.0
 DEADLINES_US = (500_000, 50_000)
 
 
-class Setup:
-    """Two stations with measuring and flooding hosts, and a second pair of stations for the control flood."""
+def _start(
+    stack: ExitStack, workdir: Path, stations: int, others: list[Placement]
+) -> tuple[StationGroup, Child, Child]:
+    """Start a group. Return it, the fleet of the measuring hosts, and the fleet of the hosts `others`."""
+    group = StationGroup(workdir, stations, [*others, *place_hosts(HOSTS, stations)])
+    stack.callback(group.close)
+    group.wait_linked()
+    fleets = [group.fleet("live_fleet", prefix) for prefix in "hf"]
+    for fleet in fleets:
+        stack.callback(fleet.close)
+        fleet.ask("attach")
+    return group, fleets[0], fleets[1]
 
-    def __init__(self, stack: ExitStack, workdir: Path, rate: float) -> None:
-        self.rate = rate
-        everybody = [*place_hosts(FLOODERS, 2, "f"), *place_hosts(HOSTS, 2)]
-        self.group, other = (StationGroup(workdir / name, 2, everybody) for name in ("flood", "elsewhere"))
-        for group in (self.group, other):
-            stack.callback(group.close)
-            group.wait_linked()
-        self.measuring = self.group.fleet("live_fleet", "h")
-        self.flooding = self.group.fleet("live_fleet", "f")
-        self.elsewhere = other.fleet("live_fleet")
-        for fleet in (self.measuring, self.flooding, self.elsewhere):
-            stack.callback(fleet.close)
-            fleet.ask("attach")
-        for fleet in (self.flooding, self.elsewhere):
-            fleet.ask("yield")
+
+class Floods:
+    """A group with measuring and flooding hosts, and a second group for the control flood."""
+
+    def __init__(self, stack: ExitStack, workdir: Path, stations: int) -> None:
+        flooders = [*place_hosts(FLOODERS, 1, "f"), Placement("f-far", stations - 1), Placement(SINK, 0)]
+        self.group, self.measuring, self.flooding = _start(stack, workdir / f"flood-{stations}", stations, flooders)
+        self.other, _, self.elsewhere = _start(stack, workdir / f"elsewhere-{stations}", stations, flooders)
         time.sleep(PAUSE_S)
 
-    def beside(self, fleet: Child | None, seconds: float) -> Json:
-        """Measure durable messages at a moderate rate while `fleet`, if any, floods."""
-        before = live_counts(self.group)
-        if fleet is not None:
-            load = {"rate": self.rate, "notes": False, "publishers": list(range(FLOODERS))}
-            fleet.send("live", seconds=seconds + 2 * LEAD_S, **load, **_message())
+    def rounds(self, seconds: float) -> dict[str, Json]:
+        """Measure each condition once."""
+        result = {
+            UNLOADED: self.beside([], seconds),
+            ELSEWHERE: self.beside([0], seconds, elsewhere=True),
+            ONE_HOST: self.beside([0], seconds),
+            MANY_HOSTS: self.beside(list(range(FLOODERS)), seconds),
+        }
+        if len(self.group.stations) > 1:
+            result[FROM_PEER] = self.beside([FLOODERS], seconds)
+        result[OWN_UNLOADED] = self.on_one_connection(0.0, seconds)
+        result[OWN_FLOODED] = self.on_one_connection(FLOOD_RATE, seconds)
+        return result
+
+    def beside(self, flooders: list[int], seconds: float, *, elsewhere: bool = False) -> Json:
+        """Measure durable messages at a moderate rate while the hosts with the indices `flooders` flood."""
+        group, fleet = (self.other, self.elsewhere) if elsewhere else (self.group, self.flooding)
+        before = live_counts(group)
+        if flooders:
+            fleet.send("live", seconds=seconds + 2 * LEAD_S, **_flood(FLOOD_RATE, flooders))
             time.sleep(LEAD_S)
-        durable: Json = {"body_bytes": BODY_BYTES, "rate": RATE, "in_flight": 50, "sample": 1}
+        durable: Json = {"body_bytes": BODY_BYTES, "rate": RATE, "in_flight": 50, "sample": 1, "mail": True}
         result = self.measuring.ask("beside", seconds=seconds, **durable)
-        flood = {} if fleet is None else fleet.answer()
         return {
-            **_both(result["latencies_us"]),
+            **_percentiles(result["latencies_us"]),
             "messages": result["messages"],
             "lost": result["missing"] + result["frames_lost"],
-            "live_given": result["live_given"],
-            "flood": flood,
-            "counts": difference(live_counts(self.group), before),
+            "flood": fleet.answer() if flooders else {},
+            "counts": difference(live_counts(group), before),
         }
 
     def on_one_connection(self, rate: float, seconds: float) -> Json:
         """Measure durable messages from a host that also sends `rate` live messages per second."""
         before = live_counts(self.group)
         self.measuring.send("listen", seconds=seconds, body_bytes=BODY_BYTES)
-        load = {"publishers": [0], "durable_rate": RATE, "notes": False, "rate": rate, "seconds": seconds}
-        flood = self.flooding.ask("live", **load, **_message())
+        durable = {"durable_rate": RATE, "durable_to": [host.name for host in place_hosts(HOSTS, 1)]}
+        flood = self.flooding.ask("live", seconds=seconds, **durable, **_flood(rate, [0]))
         result = self.measuring.answer()
         return {
-            **_both(result["latencies_us"]),
+            **_percentiles(result["latencies_us"]),
             "messages": flood["durable"],
-            "lost": flood["durable"] * HOSTS - result["deliveries"] + result["frames_lost"],
-            "live_given": 0,
+            "lost": flood["durable"] - result["deliveries"] + result["frames_lost"],
             "flood": flood if rate else {},
             "counts": difference(live_counts(self.group), before),
         }
 
-    def reverse(self, deadline_us: int, broadcasts: bool, seconds: float) -> Json:
+
+class Reverse:
+    """Two stations with hosts for durable broadcasts and hosts for live ones."""
+
+    def __init__(self, stack: ExitStack, workdir: Path) -> None:
+        self.group, self.durable, self.live = _start(stack, workdir / "reverse", 2, place_hosts(LIVE_HOSTS, 2, "f"))
+        time.sleep(PAUSE_S)
+
+    def round(self, deadline_us: int, broadcasts: bool, seconds: float) -> Json:
         """Measure live messages at a moderate rate, with or without saturating broadcasts."""
         before = live_counts(self.group)
         if broadcasts:
             load: Json = {"body_bytes": BODY_BYTES, "rate": 0.0, "in_flight": IN_FLIGHT}
-            self.measuring.send("beside", seconds=seconds + 2 * LEAD_S, **load)
+            self.durable.send("beside", seconds=seconds + 2 * LEAD_S, **load)
             time.sleep(LEAD_S)
-        result = self.flooding.ask("live", rate=LIVE_RATE, seconds=seconds, **_message(deadline_us))
-        durable = (
-            self.measuring.answer() if broadcasts else {"messages": 0, "seconds": 1, "missing": 0, "frames_lost": 0}
-        )
+        result = self.live.ask("live", rate=LIVE_RATE, seconds=seconds, **_message(deadline_us))
+        durable = self.durable.answer() if broadcasts else {"messages": 0, "seconds": 1, "missing": 0, "frames_lost": 0}
         counts = difference(live_counts(self.group), before)
-        expected = result["sent"] * (FLOODERS - 1)
+        everyone = HOSTS + LIVE_HOSTS
+        expected = result["sent"] * (LIVE_HOSTS - 1)
         return {
             **result,
             "expected": expected,
@@ -116,7 +153,7 @@ class Setup:
             "durable_rate": durable["messages"] / durable["seconds"],
             "lost": durable["missing"] + durable["frames_lost"],
             "counts": counts,
-            "causes": causes(counts, result["sent"] * (HOSTS + FLOODERS - 1), HOSTS + FLOODERS, 2, 2 * result["aged"]),
+            "causes": causes(counts, result["sent"] * (everyone - 1), everyone, 2, 2 * result["aged"]),
         }
 
 
@@ -124,52 +161,72 @@ def _message(deadline_us: int = DEADLINES_US[0]) -> Json:
     return {"body_bytes": BODY_BYTES, "deadline_us": deadline_us}
 
 
-def _both(latencies_us: dict[str, list[float]]) -> Json:
+def _flood(rate: float, publishers: list[int]) -> Json:
+    return {"rate": rate, "publishers": publishers, "to": SINK, "notes": False, **_message()}
+
+
+def _percentiles(latencies_us: dict[str, list[float]]) -> Json:
     return {
-        path: {name: percentile(latencies_us[label], share) / 1_000 for name, share in (("p50", 0.5), ("p99", 0.99))}
-        for path, label in (("one", "1"), ("two", "2"))
+        path: {name: percentile(latencies_us[label], share) / 1_000 for name, share in SHARES.items()}
+        for path, label in PATHS.items()
+        if label in latencies_us
     }
 
 
-def measure(workdir: Path, capacity: float, plan: Plan) -> Json:
-    """Run all flood and reverse rounds alternately, and summarise each kind."""
+def measure(workdir: Path, plan: Plan) -> Json:
+    """Run the flood rounds at one and at two stations, then the reverse rounds."""
+    floods = [measure_floods(workdir, stations, plan) for stations in (1, 2)]
+    return {"asked": FLOOD_RATE, "floods": floods, "reverse": measure_reverse(workdir, plan)}
+
+
+def measure_floods(workdir: Path, stations: int, plan: Plan) -> Json:
+    """Measure all conditions alternately in a group of `stations`, and keep the best round of each."""
     with ExitStack() as stack:
-        plan.progress(
-            f"flood: starting two pairs of stations; {FLOOD_FACTOR} x {capacity:.0f} live messages per second"
-        )
-        setup = Setup(stack, workdir, FLOOD_FACTOR * capacity)
-        setup.beside(None, 0.5)
-        result: dict[str, list[Json]] = {}
-        back: dict[tuple[int, bool], list[Json]] = {}
+        floods = Floods(stack, workdir, stations)
+        floods.beside([], 0.5)
+        rounds = []
         for i in range(plan.repeats):
-            plan.progress(f"flood: rounds, {i + 1} of {plan.repeats}")
-            for name, fleet in ((UNLOADED, None), (ELSEWHERE, setup.elsewhere), (FLOODED, setup.flooding)):
-                result.setdefault(name, []).append(setup.beside(fleet, plan.latency_s))
-            for name, rate in ((OWN_UNLOADED, 0.0), (OWN_FLOODED, setup.rate)):
-                result.setdefault(name, []).append(setup.on_one_connection(rate, plan.latency_s))
-            for deadline_us in DEADLINES_US:
-                for broadcasts in (False, True):
-                    results = setup.reverse(deadline_us, broadcasts, plan.latency_s)
-                    back.setdefault((deadline_us, broadcasts), []).append(results)
-        return {
-            "capacity": capacity,
-            "asked": setup.rate,
-            "flood": {name: best(rounds) for name, rounds in result.items()},
-            "reverse": [
-                {"deadline_us": deadline_us, "broadcasts": broadcasts, **worst(rounds)}
-                for (deadline_us, broadcasts), rounds in back.items()
-            ],
-        }
+            plan.progress(f"flood: a group of {stations}, round {i + 1} of {plan.repeats}")
+            rounds.append(floods.rounds(plan.latency_s))
+    return {"stations": stations, "conditions": {name: best([each[name] for each in rounds]) for name in rounds[0]}}
+
+
+def measure_reverse(workdir: Path, plan: Plan) -> list[Json]:
+    """Measure live messages with and without saturating broadcasts, and keep the worst round of each kind."""
+    rounds: dict[tuple[int, bool], list[Json]] = {(us, busy): [] for us in DEADLINES_US for busy in (False, True)}
+    with ExitStack() as stack:
+        reverse = Reverse(stack, workdir)
+        for i in range(plan.repeats):
+            plan.progress(f"flood: live messages beside broadcasts, round {i + 1} of {plan.repeats}")
+            for kind, results in rounds.items():
+                results.append(reverse.round(*kind, plan.latency_s))
+    return [{"deadline_us": us, "broadcasts": busy, **worst(results)} for (us, busy), results in rounds.items()]
 
 
 def best(rounds: list[Json]) -> Json:
     """Return the minimum of each percentile, and the losses of all rounds together."""
     least = {
-        path: {share: min(entry[path][share] for entry in rounds) for share in ("p50", "p99")}
-        for path in ("one", "two")
+        path: {share: min(entry[path][share] for entry in rounds) for share in SHARES}
+        for path in PATHS
+        if path in rounds[0]
     }
-    chosen = min(rounds, key=lambda entry: entry["two"]["p50"])
+    chosen = min(rounds, key=lambda entry: entry["one"]["p50"])
     return {**chosen, **least, "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
+
+
+def ratios(result: Json, baseline: Json) -> list[float]:
+    """Return p50 and p99 of each path, relative to those of `baseline`."""
+    return [
+        result[path][share] / max(0.001, baseline[path][share]) for path in PATHS if path in result for share in SHARES
+    ]
+
+
+def verdict(conditions: Json, name: str) -> str:
+    """Judge the condition `name`. A ratio above the limit is undecided if the flood elsewhere is above it too."""
+    controls = ratios(conditions[ELSEWHERE], conditions[UNLOADED])
+    pairs = zip(ratios(conditions[name], conditions[BASELINES[name]]), controls, strict=True)
+    above = [control for ratio, control in pairs if ratio > RATIO_MAX]
+    return MET if not above else UNDECIDED if min(above) > RATIO_MAX else MISSED
 
 
 def worst(rounds: list[Json]) -> Json:
@@ -180,6 +237,8 @@ def worst(rounds: list[Json]) -> Json:
 
 
 def passed(results: Json) -> bool:
-    """Return whether no durable message was lost and no live message was late."""
-    lost = sum(entry["lost"] for entry in [*results["flood"].values(), *results["reverse"]])
-    return not lost and not any(entry["late_in_all"] for entry in results["reverse"])
+    """Return whether no durable message was lost, no live message was late, and no flood missed the latency limit."""
+    groups = [group["conditions"] for group in results["floods"]]
+    lost = sum(entry["lost"] for entry in [*(each for group in groups for each in group.values()), *results["reverse"]])
+    missed = any(verdict(group, name) == MISSED for group in groups for name in group if name in BASELINES)
+    return not lost and not missed and not any(entry["late_in_all"] for entry in results["reverse"])

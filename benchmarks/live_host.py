@@ -137,7 +137,7 @@ class LiveStationHost(StationHost):
         self._waiting: deque[bytes] = deque()
         """Durable frames that the socket has not accepted yet."""
         self._frame = b"", b""
-        self._made_for = -1, 0, 0
+        self._made_for: tuple[int, int, int, str | None] | None = None
         self._station = int(self.label)
         self._age = LiveAge()
 
@@ -176,14 +176,14 @@ class LiveStationHost(StationHost):
             return None
         return super()._parse(head, data)
 
-    def publish_live(self, body_bytes: int, deadline_us: int) -> bool:
-        """Broadcast a live message after any waiting durable frames. Return whether the socket accepted it."""
+    def publish_live(self, body_bytes: int, deadline_us: int, to: str | None = None) -> bool:
+        """Send a live message, to all or to `to`, after any waiting frames. Return whether the socket accepted it."""
         if not self.push():
             return False
-        key = self._number, body_bytes, deadline_us
+        key = self._number, body_bytes, deadline_us, to
         if key != self._made_for:
             body = BEFORE.ljust(body_bytes, b".")
-            frame = LiveData(epoch=1, number=self._number, to=None, is_topic=False, deadline=deadline_us, body=body)
+            frame = LiveData(epoch=1, number=self._number, to=to, is_topic=False, deadline=deadline_us, body=body)
             head, _, tail = encode_up(frame).partition(BEFORE)
             self._frame = (head, MARK + tail)
             self._made_for = key
@@ -232,8 +232,8 @@ class LiveBareHost(BareHost):
         else:
             self._live.delivered += 1
 
-    def publish_live(self, body_bytes: int, deadline_us: int) -> bool:
-        """Broadcast a message, and return whether the socket accepted it. The relay ignores deadlines."""
+    def publish_live(self, body_bytes: int, deadline_us: int, to: str | None = None) -> bool:
+        """Broadcast a message, and return whether the socket accepted it. The relay ignores deadline and addressee."""
         body = (HEAD.pack(time.monotonic_ns(), self._station) + MARK).ljust(body_bytes, b".")
         try:
             self.socket.send(body, zmq.NOBLOCK)

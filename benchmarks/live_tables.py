@@ -3,18 +3,9 @@
 from __future__ import annotations
 
 from benchmarks.child import Json
-from benchmarks.live_flood import ELSEWHERE, FLOOD_FACTOR, FLOODED, OWN_FLOODED, OWN_UNLOADED, UNLOADED
+from benchmarks.live_flood import BASELINES, PATHS, RATIO_MAX, SHARES, UNLOADED, ratios, verdict
 from benchmarks.live_load import BARE, CAUSES, DEADLINE_US, HOSTS_EACH, STATION
 from benchmarks.tables import table
-
-BASELINES = {
-    UNLOADED: UNLOADED,
-    ELSEWHERE: UNLOADED,
-    FLOODED: UNLOADED,
-    OWN_UNLOADED: OWN_UNLOADED,
-    OWN_FLOODED: OWN_UNLOADED,
-}
-"""The baseline row for each row's ratios."""
 
 
 def report(results: Json) -> str:
@@ -27,7 +18,7 @@ def _percent(share: float) -> str:
 
 
 def _latency_cells(result: Json) -> list[str]:
-    return [f"{result[path][share]:.1f}" for path in ("one", "two") for share in ("p50", "p99")]
+    return [f"{result[path][share]:.1f}" if path in result else "" for path in PATHS for share in SHARES]
 
 
 def load(results: list[Json]) -> str:
@@ -67,44 +58,43 @@ def load(results: list[Json]) -> str:
 
 
 def flood(results: Json) -> str:
-    """Format the latency of durable messages during a flood of live ones."""
-    rows = []
-    for name, result in results["flood"].items():
-        baseline = results["flood"][BASELINES[name]]
-        flooding = result["flood"]
-        ratios = [
-            result[path][share] / max(0.001, baseline[path][share])
-            for path in ("one", "two")
-            for share in ("p50", "p99")
-        ]
-        rates = ["", "", ""]
-        if flooding:
-            counts = result["counts"]
-            seconds = flooding["seconds"]
-            through = flooding["sent"] - flooding["untaken"]
-            taken = counts.get("taken", 0) if name != ELSEWHERE else 0
-            rates = [f"{number / seconds:,.0f}" for number in (flooding["sent"], through, taken)]
-        rows.append(
-            [
-                name,
-                *_latency_cells(result),
-                *(f"{ratio:.1f} x" if result is not baseline else "" for ratio in ratios),
-                *rates,
-                f"{result['lost']}",
-            ]
-        )
-    head = ["", "one p50", "p99", "two p50", "p99", "one p50", "p99", "two p50", "p99"]
-    notes = [
-        "Host-to-host milliseconds over one and two stations at 100 durable broadcasts per second, durability FULL, "
-        "then the same relative to the unloaded row; best round.",
-        f"flooded: four other hosts, at low priority, send {results['asked']:,.0f} live broadcasts per second "
-        f"({FLOOD_FACTOR} x the capacity). elsewhere: they flood two other stations on this machine, which shows "
-        "the cost of sharing CPU and disk. own connection: a flooding host also sends the durable messages.",
-        "offered, sent, accepted: live messages per second attempted, queued by the hosts' sockets, and accepted by "
-        "the stations. lost: durable messages, over all rounds.",
+    """Format the latency of durable messages during floods of live ones."""
+    rows = [
+        [f"group of {group['stations']}, {name}", *_flood_cells(group["conditions"], name)]
+        for group in results["floods"]
+        for name in group["conditions"]
     ]
-    head += ["offered", "sent", "accepted", "lost"]
+    latencies = ["one p50", "p99", "two p50", "p99"]
+    head = ["", *latencies, *latencies, "sent", "accepted", "delivered", "lost", f"{RATIO_MAX:g} x"]
+    notes = [
+        "Host-to-host milliseconds over one and two stations at 100 durable direct messages per second, durability "
+        "FULL, then the same relative to the unloaded row; best round.",
+        f"flood: light hosts offer {results['asked']:,.0f} live messages per second to one other host. elsewhere: one "
+        "host floods an unrelated group on this machine, which shows the cost of sharing its cores. own connection: "
+        "the flooding host also sends the durable messages.",
+        "sent, accepted, delivered: live messages per second queued by the hosts' sockets, accepted by the stations, "
+        "and received. lost: durable messages, over all rounds.",
+        f"{RATIO_MAX:g} x: whether all ratios are within that limit. undecided: those above it are also above it with "
+        "the flood elsewhere, so this machine has too few cores to tell.",
+    ]
     return table("Durable messages during a flood of live messages", head, rows, notes)
+
+
+def _flood_cells(conditions: Json, name: str) -> list[str]:
+    result = conditions[name]
+    flooding = result["flood"]
+    if not flooding:
+        return [*_latency_cells(result), *[""] * 7, f"{result['lost']}", ""]
+    relative = [f"{ratio:.1f} x" for ratio in ratios(result, conditions[BASELINES.get(name, UNLOADED)])]
+    counts = flooding["sent"] - flooding["untaken"], result["counts"].get("taken", 0), flooding["given"]
+    return [
+        *_latency_cells(result),
+        *relative,
+        *[""] * (4 - len(relative)),
+        *(f"{count / flooding['seconds']:,.0f}" for count in counts),
+        f"{result['lost']}",
+        verdict(conditions, name) if name in BASELINES else "",
+    ]
 
 
 def reverse(results: list[Json]) -> str:

@@ -212,9 +212,8 @@ def round_of(lost: int = 0, late: int = 0) -> dict[str, Any]:
         "two": way,
         "lost": lost,
         "messages": 1,
-        "live_given": 0,
         "counts": {"taken": 5},
-        "flood": {"sent": 10, "untaken": 2, "seconds": 1.0},
+        "flood": {"sent": 10, "untaken": 2, "given": 4, "seconds": 1.0},
         "late": {"count": late, "most_ms": 1.0 * late},
         "past": {"count": late, "most_ms": 1.0 * late},
         "durable_rate": 3.0,
@@ -225,16 +224,30 @@ def round_of(lost: int = 0, late: int = 0) -> dict[str, Any]:
 
 @pytest.mark.parametrize(("lost", "late"), [(0, 0), (1, 0), (0, 1)])
 def test_a_lost_durable_or_late_live_message_fails_the_benchmark(lost: int, late: int) -> None:
-    names = list(live_tables.BASELINES)
+    names = [live_flood.ELSEWHERE, *live_flood.BASELINES, *live_flood.BASELINES.values()]
     back = {"deadline_us": DEADLINE_US, "broadcasts": True, **live_flood.worst([round_of(), round_of(late=late)])}
     results = {
         "asked": 100.0,
-        "flood": {name: live_flood.best([round_of(), round_of(lost)]) for name in names},
+        "floods": [
+            {"stations": 2, "conditions": {name: live_flood.best([round_of(), round_of(lost)]) for name in names}}
+        ],
         "reverse": [back],
     }
     assert live_flood.passed(results) == (not lost and not late)
     assert "flood elsewhere" in live_tables.flood(results)
     assert "deadline 50 ms, 3 broadcasts/s" in live_tables.reverse(results["reverse"])
+
+
+@pytest.mark.parametrize(
+    ("flooded", "elsewhere", "verdict"),
+    [(6.0, 3.0, live_flood.MET), (6.1, 6.0, live_flood.MISSED), (6.1, 6.1, live_flood.UNDECIDED)],
+)
+def test_a_flood_may_double_the_durable_latency(flooded: float, elsewhere: float, verdict: str) -> None:
+    p99 = {live_flood.UNLOADED: 3.0, live_flood.ELSEWHERE: elsewhere, live_flood.ONE_HOST: flooded}
+    conditions = {name: {**round_of(), "two": {"p50": 2.0, "p99": ms}} for name, ms in p99.items()}
+    results = {"asked": 100.0, "floods": [{"stations": 2, "conditions": conditions}], "reverse": []}
+    assert live_flood.verdict(conditions, live_flood.ONE_HOST) == verdict
+    assert live_flood.passed(results) == (verdict != live_flood.MISSED)
 
 
 def test_a_fleet_of_relays_needs_no_station() -> None:
