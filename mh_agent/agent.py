@@ -40,6 +40,7 @@ from roamcast.mh_agent.readers import current_reader, in_signal_handler
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host import effects as do
+from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings, deadline_of
@@ -47,8 +48,6 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import CredentialSource, load_credential
 
-LIVE_TODO_MAX: Final = 64
-"""Live frames that may wait for the network thread. Further ones are dropped as congested."""
 POLL_S: Final = 0.05
 HANDLER_GRACE_S: Final = 1.0
 """The time that `close` waits for other readers to finish their events."""
@@ -120,7 +119,7 @@ class Agent(Driver):
         self._submitted = 0
         self._group_commit = GroupCommit(self._commit)
         folder = None if journal is None else Path(journal).absolute()
-        super().__init__(credential, locate_state(state, path), settings, on_status, folder)
+        super().__init__(credential, locate_state(state, path), settings, on_status, folder, sync == "deferred")
         _open_agents.add(self)
 
     def __enter__(self) -> Self:
@@ -288,13 +287,17 @@ class Agent(Driver):
         data = body_bytes(body)
         if deadline_s is None:
             return self._submit_many((data,), to, kind)[0]
-        with self._lock:
-            room = sum(isinstance(effect, do.SendLive) for effect in self._todo) < LIVE_TODO_MAX
-            live = self._tick(lambda core: core.send_live(data, deadline_of(deadline_s), to, kind, room))
+        return self._send_live(data, to, kind, deadline_s, clock.now())
+
+    def _send_live(self, body: bytes, to: str | None, kind: Kind, deadline_s: float, since: int) -> Receipt:
+        def send(core: AgentCore) -> Receipt:
+            live = core.send_live(body, deadline_of(deadline_s), to, kind, self._todo_live.has_room(body), since)
             receipt = self._receipts[live.number] = Receipt(
                 self._wait_for_station, live.number, live.state, live.reason
             )
-        return receipt
+            return receipt
+
+        return self._tick(send)
 
     def _submit_many(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
         return self._group_commit.submit(Submission(bodies, to, kind), self._lock)
@@ -385,7 +388,7 @@ class Agent(Driver):
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
                     break
-                self._changed.wait(_finite(left))
+                self._stream_changed.wait(_finite(left))
             return events
 
     def drain(self, timeout: float = 30.0) -> Drain:
@@ -539,7 +542,7 @@ class Agent(Driver):
     def _disconnect(self, call: Callable[[AgentCore], None]) -> None:
         """Run a call that disconnects, and wait until the network thread has closed the sockets."""
         self._tick(call)
-        self.wait_for(lambda: self._connection_changes_done == self._connection_changes_requested)
+        self.wait_for(lambda: not self._is_changing_connection)
 
     # ---- status ----
 
@@ -590,8 +593,12 @@ class Agent(Driver):
         status["problem"] = status["problem"] or self._acks.problem()
         return status
 
+    def _observe(self, now: int) -> None:
+        super()._observe(now)
+        self._acks.problem()  # logs a new one
+
     def _has_ended(self) -> bool:
-        return bool(self._core.status()["state"] == "ended")
+        return self._core.phase is Phase.ENDED
 
     # ---- closing ----
 
@@ -644,15 +651,18 @@ class Agent(Driver):
             _open_agents.discard(self)
             self._stop()
 
+    @property
+    def _has_live_waiting(self) -> bool:
+        return self._link.queue.live_until is not None
+
     def _wait_for_outbox(self, started: int, timeout: float | None, exception: BaseException | None) -> None:
         if timeout is None and isinstance(exception, KeyboardInterrupt):
             timeout = INTERRUPTED_CLOSE_S
-        while self._core.session.outbox and not self._stopped:
-            state = self._core.status()["state"]
+        while (self._core.session.outbox or self._has_live_waiting) and not self._stopped:
             now = clock.now()
-            self._linger.observe(state, now)
+            self._linger.observe(now)
             end = self._linger.deadline(started) if timeout is None else started + timeout * SECOND
-            if now >= end or state in ("off", "ended") or self._state.error is not None:
+            if now >= end or self._core.phase in (Phase.OFF, Phase.ENDED) or self._state.error is not None:
                 break
             self._changed.wait(POLL_S)
 

@@ -21,6 +21,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
+from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Request
 from roamcast.mh_agent.agent import INTERRUPTED_CLOSE_S, LEAVE_UNCONFIRMED, POLL_S, Agent
 from roamcast.mh_agent.coroutine_method import coroutine_method
@@ -307,7 +308,7 @@ class AsyncAgent:
         data = body_bytes(body)
         if deadline_s is None:
             return (await self._send_many((data,), to, kind))[0]
-        return await self._call(self.agent._submit, data, to, kind, deadline_s)
+        return await self._call(self.agent._send_live, data, to, kind, deadline_s, clock.now())
 
     async def _send_many(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
         """Join the sends that start in this turn of the loop, or while the worker commits earlier ones."""

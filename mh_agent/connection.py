@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 import zmq
 
@@ -21,6 +21,13 @@ HOST_KEY_REFUSED: Final = "unknown key: this host's key was revoked, or the stat
 Monitored = tuple[zmq.Socket[bytes], LinkMonitor]
 
 
+class Descriptors(NamedTuple):
+    """The file descriptors that signal a change of an established socket, and of its monitor."""
+
+    dealer: int
+    monitor: int
+
+
 class Connection:
     """A connection that is being opened or is established. It never reconnects.
 
@@ -32,6 +39,7 @@ class Connection:
     def __init__(self, lookup: Lookup, connect: Callable[[str], Monitored]) -> None:
         self.dealer: zmq.Socket[bytes] | None = None
         """The socket whose handshake succeeded."""
+        self.descriptors: Descriptors | None = None
         self.failure: str | None = None
         """The reason why the connection could not be made, or has ended."""
         self._lookup = lookup
@@ -92,6 +100,7 @@ class Connection:
         for change in monitor.changes():
             if change == UP:
                 self.dealer = dealer
+                self.descriptors = Descriptors(dealer.fileno(), monitor.socket.fileno())
                 for other in [one for one in self._sockets if one is not monitored]:
                     self._close_socket(other)
             elif dealer is self.dealer:

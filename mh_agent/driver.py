@@ -2,8 +2,13 @@
 
 One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
 returns. Messages are synced at once; acknowledgements are synced before a frame reports them. A resume token that
-covers new messages is synced in the tick that receives them, before the application can take one. One background thread
-owns the sockets.
+covers new messages is synced in the tick that receives them, before the application can take one.
+
+One background thread opens connections, reads frames and runs the timers. It holds the lock except while it waits. A
+call of the application sends its own frames, unless earlier effects are still waiting for that thread.
+
+With deferred syncing, the frames of a new message wait for the thread, which first syncs the state. It does so outside
+the lock if the state is a file. Custom stores are promised one call at a time.
 
 No frame may report a fact that is not durable. After a failed write the driver therefore drops the connection and
 discards the core's frames until the state has been rewritten. The next session replays whatever was missed.
@@ -30,16 +35,20 @@ from roamcast.mh_agent.errors import AgentClosed, StateWriteError
 from roamcast.mh_agent.linger import Linger
 from roamcast.mh_agent.link import Link
 from roamcast.mh_agent.receipt import MessageKey, Receipt
-from roamcast.mh_agent.state_file import StateFile, encode
+from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status_callback import StatusCallback
+from roamcast.mh_agent.uplink_queue import LiveLoad
 from roamcast.middleware.mobile_host import effects as do
+from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Queued
+from roamcast.middleware.model.host_frames import DownFrame, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
+from roamcast.transport.wire.cbor import encode
 
 T = TypeVar("T")
 
@@ -59,13 +68,20 @@ class Driver:
         settings: AgentSettings,
         on_status: Callable[[dict[str, Any]], object] | None,
         journal: Path | None,
+        deferred: bool,
     ) -> None:
         self.name = credential.name
         self.watchers: list[Callable[[], None]] = []  # documented in `Agent`
         self._ephemeral = state is None
+        self._deferred = deferred
+        self._syncs_unlocked = isinstance(state, Path)
+        self._sync_due = False
+        """A message was written and not synced, and `_todo` must wait for that."""
         self._receipts: weakref.WeakValueDictionary[int, Receipt] = weakref.WeakValueDictionary()
         self._mutex = threading.RLock()
         self._changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
+        self._stream_changed = threading.Condition(self._mutex)
+        """Like `_changed`, but not notified of confirmations of sent messages. Readers wait for it."""
         self._pid = os.getpid()
         self._closed = False
         self._woken = False
@@ -74,6 +90,7 @@ class Driver:
         self._failure: Exception | None = None
         self._todo: list[do.Connect | do.Disconnect | do.SendUp] = []
         """Effects that wait for the network thread."""
+        self._todo_live = LiveLoad()
         self._connection_changes_requested = 0
         """Connects and disconnects that the core has requested."""
         self._connection_changes_done = 0
@@ -100,7 +117,9 @@ class Driver:
 
     def _open_state(self, state: Path | StateStore | None) -> StateLog:
         if isinstance(state, Path):
-            log = StateLog(StateFile(state), encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}")
+            log = StateLog(
+                StateFile(state, self._deferred), encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}"
+            )
         else:
             log = StateLog(state, encode, cbor2.loads, zlib.crc32)
         if log.truncated_bytes:
@@ -147,7 +166,8 @@ class Driver:
     def _tick(self, call: Callable[[AgentCore], T], submits: bool = False) -> T:
         """Run one call of the application and save what it changed.
 
-        If the call `submits` messages, they are synced; or they are withdrawn, and StateWriteError is raised.
+        If the call `submits` messages, they are synced, or written if syncing is deferred. If that fails they are
+        withdrawn, and StateWriteError is raised.
         """
         with self._lock:
             self._require_open()
@@ -158,26 +178,41 @@ class Driver:
                     self._repair()
                     self._require_saved()
                 result = call(self._core)
-                self._perform(self._core.flush(), submits)
+                if effects := self._core.flush():
+                    is_first = not self._todo
+                    self._perform(effects, submits)
+                    if is_first and self._todo and not (self._sync_due or self._is_changing_connection):
+                        self._send(len(self._todo))
             except (KeyboardInterrupt, SystemExit):  # the core may now be ahead of the saved state
                 self._fail(AgentClosed("a call was interrupted"))
                 raise
             finally:
                 self._ticking = False
-            if self._todo or (self._core.next_wakeup() or NEVER) < self._sleep_until:
+            if not self._woken and (self._todo or self._sync_due or self._next_wakeup() < self._sleep_until):
                 self._wake()
             return result
 
-    def _perform(self, effects: list[do.AgentEffect], submits: bool = False) -> None:
-        error = self._save(effects, submits)
+    def _perform(self, effects: list[do.AgentEffect], submits: bool = False, sync: bool = False) -> None:
+        """Save a tick's facts, apply its receipts and reports, and add its network effects to `_todo`."""
+        defer = submits and self._deferred
+        error = self._save(effects, sync or submits, defer)
+        is_saved = self._state.error is None
+        self._sync_due |= defer and is_saved
         for effect in effects:
-            if isinstance(effect, do.Receipt):
+            if type(effect) is do.SendUp:
+                if is_saved:
+                    self._todo.append(effect)
+            elif isinstance(effect, do.Receipt):
                 self._settle(effect)
+            elif isinstance(effect, do.SendLive):
+                if is_saved:
+                    self._todo.append(effect)
+                    self._todo_live.add(effect.frame.body)
             elif isinstance(effect, do.Report):
                 self._report(effect)
-            elif not isinstance(effect, do.Save) and (self._state.error is None or isinstance(effect, do.Disconnect)):
+            elif isinstance(effect, do.Disconnect) or (is_saved and isinstance(effect, do.Connect)):
                 self._todo.append(effect)
-                self._connection_changes_requested += not isinstance(effect, do.SendUp)
+                self._connection_changes_requested += 1
         if error is None:
             return
         facts = [fact for effect in effects if isinstance(effect, do.Save) for fact in effect.facts]
@@ -189,6 +224,26 @@ class Driver:
         if submits:
             self._repair()  # the store may hold the withdrawn messages
             raise StateWriteError(f"the message was not sent: {_write_problem(error)}") from error
+
+    @property
+    def _is_changing_connection(self) -> bool:
+        return self._connection_changes_done != self._connection_changes_requested
+
+    def _send(self, count: int) -> None:
+        """Pass the first `count` effects of `_todo` to the link, and report the live messages that it has dropped."""
+        effects, self._todo = self._todo[:count], self._todo[count:]
+        queue = self._link.queue
+        is_saved = self._state.error is None
+        for effect in effects:
+            if type(effect) is do.SendLive:
+                self._todo_live.remove(effect.frame.body)
+                if not is_saved:
+                    queue.drop(effect, "not-attached")
+        self._link.perform(effects if is_saved else [one for one in effects if not isinstance(one, do.SendUp)])
+        if queue.dropped:
+            while queue.dropped:
+                self._settle(self._core.drop_live(*queue.dropped.pop()))
+            self._notify(stream=False)
 
     def _settle(self, effect: do.Receipt) -> None:
         """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
@@ -219,16 +274,17 @@ class Driver:
 
     # ---- the state ----
 
-    def _save(self, effects: list[do.AgentEffect], sync: bool) -> Exception | None:
+    def _save(self, effects: list[do.AgentEffect], sync: bool, defer: bool) -> Exception | None:
         """Write a tick's facts, and sync if frames or deliveries need that. Return the error of a repairable write."""
         past = self._state.past
         try:
             for effect in effects:
                 if isinstance(effect, do.Save):
                     self._state.save(effect.facts)
-                elif not isinstance(effect, (do.Receipt, do.Report, do.SendLive)):
+                elif sync or not isinstance(effect, (do.Receipt, do.Report, do.SendLive)):
                     sync = True
-            if sync or self._state.past != past:
+                    break  # a Save comes first
+            if (sync and not defer) or self._state.past != past:
                 self._state.sync()
         except Exception as error:  # an application's store may raise anything
             if self._state.repairable:
@@ -270,8 +326,10 @@ class Driver:
             self._woken = True
             self._link.wake()
 
-    def _notify(self) -> None:
+    def _notify(self, stream: bool = True) -> None:
         self._changed.notify_all()
+        if stream:
+            self._stream_changed.notify_all()
         for watcher in self.watchers:
             watcher()
 
@@ -294,6 +352,7 @@ class Driver:
                 self._woken = True  # the link is about to close and cannot be woken
                 self._running = False
                 self._changed.notify_all()
+                self._stream_changed.notify_all()
             if self._callback is not None:
                 self._callback.stop()
             self._link.close()
@@ -301,42 +360,72 @@ class Driver:
     def _run_once(self) -> bool:
         """Wait, read, run one tick of the core and perform its effects. Return whether to continue."""
         self._link.wait(min(SLEEP_MS_MAX, max(0, (self._sleep_until - clock.now() + 999) // 1_000)))
-        events, frames, lost = self._link.read()
         with self._mutex:
             self._woken = False
+            events, frames, lost = self._link.read()
             now = clock.now()
             if keep_running := not self._stopped:
-                self._core.begin(now)
-                if now >= self._repair_at:
-                    self._repair()
-                for event in events:
-                    self._core.connection_changed(event)
-                    self._linger.connection_changed(event)
-                # While a change is outstanding, the input belongs to a connection that the core has abandoned.
-                if self._connection_changes_done == self._connection_changes_requested:
-                    for frame in frames:
-                        self._core.receive(frame)
-                    if lost is not None:
-                        self._core.link_lost(lost)
-                self._core.expire()
-                self._perform(self._core.flush())
-            todo, self._todo = self._todo, []
-            self._sleep_until = min(self._core.next_wakeup() or NEVER, self._repair_at)
-            status = self._status()
-            self._linger.observe(status["state"], now)
-            self._notify()
-        dropped = self._link.perform(todo)
-        if status["state"] in ("off", "ended"):
+                self._run_core(now, events, frames, lost)
+            must_sync, self._sync_due = self._sync_due, False
+            ready = len(self._todo)
+            changes = self._connection_changes_requested
+            if not must_sync:
+                self._send(ready)
+            self._plan_sleep(now)
+            self._observe(now)
+            is_offline = self._core.phase in (Phase.OFF, Phase.ENDED)
+            self._notify(stream=not frames or lost is not None or any(type(frame) is not Uack for frame in frames))
+        if must_sync:
+            self._sync_and_send(ready)
+        if is_offline:
             self._link.release_sockets()
-        if todo:
+        if changes != self._connection_changes_done:
             with self._mutex:
-                self._connection_changes_done += sum(not isinstance(effect, do.SendUp) for effect in todo)
-                for number, reason in dropped:
-                    self._settle(self._core.drop_live(number, reason))
+                self._connection_changes_done = changes
                 self._notify()
-        if self._callback is not None:
-            self._callback.offer(status)
         return keep_running
+
+    def _run_core(self, now: int, events: list[do.ConnectionEvent], frames: list[DownFrame], lost: str | None) -> None:
+        self._core.begin(now)
+        if now >= self._repair_at:
+            self._repair()
+        for event in events:
+            self._core.connection_changed(event)
+            self._linger.connection_changed(event)
+        if not self._is_changing_connection:  # otherwise the input belongs to a connection that the core has abandoned
+            for frame in frames:
+                self._core.receive(frame)
+            if lost is not None:
+                self._core.link_lost(lost)
+        self._core.expire()
+        self._perform(self._core.flush())
+
+    def _sync_and_send(self, count: int) -> None:
+        """Sync the messages whose sync was deferred, and then pass on the first `count` effects of `_todo`."""
+        with contextlib.nullcontext() if self._syncs_unlocked else self._mutex:
+            is_synced = self._state.try_sync()
+        with self._mutex:
+            if not is_synced and not self._stopped:
+                self._perform([], sync=True)  # raises the same error again, and handles it
+            self._send(count)
+            self._plan_sleep(clock.now())
+            self._notify(stream=not is_synced)
+
+    def _next_wakeup(self) -> int:
+        return min(self._core.next_wakeup() or NEVER, self._repair_at, self._link.next_wakeup() or NEVER)
+
+    def _plan_sleep(self, now: int) -> None:
+        """Set the end of the thread's next wait.
+
+        An earlier end is kept. Every message starts a timeout, and would otherwise have to wake the thread for it.
+        """
+        self._sleep_until = min(self._next_wakeup(), self._sleep_until if self._sleep_until > now else NEVER)
+
+    def _observe(self, now: int) -> None:
+        """Pass the result of the thread's tick to those that follow the agent's progress."""
+        self._linger.observe(now)
+        if self._callback is not None:
+            self._callback.offer(self._status())
 
     # ---- stopping ----
 

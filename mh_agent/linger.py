@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import ConnectionEvent
 from roamcast.middleware.model.settings import SECOND
@@ -34,9 +35,9 @@ class Linger:
         if event.state == "established" or event.reason == NO_HANDSHAKE:
             self._contacted = True
 
-    def observe(self, state: str, now: int) -> None:
-        """Record the agent's state and the outbox's progress."""
-        if state in ("attaching", "paused"):
+    def observe(self, now: int) -> None:
+        """Record the agent's phase and the outbox's progress."""
+        if self._core.phase in (Phase.ATTACHING, Phase.PAUSED):
             if self._attaching_since is None:
                 self._attaching_since = now
         elif self._attaching_since is not None:

@@ -1,17 +1,24 @@
-"""Perform the core's network effects. Only the agent's thread may call a `Link`, except for `wake`."""
+"""Perform the core's network effects.
+
+The agent's thread calls a `Link` under the agent's lock, except for `wait` and for closing it. Other threads may `wake`
+it, and may send frames under that lock. `wait` therefore watches the socket's file descriptor and never uses the socket
+itself. That descriptor signals changes only, and any use of the socket can consume the signal, so every use ends by
+checking whether there is more to do.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import math
 import socket
-from collections import deque
 from collections.abc import Container
 from dataclasses import replace
+from typing import cast
 
 import zmq
 
 from roamcast.mh_agent.connection import Connection, Monitored
+from roamcast.mh_agent.uplink_queue import UplinkQueue
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.model.host_frames import (
@@ -20,7 +27,6 @@ from roamcast.middleware.model.host_frames import (
     DownFrame,
     Hello,
     LinkOptions,
-    LiveData,
     TopicData,
     UpFrame,
 )
@@ -35,12 +41,13 @@ from roamcast.transport.wire.host import decode_down, encode_up
 FRAMES_PER_READ = 512
 POLITE_MS = 1_000
 """The time for which a closed socket may keep sending the last frames of a session."""
+_READABLE, _WRITABLE = int(zmq.POLLIN), int(zmq.POLLOUT)  # operators on the flags themselves are slow
 
 
 class Link:
     """The current connection, and those whose handshakes continue beside it.
 
-    Frames are sent on the current connection only, and wait here until it is established.
+    Frames are sent on the current connection only, and wait in `queue` until it is established.
     """
 
     def __init__(self, keys: CurveKeys) -> None:
@@ -50,7 +57,12 @@ class Link:
         self._reported: dict[int, ConnectionEvent] = {}
         self._lookups: dict[str, Lookup] = {}
         self._open: Connection | None = None
-        self._out: deque[bytes] = deque()
+        self.queue = UplinkQueue()
+        self._has_work = False
+        """The socket has frames to read, or room for waiting ones, and its descriptor will not signal that."""
+        self._steady_poller: zmq.Poller | None = None
+        """The poller while the only connection is established and has had no event."""
+        self._monitor_descriptor = 0
         self._reassembly = Reassembly()
         self._options: LinkOptions | None = None
         """The extensions that the station has accepted on the current connection."""
@@ -63,18 +75,30 @@ class Link:
         with contextlib.suppress(OSError):  # a name lookup may finish after `close`
             self._wakeup_writer.send(b"!")
 
+    def next_wakeup(self) -> int | None:
+        """Return the time by which `read` must be called, whatever `wait` sees; None if there is none."""
+        return 1 if self._has_work else self.queue.live_until
+
     def wait(self, milliseconds: int) -> None:
-        """Wait for frames, a change of a connection, or `wake`."""
+        """Wait for frames, room for them, a change of a connection, or `wake`."""
+        if (poller := self._steady_poller) is None:
+            poller = self._new_poller()
+            for number, connection in self._connections.items():
+                due_s = connection.register(poller) if number in self._reported else 0
+                milliseconds = math.ceil(min(milliseconds, 1_000 * due_s))
+        for ready, _ in poller.poll(milliseconds):
+            if ready == self._monitor_descriptor:
+                self._steady_poller = None
+            elif ready == self._wakeup_reader.fileno():
+                with contextlib.suppress(BlockingIOError):
+                    self._wakeup_reader.recv(64)
+
+    def _new_poller(self) -> zmq.Poller:
         poller = zmq.Poller()
-        poller.register(self._wakeup_reader, zmq.POLLIN)
-        for number, connection in self._connections.items():
-            due_s = connection.register(poller) if number in self._reported else 0
-            milliseconds = math.ceil(min(milliseconds, 1_000 * due_s))
-        if (dealer := self._dealer) is not None:
-            poller.register(dealer, zmq.POLLIN | (zmq.POLLOUT if self._out else 0))
-        poller.poll(milliseconds)
-        with contextlib.suppress(BlockingIOError):
-            self._wakeup_reader.recv(64)
+        poller.register(self._wakeup_reader.fileno(), zmq.POLLIN)
+        if self._open is not None and self._open.descriptors is not None:
+            poller.register(self._open.descriptors.dealer, zmq.POLLIN)
+        return poller
 
     def read(self) -> tuple[list[ConnectionEvent], list[DownFrame], str | None]:
         """Advance all connections, and send what waits.
@@ -82,14 +106,16 @@ class Link:
         Returns:
             The events of handshakes, the frames received, and why the current connection was lost (None if it was not).
         """
-        events = self._advance()
+        events = self._advance() if self._steady_poller is None else []
         frames: list[DownFrame] = []
+        self._has_work = False
         if self._open is None or (dealer := self._open.dealer) is None:
             return events, frames, None
         lost = self._open.failure
         try:
             while len(frames) < FRAMES_PER_READ or lost:
                 self._decode(dealer.recv(zmq.NOBLOCK), frames)
+            self._has_work = True
         except zmq.Again:
             pass
         except DecodeError as error:
@@ -100,16 +126,17 @@ class Link:
             self._close_except([number for number, one in self._connections.items() if one is not self._open])
         return events, frames, lost
 
-    def perform(self, todo: list[Connect | Disconnect | SendUp]) -> list[tuple[int, str]]:
-        """Perform the effects in order. Return number and reason of each live message that was dropped."""
-        dropped = []
+    def perform(self, todo: list[Connect | Disconnect | SendUp]) -> None:
+        """Perform the effects in order. Dropped live messages are reported in `queue`."""
         frames: list[UpFrame] = []
         for effect in todo:
             if type(effect) is SendUp:
                 frames.append(effect.frame)
                 continue
             self._send_together(frames)
-            if isinstance(effect, Connect):
+            if isinstance(effect, SendLive):
+                self._send_live(effect)
+            elif isinstance(effect, Connect):
                 self._close_except((effect.connection, *effect.keep))
                 if effect.connection not in self._connections:
                     key = effect.key.decode(errors="replace")
@@ -118,15 +145,16 @@ class Link:
             elif isinstance(effect, Disconnect):
                 self._close_except(effect.keep, POLITE_MS if effect.polite else 0)
                 self._select(None)
-            elif (reason := self.send(effect.frame)) and isinstance(effect, SendLive):
-                dropped.append((-effect.frame.tag, reason))
         self._send_together(frames)
-        return dropped
 
     def _send_together(self, frames: list[UpFrame]) -> None:
-        """Queue `frames`, in runs if the station accepts those, and empty the list."""
-        for frame in coalesce(frames) if self._options is not None and self._options.runs else frames:
-            self.send(frame)
+        """Send or queue `frames`, in runs if the station accepts those, and empty the list."""
+        if not frames:
+            return
+        if self._open is not None:
+            for frame in coalesce(frames) if self._options is not None and self._options.runs else frames:
+                self.queue.frames += self._encode(frame)
+            self._push()
         frames.clear()
 
     def connect(self, endpoint: str, key: str) -> Connection:
@@ -141,22 +169,15 @@ class Link:
 
         return Connection(self._lookups[endpoint], open_socket)
 
-    def send(self, frame: UpFrame) -> str:
-        """Queue a frame; send a live one now or not at all. Return why it was dropped, or ''."""
-        if self._open is None:
-            return "not-attached"
-        if isinstance(frame, LiveData):
-            return self._send_live(frame)
+    def _encode(self, frame: UpFrame) -> list[bytes]:
+        """Return the encoded frame, or its fragments."""
         if isinstance(frame, Hello):
             # The core offers 1.1. Later versions need fragments, which the driver implements.
             frame = replace(frame, version=VERSION_1_4)
         data = encode_up(frame)
         if len(data) > FRAGMENT_BYTES and self._options is not None and isinstance(frame, Data | TopicData):
-            self._out.extend(map(encode_up, split(data)))
-        else:
-            self._out.append(data)
-        self._push()
-        return ""
+            return list(map(encode_up, split(data)))
+        return [data]
 
     def release_sockets(self) -> None:
         """Close all connections and the context: a suspended application may lose its sockets."""
@@ -194,6 +215,11 @@ class Link:
             if event != self._reported.get(number):
                 self._reported[number] = event
                 events.append(event)
+        current = self._open
+        if len(self._connections) == 1 and current is not None and current.descriptors and current.failure is None:
+            self._monitor_descriptor = current.descriptors.monitor
+            self._steady_poller = self._new_poller()
+            self._steady_poller.register(self._monitor_descriptor, zmq.POLLIN)
         return events
 
     def _decode(self, data: bytes, frames: list[DownFrame]) -> None:
@@ -211,25 +237,23 @@ class Link:
                 if whole is not None:
                     frames.append(decode_down(whole))
 
-    def _send_live(self, frame: LiveData) -> str:
-        if (dealer := self._dealer) is None:
-            return "not-attached"
-        if self._out:
-            return "congested"
-        try:
-            dealer.send(encode_up(frame), zmq.NOBLOCK)
-        except zmq.Again:
-            return "congested"
-        return ""
+    def _send_live(self, effect: SendLive) -> None:
+        if self._dealer is None:
+            self.queue.drop(effect, "not-attached")
+        else:
+            self.queue.add_live(effect)
+            self._push()
 
     def _select(self, connection: Connection | None) -> None:
         if connection is not self._open:
             self._open = connection
-            self._out.clear()
+            self.queue.clear()
+            self._has_work = connection is not None
             self._reassembly = Reassembly()
             self._options = None
 
     def _close_except(self, keep: Container[int], linger_ms: int = 0) -> None:
+        self._steady_poller = None
         for number in [number for number in self._connections if number not in keep]:
             connection = self._connections.pop(number)
             self._reported.pop(number, None)
@@ -238,8 +262,7 @@ class Link:
                 self._select(None)
 
     def _push(self) -> None:
-        dealer = self._dealer
-        with contextlib.suppress(zmq.Again):  # the poller reports when there is room again
-            while dealer is not None and self._out:
-                dealer.send(self._out[0], zmq.NOBLOCK)
-                self._out.popleft()
+        if self.queue and (dealer := self._dealer) is not None:
+            self.queue.push(dealer)
+            events = cast(int, dealer.get(zmq.EVENTS))
+            self._has_work = bool(events & _READABLE or (events & _WRITABLE and self.queue))

@@ -1,4 +1,4 @@
-"""The default `StateStore`: one append-only file. Also the CBOR encoder of the state's records.
+"""The default `StateStore`: one append-only file.
 
 `replace` writes a new file, syncs it and renames it over the old one. A lock file keeps other processes out.
 """
@@ -8,34 +8,30 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from typing import Any, Final
-
-import cbor2
+from typing import Final
 
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.transport.durable_files import open_private, sync_file, sync_folder, try_lock
+from roamcast.transport.wire.cbor import encode as encode  # released name
 
 MAGIC: Final = b"roamcast agent state 1\n"
 _APPEND: Final = os.O_RDWR | os.O_CREAT | os.O_APPEND
 
 
-def encode(plain: Any) -> bytes:
-    """Encode like `cbor2.dumps`, without passing it lists: cbor2 6 can swallow a KeyboardInterrupt inside one."""
-    if not isinstance(plain, (list, tuple)):
-        return cbor2.dumps(plain)
-    head = bytearray(cbor2.dumps(len(plain)))
-    head[0] |= 0x80  # an array's head is its length with major type 4
-    return bytes(head) + b"".join(map(encode, plain))
-
-
 class StateFile:
-    """The state file, which is locked until `close`. Every method may raise StateError and OSError."""
+    """The state file, which is locked until `close`. Every method may raise StateError and OSError.
 
-    def __init__(self, path: Path) -> None:
+    Args:
+        deferred: an append counts as saved before it is synced. A failed sync then removes nothing, and `sync` may run
+            beside `append`.
+    """
+
+    def __init__(self, path: Path, deferred: bool = False) -> None:
+        self._deferred = deferred
         self.path = path.absolute()  # the program may change its working directory
         self._file: int | None = None
         self._last_append = 0
-        """Size of the last append, until it is synced."""
+        """Size of the last append, while a failed sync must remove it."""
         self._renamed = False
         """The folder has not been synced since the file was replaced."""
         self._lock = open_private(Path(f"{path}.lock"), _APPEND)
@@ -58,7 +54,7 @@ class StateFile:
         """Write `data`; `sync` makes it durable. A failure may leave a torn record, so call `replace` next."""
         self._last_append = 0
         _write_all(self._descriptor(), data)
-        self._last_append = len(data)
+        self._last_append = 0 if self._deferred else len(data)
 
     def sync(self) -> None:
         """Make everything durable. On failure, remove the last append, because its caller will report it as unsaved."""
@@ -67,8 +63,9 @@ class StateFile:
             sync_file(file)
             self._sync_rename()
         except OSError:
-            with contextlib.suppress(OSError):
-                os.ftruncate(file, os.fstat(file).st_size - self._last_append)
+            if self._last_append:
+                with contextlib.suppress(OSError):
+                    os.ftruncate(file, os.fstat(file).st_size - self._last_append)
             raise
         finally:
             self._last_append = 0

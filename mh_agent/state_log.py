@@ -15,8 +15,9 @@ The log therefore keeps the current state in memory, and `repair` replaces the s
 from __future__ import annotations
 
 import struct
+import threading
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, cast
 
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, Unparked, from_plain, to_plain
@@ -89,7 +90,13 @@ class StateLog:
         self._checksum = checksum
         self._size = 0
         self._compact_at = COMPACT_BYTES
-        self._unsynced = False
+        self._appended = 0
+        self._synced = 0
+        """Counts of the records that were appended, and of those that are durable."""
+        self._syncing = threading.RLock()
+        """Held during a sync. It keeps other syncs, compaction and `close` away from `try_sync`."""
+        self._failed_sync: Exception | None = None
+        """The error of a `try_sync`, which `sync` raises."""
         self._compact_on_close = False
         """Set once the application has finished a parked event (see `middleware/mobile_host/parking.py`).
 
@@ -135,19 +142,31 @@ class StateLog:
             self.error = error
             raise
         self._size += len(record)
-        self._unsynced = True
+        self._appended += 1
         if self._size > self._compact_at:
             self._try_compact()
 
     def sync(self) -> None:
         """Make everything saved durable. Does nothing while `error` is set."""
-        if self._unsynced and self._sync is not None and self.error is None:
-            try:
-                self._sync()
-            except Exception as error:
-                self.error = error
-                raise
-            self._unsynced = False
+        if self.error is None and not self.try_sync():
+            self.error = error = cast(Exception, self._failed_sync)
+            raise error
+
+    def try_sync(self) -> bool:
+        """Sync, and return whether that worked. After a failure, the next `sync` raises the error and sets `error`.
+
+        This is the only method that another thread may call beside the others, provided that the store can sync
+        during an append.
+        """
+        with self._syncing:
+            appended = self._appended
+            if self._sync is not None and self._synced != appended and self._failed_sync is None:
+                try:
+                    self._sync()
+                    self._synced = appended
+                except Exception as error:
+                    self._failed_sync = error
+            return self._failed_sync is None
 
     def withdraw(self, first: int) -> None:
         """Forget the messages from number `first` on, whose write failed, so that `repair` does not save them."""
@@ -174,8 +193,10 @@ class StateLog:
             if self._compact_on_close:
                 self._try_compact()
         finally:
-            if self._close is not None:
-                self._close()
+            with self._syncing:
+                self._sync = None
+                if self._close is not None:
+                    self._close()
 
     def _record(self, facts: tuple[Fact, ...]) -> bytes:
         match facts:
@@ -259,7 +280,9 @@ class StateLog:
     def _compact(self) -> None:
         if self._replace is not None:
             record = self._record(self._current.snapshot())
-            self._replace(record)
+            with self._syncing:
+                self._replace(record)
+                self._synced = self._appended
+                self._failed_sync = None
             self._size = len(record)
             self._compact_at = max(COMPACT_BYTES, 2 * len(record))
-            self._unsynced = False

@@ -228,7 +228,13 @@ class AgentCore:
         return self._session.submit(bodies, to, int(kind))
 
     def send_live(
-        self, body: bytes, deadline: float, to: str | None = None, kind: Kind = Kind.BROADCAST, room: bool = True
+        self,
+        body: bytes,
+        deadline: float,
+        to: str | None = None,
+        kind: Kind = Kind.BROADCAST,
+        room: bool = True,
+        since: int | None = None,
     ) -> Receipt:
         """Send a live message now, or drop it. It follows everything sent and delivered before, and is never repeated.
 
@@ -238,6 +244,7 @@ class AgentCore:
             to: as in `submit`.
             kind: BROADCAST, MAIL or TOPIC.
             room: False if the driver cannot take another live frame.
+            since: the time of the application's call, if that was before this tick.
 
         Returns:
             A receipt with a negative number that is unique in this process: `sent`, or `dropped` with the reason
@@ -248,7 +255,7 @@ class AgentCore:
             MessageTooLarge, BadAddressee, TypeError, AgentEnded: as in `submit`.
         """
         self._check_member()
-        return self._session.send_live(body, to, kind, deadline, room)
+        return self._session.send_live(body, to, kind, deadline, room, self._now if since is None else since)
 
     def drop_live(self, number: int, reason: str) -> Receipt:
         """Count a live message that the driver could not send, and return its receipt. This needs no tick."""
@@ -279,6 +286,11 @@ class AgentCore:
     def session(self) -> Session:
         """The current or last session, for inspection only."""
         return self._session
+
+    @property
+    def phase(self) -> Phase:
+        """The phase of the attachment, whose value is the `state` in `status`."""
+        return self._attachment.phase
 
     @property
     def connecting(self) -> bool:

@@ -36,9 +36,9 @@ class EffectBuffer:
         """Send a frame to the station."""
         self._effects.append(SendUp(frame))
 
-    def send_live(self, frame: LiveData) -> None:
-        """Send a live frame now or not at all."""
-        self._effects.append(SendLive(frame))
+    def send_live(self, frame: LiveData, since: int) -> None:
+        """Send a live frame, whose deadline counts from `since`, promptly or not at all."""
+        self._effects.append(SendLive(frame, since))
 
     def report(self, event: str, **fields: Any) -> None:
         """Report an event for the driver to log."""

@@ -57,9 +57,11 @@ class SendUp:
 
 @dataclass(slots=True)
 class SendLive(SendUp):
-    """Send a live frame immediately, or drop it and call `AgentCore.drop_live`. Never queue it."""
+    """Send a live frame in its turn, or drop it and call `AgentCore.drop_live`. It may wait only briefly."""
 
     frame: LiveData
+    since: int = field(default=0, compare=False)
+    """The time from which its deadline counts. A driver that makes it wait shortens the deadline."""
 
 
 @dataclass(slots=True)

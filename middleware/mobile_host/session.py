@@ -380,7 +380,7 @@ class Session:
         if stamped:
             self._effects.save(Stamped(tuple(stamped)))
 
-    def send_live(self, body: bytes, to: str | None, kind: Kind, deadline: float, room: bool) -> Receipt:
+    def send_live(self, body: bytes, to: str | None, kind: Kind, deadline: float, room: bool, since: int) -> Receipt:
         """Send a live message. See `AgentCore.send_live`."""
         if kind not in LIVE_KINDS:
             raise ValueError("a retained message cannot have a deadline")
@@ -393,7 +393,7 @@ class Session:
         if not self.is_open or not room or self._uplink_congested():
             return self.drop_live(number, "congested" if self.is_open else "not-attached")
         frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, max(1, int(deadline)), body, -number)
-        self._effects.send_live(frame)
+        self._effects.send_live(frame, since)
         self.liveness.record_traffic(self.now)
         self.live_sent += 1
         self._live_uplink.sent(FRAME_OVERHEAD + len(body))

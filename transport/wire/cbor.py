@@ -12,10 +12,12 @@ faster than the pure-Python `loads` of cbor2 5.9.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from struct import Struct
 from struct import error as StructError
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
+
+from cbor2 import dumps
 
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import EXTRA_BYTES_MAX, EXTRA_ELEMENTS_MAX, NESTING_MAX
@@ -34,11 +36,29 @@ TRUNCATED: Final = (IndexError, StructError)
 
 _SHORTEST: Final = (24, 1 << 8, 1 << 16, 1 << 32)
 """The smallest argument that needs 1, 2, 4 and 8 additional bytes."""
+_SHORT_ARRAY_HEADS: Final = [bytes((ARRAY << 5 | count,)) for count in range(24)]
+_ARRAYS: Final = frozenset((list, tuple))
 
 
 def key_order(key: str) -> tuple[int, bytes]:
     """Return the sort key of a map key in deterministic CBOR (RFC 8949, section 4.2.1)."""
     return len(key.encode()), key.encode()
+
+
+def array_head(count: int) -> bytes:
+    """Return the head of an array of `count` elements."""
+    if count < 24:
+        return _SHORT_ARRAY_HEADS[count]
+    head = dumps(count)
+    return bytes((head[0] | ARRAY << 5,)) + head[1:]
+
+
+def encode(plain: Sequence[Any]) -> bytes:
+    """Encode an array like `cbor2.dumps`, for code that runs in an application's thread.
+
+    cbor2 6 can swallow a KeyboardInterrupt while it encodes a list, so it gets only the other values.
+    """
+    return array_head(len(plain)) + b"".join([encode(one) if type(one) in _ARRAYS else dumps(one) for one in plain])
 
 
 class Reader:

@@ -8,14 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cbor2 import dumps
-
 from roamcast.middleware.model import host_frames as frames
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment
 from roamcast.middleware.model.rows import CONTROL_KINDS, VALUE_KINDS, Item, Kind
 from roamcast.transport import limits
 from roamcast.transport.limits import BODY_BYTES_MAX, INT64_MAX
-from roamcast.transport.wire.cbor import Reader
+from roamcast.transport.wire.cbor import Reader, encode
 from roamcast.transport.wire.schema import (
     COUNTER,
     FLAG,
@@ -179,14 +177,14 @@ class _MsgLayout(Layout[frames.Msg]):
             added[0] = _absolute_skipped(reader, prev, last, added[0])
         return frames.Msg(prev, last, tuple(entries), *added)
 
-    def encode(self, frame: frames.Msg) -> bytes:
+    def plain(self, frame: frames.Msg) -> list[Any]:
         at = frame.prev
         entries: list[Any] = []
         for position, item in frame.entries:
             entries += [position - at, plain_item(item)]
             at = position
         added = plain_token_fields(frame.prev, frame.skipped, frame.clock)
-        return dumps([self.kind, frame.prev, frame.last, entries, *added])
+        return [self.kind, frame.prev, frame.last, entries, *added]
 
 
 _BODY = octets(0, BODY_BYTES_MAX)
@@ -239,6 +237,7 @@ UP: Final[Link[frames.UpFrame]] = Link(
     Layout(91, frames.LiveFlow, FLAG),
     Layout(96, frames.DataRun, NATURAL, NATURAL, POSITION, optional(NAME), _RUN_BODIES),
     Layout(97, frames.TopicRun, NATURAL, NATURAL, POSITION, _TOPIC, _RUN_STAMPED_BODIES),
+    encode=encode,
 )
 DOWN: Final[Link[frames.DownFrame]] = Link(
     limits.DOWN_FRAME_BYTES_MAX,

@@ -17,7 +17,7 @@ from roamcast.middleware.model.rows import Item
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import INT64_MAX, INT64_MIN
-from roamcast.transport.wire.cbor import TRUNCATED, Reader, read_whole
+from roamcast.transport.wire.cbor import TRUNCATED, Reader, array_head, read_whole
 from roamcast.transport.wire.host import UP, plain_item, plain_token_fields, read_item
 from roamcast.transport.wire.schema import read_vector
 
@@ -55,7 +55,7 @@ def encode_msg(
         skipped: as in `Msg`; only for sessions with a resume token.
         clock: as in `Msg`; only for sessions with a resume token.
     """
-    parts = [_MSG_HEAD, dumps(prev), dumps(last), _array_head(2 * len(entries))]
+    parts = [_MSG_HEAD, dumps(prev), dumps(last), array_head(2 * len(entries))]
     at = prev
     for position, item in entries:
         step = position - at
@@ -73,12 +73,6 @@ def encode_msg(
     added = plain_token_fields(prev, skipped, clock)
     # The first byte of a short array holds its length.
     return b"".join((bytes((data[0] + len(added),)), memoryview(data)[1:], dumps(added)[1:]))
-
-
-def _array_head(count: int) -> bytes:
-    if count < 24:
-        return bytes((0x80 | count,))
-    return b"\x98" + count.to_bytes(1, "big") if count < 256 else b"\x99" + count.to_bytes(2, "big")
 
 
 def decode_up(data: bytes) -> UpFrame:

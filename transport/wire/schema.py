@@ -161,12 +161,12 @@ class Layout(Generic[F]):
         """Read the frame's fields. The cursor is just past the kind number, which `count` elements follow."""
         return self.frame(*[part.read(reader) for part in self.parts[:count]])
 
-    def encode(self, frame: F) -> bytes:
-        """Return the encoded frame."""
+    def plain(self, frame: F) -> list[Any]:
+        """Return the plain form of the frame."""
         values = [getattr(frame, name) for name in self._names]
         while len(values) > self.required and values[-1] == self._defaults[len(values) - 1]:
             values.pop()
-        return dumps([self.kind, *[part.plain(value) for part, value in zip(self.parts, values, strict=False)]])
+        return [self.kind, *[part.plain(value) for part, value in zip(self.parts, values, strict=False)]]
 
 
 class Link(Generic[F]):
@@ -174,9 +174,17 @@ class Link(Generic[F]):
 
     Args:
         version: this side's version, with which an unreadable handshake is compared.
+        encode: converts the plain form of a frame to bytes.
     """
 
-    def __init__(self, bytes_max: int, *layouts: Layout[Any], version: tuple[int, int] = PROTOCOL_VERSION) -> None:
+    def __init__(
+        self,
+        bytes_max: int,
+        *layouts: Layout[Any],
+        version: tuple[int, int] = PROTOCOL_VERSION,
+        encode: Callable[[list[Any]], bytes] = dumps,
+    ) -> None:
+        self._encode = encode
         self._version = version
         self.layouts = layouts
         self._bytes_max = bytes_max
@@ -190,7 +198,7 @@ class Link(Generic[F]):
 
     def encode(self, frame: F) -> bytes:
         """Return the encoded frame. Raises InvariantError if it exceeds the link's size limit."""
-        data = self._by_frame[type(frame)].encode(frame)
+        data = self._encode(self._by_frame[type(frame)].plain(frame))
         ensure(len(data) <= self._bytes_max, f"outgoing {type(frame).__name__} of {len(data)} bytes is too large")
         return data
 

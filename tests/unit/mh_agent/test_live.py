@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 
 from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, BadAddressee, Live
-from roamcast.mh_agent.agent import LIVE_TODO_MAX
 from roamcast.mh_agent.cli import main
 from roamcast.middleware.model.host_frames import Data, Hello, LiveData, LiveMsg, LiveRefused, Ping, Refused
 from roamcast.middleware.model.rows import Kind
@@ -154,17 +153,6 @@ def test_nothing_is_written_for_it(
     assert state.read_bytes() == before and not synced
 
 
-def test_messages_beyond_the_threads_queue_are_dropped_at_once(attached: Agent, station: Any) -> None:
-    with attached._mutex:  # its thread waits for that
-        receipts = [attached.broadcast(b"%d" % i, deadline=1) for i in range(LIVE_TODO_MAX + 6)]
-        attached.broadcast(b"durable")
-    assert [receipt.state for receipt in receipts] == ["sent"] * LIVE_TODO_MAX + ["dropped"] * 6
-    assert {receipt.reason for receipt in receipts[LIVE_TODO_MAX:]} == {"congested"}
-    bodies = [station.expect(LiveData).body for _ in range(LIVE_TODO_MAX)]
-    assert bodies == [b"%d" % i for i in range(LIVE_TODO_MAX)]
-    assert station.expect(Data).body == b"durable" and attached.broadcast(b"x", deadline=1).state == "sent"
-
-
 def test_a_congested_link(attached: Agent, station: Any) -> None:
     """While the station does not read, live messages are dropped and durable ones wait, keeping their order."""
     receipts: list[Any] = []
@@ -179,7 +167,7 @@ def test_a_congested_link(attached: Agent, station: Any) -> None:
         attached.broadcast(b"%d" % i + BODY)
         receipts.append(attached.broadcast(b"between", deadline=1))
     assert attached.wait_for(lambda: not attached._todo, 10)
-    waiting = [decode_up(data) for data in attached._link._out.copy()]
+    waiting = [decode_up(data) for data in attached._link.queue.frames.copy()]
     assert sum(not isinstance(frame, Ping) for frame in waiting) <= durable  # a flood of over a second starts a probe
     bodies = [station.expect(Data, FLOOD_S).body for _ in range(durable)]
     assert bodies == [b"%d" % i + BODY for i in range(durable)]
