@@ -6,6 +6,7 @@ import socket
 import ssl
 import subprocess
 import time
+from functools import cache
 from pathlib import Path
 
 HOST = "127.0.0.1"
@@ -23,6 +24,7 @@ def wait_listening(server: subprocess.Popen[bytes], port: int) -> bool:
     return False
 
 
+@cache
 def tls_context(workdir: Path) -> ssl.SSLContext:
     """Return a client's TLS context for the certificates in `workdir`."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -49,7 +49,7 @@ class Case:
     """The function in rounds.py that runs a round."""
     entrants: tuple[Entrant, ...]
     messages: int
-    """Messages per sender and round."""
+    """Messages per sender and round. See `Series.warm_up` for an exception."""
     rounds: int = 5
     pairs: int = 1
     subscribers: int = 0

@@ -94,11 +94,10 @@ def paced(bodies: Sequence[bytes], rate: float) -> Iterator[bytes]:
 
 @contextmanager
 def _timed() -> Iterator[Json]:
-    """Record the start, the end, and the CPU time of all threads. All processes share the monotonic clock."""
-    cpu_s = time.process_time()
+    """Record the start and the end. All processes share the monotonic clock."""
     result = {"began": time.monotonic()}
     yield result
-    result.update(ended=time.monotonic(), cpu_s=time.process_time() - cpu_s)
+    result["ended"] = time.monotonic()
 
 
 class Commands:

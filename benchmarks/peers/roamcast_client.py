@@ -50,13 +50,13 @@ class RoamcastClient(Client):
         window: deque[Receipt] = deque(maxlen=WINDOW // size)
         for start in range(0, len(bodies), size):
             if len(window) == window.maxlen and window[0].state == "pending":
-                window[0].wait(PATIENCE_S)
+                _wait_answered(window[0])
             if self._batched:
                 batch = bodies[start : start + size]
                 window.append((agent.broadcast_many(batch, to) if to == TOPIC else agent.send_many(to, batch))[-1])
             else:
                 window.append(agent.broadcast(bodies[start], to) if to == TOPIC else agent.send(to, bodies[start]))
-        window[-1].wait(PATIENCE_S)
+        _wait_answered(window[-1])
 
     def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
         deadline = LIVE_DEADLINE_S if self._setup.live else None
@@ -107,6 +107,12 @@ class RoamcastClient(Client):
     def close(self) -> None:
         for agent in self._agents:
             agent.close()
+
+
+def _wait_answered(receipt: Receipt) -> None:
+    """Wait for the station's answer. A refused message needs no error here, because the receiver misses it."""
+    if receipt.wait(PATIENCE_S) == "pending":
+        raise TimeoutError("the station has stopped confirming messages")
 
 
 def _body(event: Event) -> bytes:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from benchmarks.child import Child, Json
+from benchmarks.child import Child, Json, difference
 from benchmarks.peers.bodies import total
 from benchmarks.peers.cases import Case
 from benchmarks.peers.client import TOPIC
 from benchmarks.peers.servers import Deployment
 
 
-def run(deployment: Deployment, case: Case, first: int, count: int) -> Json:
+def run(deployment: Deployment, case: Case, first: int, count: int) -> tuple[Json, dict[str, int]]:
     """Let each sender send `count` messages with numbers from `first` on. Return the figures and the faults."""
     clients = deployment.senders + deployment.receivers
     _ask_all(clients, "prepare", first=first, count=count)
@@ -20,12 +20,12 @@ def run(deployment: Deployment, case: Case, first: int, count: int) -> Json:
     if case.kind == "live":
         figures["delivered"] = 1 - faults["lost"] / count
         faults["lost"] = 0
-    return {"figures": figures, "faults": faults}
+    return {**figures, "messages": count}, faults
 
 
 def _stream(deployment: Deployment, case: Case, count: int) -> Json:
     """Time from the first send until every message is confirmed to its sender and received."""
-    cpu_s = deployment.server_cpu_s()
+    before = deployment.cpu_s()
     for receiver in deployment.receivers:
         receiver.send("receive")
     for sender, receiver in zip(deployment.senders, deployment.receivers, strict=False):
@@ -34,7 +34,7 @@ def _stream(deployment: Deployment, case: Case, count: int) -> Json:
     received = [receiver.answer() for receiver in deployment.receivers]
     seconds = max(each["ended"] for each in sent + received) - min(each["began"] for each in sent)
     messages = count * case.pairs
-    return {"rate": messages / seconds, **_costs(messages, deployment.server_cpu_s() - cpu_s, sent, received)}
+    return {"rate": messages / seconds, **_costs(deployment, before, messages)}
 
 
 def _drain(deployment: Deployment, case: Case, count: int) -> Json:
@@ -42,30 +42,30 @@ def _drain(deployment: Deployment, case: Case, count: int) -> Json:
     (sender,), (receiver,) = deployment.senders, deployment.receivers
     receiver.ask("suspend")
     sender.ask("send", to=receiver.name)
-    cpu_s = deployment.server_cpu_s()
+    before = deployment.cpu_s()
     received = receiver.ask("receive", resume=True)
-    costs = _costs(count, deployment.server_cpu_s() - cpu_s, [], [received])
+    costs = _costs(deployment, before, count)
     return {"rate": count / _seconds(received), "server_us": costs["server_us"], "receiver_us": costs["receiver_us"]}
 
 
 def _round_trip(deployment: Deployment, case: Case, count: int) -> Json:
     """Time each message and its echo. A round trip counts as two messages."""
     (sender,), (receiver,) = deployment.senders, deployment.receivers
-    cpu_s = deployment.server_cpu_s()
+    before = deployment.cpu_s()
     receiver.send("receive", reply_to=sender.name)
     sent = sender.ask("ping", to=receiver.name)
-    received = receiver.answer()
-    return {**sent["trips"], **_costs(2 * count, deployment.server_cpu_s() - cpu_s, [sent], [received])}
+    receiver.answer()
+    return {**sent["trips"], **_costs(deployment, before, 2 * count)}
 
 
 def _offer(deployment: Deployment, case: Case, count: int) -> Json:
     """Send single messages at the case's rate. `offered` is the rate that the sender achieved."""
     (sender,), (receiver,) = deployment.senders, deployment.receivers
-    cpu_s = deployment.server_cpu_s()
+    before = deployment.cpu_s()
     receiver.send("receive")
     sent = sender.ask("offer", to=receiver.name, rate=case.rate)
-    received = receiver.answer()
-    return {"offered": count / _seconds(sent), **_costs(count, deployment.server_cpu_s() - cpu_s, [sent], [received])}
+    receiver.answer()
+    return {"offered": count / _seconds(sent), **_costs(deployment, before, count)}
 
 
 def _ask_all(clients: Sequence[Child], command: str, **fields: object) -> list[Json]:
@@ -78,11 +78,10 @@ def _seconds(timed: Json) -> float:
     return float(timed["ended"] - timed["began"])
 
 
-def _costs(messages: int, server_s: float, sent: Sequence[Json], received: Sequence[Json]) -> Json:
-    sender_s = sum(each["cpu_s"] for each in sent)
-    receiver_s = sum(each["cpu_s"] for each in received)
-    seconds = {"server": server_s, "sender": sender_s, "receiver": receiver_s, "clients": sender_s + receiver_s}
-    return {f"{name}_us": 1e6 * used / messages for name, used in seconds.items()}
+def _costs(deployment: Deployment, before: Json, messages: int) -> Json:
+    used = difference(deployment.cpu_s(), before)
+    used["clients"] = used["sender"] + used["receiver"]
+    return {f"{role}_us": 1e6 * seconds / messages for role, seconds in used.items()}
 
 
 _KINDS: dict[str, Callable[[Deployment, Case, int], Json]] = {

@@ -7,20 +7,17 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from importlib.metadata import version
 from pathlib import Path
-from statistics import median
 
 from benchmarks import mosquitto, nats_server
 from benchmarks.child import Json
 from benchmarks.debian_packages import nats_can_sync
-from benchmarks.peers import rounds, targets
-from benchmarks.peers.bodies import total
+from benchmarks.peers import targets
 from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
 from benchmarks.peers.options import Options
-from benchmarks.peers.servers import Deployment, deploy
+from benchmarks.peers.series import Series
+from benchmarks.peers.servers import deploy
 from benchmarks.plan import Plan
 
-WARM_UP_SHARE = 10
-"""The warm-up sends this fraction of a round's messages."""
 IDLE_S = 5.0
 """The time over which idle servers are measured: one heartbeat interval of the stations."""
 
@@ -37,7 +34,7 @@ def measure(workdir: Path, plan: Plan, options: Options) -> Json:
             plan.progress(case.title)
             (workdir / name).mkdir()
             measured = _measure_case(workdir / name, case, entrants, options.nats_program)
-            cases[name] = {"title": case.title, "messages": case.messages, "entrants": measured}
+            cases[name] = {"title": case.title, "entrants": measured}
     verdicts = targets.judge(cases)
     if options.plot:
         from benchmarks.peers import plot  # importing matplotlib takes a second
@@ -68,45 +65,29 @@ def find_peers(options: Options) -> tuple[list[str], dict[str, str]]:
 
 
 def _measure_case(workdir: Path, case: Case, entrants: Sequence[Entrant], nats_program: str | None) -> Json:
-    """Run a warm-up, the timed rounds, and one more message, which reveals a late duplicate of the last round."""
     with ExitStack() as stack:
-        deployments = {
-            entrant: deploy(stack, workdir / f"{index}-{entrant.system}", case, entrant, nats_program)
+        all_series = [
+            Series(case, deploy(stack, workdir / f"{index}-{entrant.system}", case, entrant, nats_program))
             for index, entrant in enumerate(entrants)
+        ]
+        if case.kind == "paced":
+            _measure_idle(all_series)
+        for series in all_series:
+            series.warm_up()
+        for turn in range(case.rounds):
+            for series in all_series[:: -1 if turn % 2 else 1]:
+                series.measure()
+        return {
+            entrant.label: {"system": entrant.system, **series.finish()}
+            for entrant, series in zip(entrants, all_series, strict=True)
         }
-        idle = _idle_ms_per_s(deployments) if case.kind == "paced" else {}
-        done: dict[Entrant, list[Json]] = {entrant: [] for entrant in entrants}
-        first = 0
-        for turn, count in enumerate([max(1, case.messages // WARM_UP_SHARE), *[case.messages] * case.rounds, 1]):
-            for entrant in entrants[:: -1 if turn % 2 else 1]:
-                if not any(each["faults"]["lost"] for each in done[entrant]):  # each loss costs a long wait
-                    done[entrant].append(rounds.run(deployments[entrant], case, first, count))
-            first += count
-    return {
-        entrant.label: {
-            "system": entrant.system,
-            "faults": total([each["faults"] for each in done[entrant]]),
-            "figures": summarise(
-                [each["figures"] | idle.get(entrant, {}) for each in done[entrant][1 : case.rounds + 1]]
-            ),
-        }
-        for entrant in entrants
-    }
 
 
-def _idle_ms_per_s(deployments: dict[Entrant, Deployment]) -> dict[Entrant, Json]:
-    before = {entrant: deployment.server_cpu_s() for entrant, deployment in deployments.items()}
+def _measure_idle(all_series: Sequence[Series]) -> None:
+    before = [series.deployment.cpu_s()["server"] for series in all_series]
     time.sleep(IDLE_S)
-    return {
-        entrant: {"idle_ms_per_s": 1_000 * (deployment.server_cpu_s() - before[entrant]) / IDLE_S}
-        for entrant, deployment in deployments.items()
-    }
-
-
-def summarise(measured: Sequence[Json]) -> Json:
-    """Return each figure's median, and its values in the order of the rounds."""
-    values = {name: [each[name] for each in measured] for name in (measured[0] if measured else ())}
-    return {name: {"median": median(each), "rounds": each} for name, each in values.items()}
+    for series, cpu_s in zip(all_series, before, strict=True):
+        series.record({"idle_ms_per_s": 1_000 * (series.deployment.cpu_s()["server"] - cpu_s) / IDLE_S})
 
 
 def passed(results: Json) -> bool:

@@ -52,12 +52,17 @@ class Deployment:
     senders: list[Child]
     receivers: list[Child]
 
-    def server_cpu_s(self) -> float:
-        """Return the CPU time of all servers so far."""
+    def cpu_s(self) -> dict[str, float]:
+        """Return the CPU time so far of all processes in each role."""
+        roles = {
+            "server": self.pids,
+            "sender": [child.pid for child in self.senders],
+            "receiver": [child.pid for child in self.receivers],
+        }
         try:
-            return sum(map(process_cpu_s, self.pids))
+            return {role: sum(map(process_cpu_s, pids)) for role, pids in roles.items()}
         except OSError:
-            raise CommandFailed("a server has exited, or this system is not Linux") from None
+            raise CommandFailed("a process has exited, or this system is not Linux") from None
 
 
 def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_program: str | None) -> Deployment:

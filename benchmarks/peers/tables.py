@@ -9,6 +9,7 @@ from benchmarks.peers.targets import NO_VERDICT
 from benchmarks.tables import table
 
 COLUMNS = {
+    "messages": ("per round", ",.0f"),
     "rate": ("messages/s", ",.0f"),
     "delivered": ("delivered", ".1%"),
     "offered": ("offered/s", ",.0f"),
@@ -25,7 +26,8 @@ COLUMNS = {
 NOTES = [
     f"Bodies have {BODY_BYTES} bytes, and every connection is encrypted. Figures are medians of interleaved rounds; "
     "± is half their range, relative to the median.",
-    "us: CPU microseconds per message sent, of all processes in that role. idle ms/s: server CPU without traffic.",
+    "per round: messages per sender. us: CPU microseconds per message sent, of all processes in that role. "
+    "idle ms/s: server CPU without traffic.",
     "Only synced JetStream (sync_interval: always) is as durable as Roamcast, and the targets refer to it. Unsynced "
     "JetStream has the default settings. No peer's client keeps anything on disk.",
     "Other load on the machine distorts the ratios, so a missed target does not change the exit code.",
@@ -38,7 +40,16 @@ def report(results: Json) -> str:
     rows = [_target_row(target) for target in results["targets"]]
     notes += dict.fromkeys(f"No verdict: {target['reason']}." for target in results["targets"] if "reason" in target)
     targets = table("Targets", ["", "measured", "rounds", "target", "verdict"], rows, notes)
-    return "\n".join([*map(_case_table, results["cases"].values()), targets])
+    return "\n".join([*map(_case_table, results["cases"].values()), *_alternatives_table(results["targets"]), targets])
+
+
+def _alternatives_table(targets: list[Json]) -> list[str]:
+    rows = [
+        [target["title"], label, f"{ratio:.3f}"]
+        for target in targets
+        for label, ratio in target["alternatives"].items()
+    ]
+    return [table("Ratios against other JetStream configurations", ["", "against", "measured"], rows)] if rows else []
 
 
 def _case_table(case: Json) -> str:
@@ -53,15 +64,14 @@ def _case_table(case: Json) -> str:
         for label, entrant in entrants.items()
         if (faults := ", ".join(f"{count:,} {fault}" for fault, count in entrant["faults"].items() if count))
     ]
-    title = f"{case['title']} ({case['messages']:,} messages per sender and round)"
-    return table(title, ["", *(COLUMNS[name][0] for name in names)], rows, notes)
+    return table(case["title"], ["", *(COLUMNS[name][0] for name in names)], rows, notes)
 
 
 def _cell(figure: Json | None, style: str) -> str:
     if figure is None:
         return "-"
     text = format(figure["median"], style)
-    if len(figure["rounds"]) > 1 and figure["median"]:
+    if len(set(figure["rounds"])) > 1 and figure["median"]:
         text += f" ±{(max(figure['rounds']) - min(figure['rounds'])) / 2 / figure['median']:3.0%}"
     return text
 

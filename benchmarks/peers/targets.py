@@ -30,6 +30,9 @@ _BATCHED = Entrant("batched")
 _PLAIN = Entrant("plain")
 _SYNCED = Entrant("jetstream")
 
+ALTERNATIVES = (Entrant("unsynced"), Entrant("jetstream", stream_per_pair=True))
+"""Faster configurations of JetStream. Their ratios are reported beside the targets, without a verdict."""
+
 TARGETS = (
     Target("Pipelined, batched: rate / JetStream", "pipelined", "rate", _BATCHED, _SYNCED, "at least", 3),
     Target("Pipelined, batched: server CPU / JetStream", "pipelined", "server_us", _BATCHED, _SYNCED, "at most", 0.6),
@@ -64,17 +67,28 @@ def judge(cases: Json) -> list[Json]:
 
 def _judge(target: Target, entrants: Json) -> Json:
     """Compare the ratio of the medians with the bound. The spread is that of the ratios within each round."""
+    figures = {
+        label: entrant["figures"][target.figure]
+        for label, entrant in entrants.items()
+        if not any(entrant["faults"].values())
+    }
     result = {"title": target.title, "sense": target.sense, "bound": target.bound}
-    figures = []
+    result["alternatives"] = _alternatives(target, figures)
     for entrant in filter(None, (target.subject, target.baseline)):
-        measured = entrants.get(entrant.label)
-        if measured is None or any(measured["faults"].values()):
-            reason = "was not measured" if measured is None else "delivered wrongly"
+        if entrant.label not in figures:
+            reason = "delivered wrongly" if entrant.label in entrants else "was not measured"
             return {**result, "verdict": NO_VERDICT, "reason": f"{entrant.label} {reason}"}
-        figures.append(measured["figures"][target.figure])
-    value, rounds = figures[0]["median"], figures[0]["rounds"]
+    value, rounds = figures[target.subject.label]["median"], figures[target.subject.label]["rounds"]
     if target.baseline is not None:
-        value /= figures[1]["median"]
-        rounds = [ours / theirs for ours, theirs in zip(rounds, figures[1]["rounds"], strict=True)]
+        baseline = figures[target.baseline.label]
+        value /= baseline["median"]
+        rounds = [ours / theirs for ours, theirs in zip(rounds, baseline["rounds"], strict=True)]
     is_met = value >= target.bound if target.sense == "at least" else value <= target.bound
     return {**result, "verdict": MET if is_met else MISSED, "value": value, "low": min(rounds), "high": max(rounds)}
+
+
+def _alternatives(target: Target, figures: Json) -> dict[str, float]:
+    if target.baseline != _SYNCED or target.subject.label not in figures:
+        return {}
+    ours = figures[target.subject.label]["median"]
+    return {each.label: ours / figures[each.label]["median"] for each in ALTERNATIVES if each.label in figures}

@@ -108,6 +108,19 @@ def test_commands_install_only_what_they_need(name, options, extras):
     assert dev.COMMANDS[name].extras_for(options) == extras
 
 
+@pytest.mark.parametrize(
+    ("options", "brokers"),
+    [
+        (["--quick"], []),
+        (["--failover"], ["nats-server"]),
+        (["--peers"], ["mosquitto", "nats-server"]),
+        (["--peers", "--nats-server=mine"], ["mosquitto"]),
+    ],
+)
+def test_benchmarks_unpack_only_the_brokers_that_they_need(options, brokers):
+    assert dev.brokers_for(options) == brokers
+
+
 def test_dev_installs_an_extra_once(tmp_path, monkeypatch):
     targets = []
     monkeypatch.setattr(dev, "VENV", tmp_path)

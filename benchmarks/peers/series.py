@@ -1,0 +1,62 @@
+"""The rounds of one entrant in one case: their sizes, their faults, and the medians of their figures."""
+
+from __future__ import annotations
+
+from statistics import median
+
+from benchmarks.child import Json
+from benchmarks.peers import rounds
+from benchmarks.peers.bodies import total
+from benchmarks.peers.cases import Case
+from benchmarks.peers.client import WINDOW
+from benchmarks.peers.servers import Deployment
+
+WARM_UP_DIVISOR = 10
+ROUND_S = 2.0
+"""The duration to which a long pipelined round is cut."""
+
+
+class Series:
+    """A warm-up, timed rounds, and a closing message. All of them are checked for faults."""
+
+    def __init__(self, case: Case, deployment: Deployment) -> None:
+        self.deployment = deployment
+        self._case = case
+        self._count = case.messages
+        self._sent = 0
+        self._faults = total([])
+        self._values: dict[str, list[float]] = {}
+
+    def warm_up(self) -> None:
+        """Run a short round that is not recorded.
+
+        Pipelined rounds that would take long, as with one sync per message on a slow disk, are then cut to whole
+        windows, and at least two.
+        """
+        figures = self._run(max(1, self._count // WARM_UP_DIVISOR))
+        if self._case.kind == "stream":
+            windows = int(ROUND_S * figures["rate"] / self._case.pairs / WINDOW)
+            self._count = min(self._count, max(2, windows) * WINDOW)
+
+    def measure(self) -> None:
+        """Run a round and record its figures."""
+        self.record(self._run(self._count))
+
+    def record(self, figures: Json) -> None:
+        """Add one value to each of these figures."""
+        for name, value in figures.items():
+            self._values.setdefault(name, []).append(value)
+
+    def finish(self) -> Json:
+        """Send one more message, which reveals a late duplicate of the last round. Return the faults and figures."""
+        self._run(1)
+        figures = {name: {"median": median(values), "rounds": values} for name, values in self._values.items()}
+        return {"faults": self._faults, "figures": figures}
+
+    def _run(self, count: int) -> Json:
+        if self._faults["lost"]:  # each further loss could cost a long wait
+            return {}
+        figures, faults = rounds.run(self.deployment, self._case, self._sent, count)
+        self._sent += count
+        self._faults = total([self._faults, faults])
+        return figures
