@@ -138,7 +138,11 @@ class Reader:
 
     def integer(self, minimum: int, maximum: int) -> int:
         """Read an integer in the inclusive range."""
-        (value,) = self.integers(1)
+        value = self.data[self.pos]
+        if value < 24:  # encoded in its first byte
+            self.pos += 1
+        else:
+            (value,) = self.integers(1)
         if not minimum <= value <= maximum:
             raise self.error(f"{value} is not within {minimum}..{maximum}")
         return value

@@ -70,6 +70,8 @@ def group(*parts: Field) -> Field:
             raise reader.error(f"array of {len(parts)} expected")
         return tuple([part.read(reader) for part in parts])
 
+    if all(part.plain is _identity for part in parts):
+        return Field(read, list)
     return Field(read, lambda values: [part.plain(value) for part, value in zip(parts, values, strict=True)])
 
 
@@ -100,6 +102,8 @@ def optional(field: Field) -> Field:
             return None
         return field.read(reader)
 
+    if field.plain is _identity:
+        return Field(read)
     return Field(read, lambda value: None if value is None else field.plain(value))
 
 
@@ -155,6 +159,7 @@ class Layout(Generic[F]):
         self.required = len(parts)
         self._names = [field.name for field in declared]
         self._defaults = [field.default for field in declared]
+        self._converted = [(i, part.plain) for i, part in enumerate(self.parts) if part.plain is not _identity]
         ensure(len(self._names) == len(self.parts), f"{frame.__name__}: one layout part for each field")
 
     def read(self, reader: Reader, count: int) -> F:
@@ -166,7 +171,10 @@ class Layout(Generic[F]):
         values = [getattr(frame, name) for name in self._names]
         while len(values) > self.required and values[-1] == self._defaults[len(values) - 1]:
             values.pop()
-        return [self.kind, *[part.plain(value) for part, value in zip(self.parts, values, strict=False)]]
+        for i, plain in self._converted:
+            if i < len(values):
+                values[i] = plain(values[i])
+        return [self.kind, *values]
 
 
 class Link(Generic[F]):
