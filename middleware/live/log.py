@@ -24,8 +24,8 @@ class LiveLog:
 
     def __init__(self, station: StationState) -> None:
         self._station = station
-        self._logged: Counter[str] = Counter()
-        """The counters at the end of the previous tick."""
+        self._logged: dict[str, int] = {}
+        """The drops logged so far, by cause."""
         self._by_slot: Counter[tuple[str, int]] = Counter()
         """This tick's drops by (cause, origin), where the origin is known."""
 
@@ -51,8 +51,7 @@ class LiveLog:
 
     def delivered(self, message_id: Id, reading: int, hosts: int) -> None:
         """Log a delivery to `hosts` hosts at the current end of the log. `reading` is the live clock."""
-        if hosts:
-            self._station.log(HANDED, message_id[1], message_id[0], self._station.table.last_position, reading, hosts)
+        self._station.log(HANDED, message_id[1], message_id[0], self._station.table.last_position, reading, hosts)
 
     def dropped(self, cause: str, slot: int) -> None:
         """Attribute one of this tick's counted drops to the origin `slot`."""
@@ -60,13 +59,10 @@ class LiveLog:
 
     def flush(self, counts: Mapping[str, int]) -> None:
         """Log the drops of this tick. `counts` holds the totals by cause since the start."""
-        if counts == self._logged:
-            return
         for cause, count in counts.items():
-            missed = count - self._logged[cause]
-            if missed and cause not in _NO_MISSES:
+            if cause not in _NO_MISSES and (missed := count - self._logged.get(cause, 0)):
                 self._miss(cause, missed)
-        self._logged = Counter(counts)
+                self._logged[cause] = count
         self._by_slot.clear()
 
     def _miss(self, cause: str, missed: int) -> None:

@@ -50,7 +50,10 @@ class FloorQueue:
 
         Entries beyond a removed station's cut do not block. An unknown slot does: its station is about to join.
         """
-        return next((row for row in cast.floor if self._lacks(*row)), None)
+        for row in cast.floor:
+            if self._lacks(*row):
+                return row
+        return None
 
     def _lacks(self, slot: int, n: int) -> bool:
         table = self._station.table

@@ -168,7 +168,7 @@ class Live:
             message.stamp,
             message.delta,
             message.past.rest,
-            tuple((slot, n) for slot, n in enumerate(floor) if n),
+            tuple([(slot, n) for slot, n in enumerate(floor) if n]),
             max(0, min(frame.deadline, message.delta)),
             record.host_id[0],
             record.host_id[1] & 0xFFFFFFFF,
@@ -273,9 +273,7 @@ class Live:
         if cast.stamp + cast.delta < self.core.newest:
             self.counts["overtaken"] += 1  # a station with a fast clock may already have sent a successor
             return "overtaken"
-        first_effect = len(station.out)
-        self._collect_revoked()
-        self._downlink.flush(early=True)
+        self._emit_entries()
         groups: dict[int, list[Channel]] = {}
         for channel in self._channels(cast):
             end = self._downlink.end_of(channel)
@@ -283,21 +281,36 @@ class Live:
                 groups.setdefault(end, []).append(channel)
             else:
                 self.counts["unready"] += 1
-        sender = station.name_of(cast.host)
+        if not groups:
+            return ""
         topic = station.topic_name(cast.addressee) if cast.kind is Kind.TOPIC else ""
+        content = message_id, station.name_of(cast.host), cast.incarnation32, cast.kind, topic, left, at, cast.body
+        hosts = 0
         for last, channels in groups.items():
-            frame = LiveMsg(last, message_id, sender, cast.incarnation32, cast.kind, topic, left, at, cast.body)
-            self.counts["given"] += len(channels)
-            self.sends += len(channels)
+            hosts += len(channels)
             plain, with_token = self._downlink.by_token(channels)
             if plain:
-                station.out.append(SendLive(plain, frame))
+                self._emit(SendLive(plain, LiveMsg(last, *content)))
             if with_token:
                 past = station.vector() if last < station.table.last_position else ()
-                station.out.append(SendLive(with_token, replace(frame, past=past, clock=station.hlc)))
-        self._log.delivered(message_id, self.core.clock, sum(map(len, groups.values())))
-        self._early += [effect for effect in station.out[first_effect:] if isinstance(effect, Deliver | SendLive)]
+                self._emit(SendLive(with_token, LiveMsg(last, *content, past, station.hlc)))
+        self.counts["given"] += hosts
+        self.sends += hosts
+        self._log.delivered(message_id, at, hosts)
         return ""
+
+    def _emit_entries(self) -> None:
+        """Emit the shared frames of the entries delivered so far, which precede the next live message."""
+        out = self.station.out
+        first = len(out)
+        self._collect_revoked()
+        self._downlink.flush(early=True)
+        if len(out) > first:
+            self._early += [effect for effect in out[first:] if isinstance(effect, Deliver)]
+
+    def _emit(self, effect: SendLive) -> None:
+        self.station.out.append(effect)
+        self._early.append(effect)
 
     def _channels(self, cast: LiveCast) -> list[Channel]:
         """Return the channels of the audience, without the sender."""

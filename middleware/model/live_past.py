@@ -51,6 +51,8 @@ class Lists:
     def without(self, before: int) -> Lists:
         """Return the lists without timestamps below `before`; this same object if there are none."""
         rest = _without(self.rest, before)
+        if not self.each:
+            return self if rest is self.rest else Lists(rest)
         each = {slot: _without(past, before) for slot, past in self.each.items()}
         is_same = rest is self.rest and all(past is self.each[slot] for slot, past in each.items())
         return self if is_same else lists_of(rest, each)
@@ -58,6 +60,8 @@ class Lists:
 
 def lists_of(rest: Past, each: Mapping[int, Past]) -> Lists:
     """Return `Lists` in canonical form: sorted by slot, and without lists that equal `rest`."""
+    if not each:
+        return Lists(rest)
     return Lists(rest, {destination: past for destination, past in sorted(each.items()) if past != rest})
 
 
@@ -80,7 +84,7 @@ class HorizonRule:
 
     def sent(self, past: Past, message: Id) -> Past:
         """Return a destination's list after `message` is sent there: the message implies all its predecessors."""
-        return self._cut({message[1]: message[0]}, 0)
+        return Past((), message[0]) if self._entries_max == 0 else Past((message,))
 
     def joined(self, mine: Past, carried: Past) -> Past:
         """Return the union of two lists for the same destination."""

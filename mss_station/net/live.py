@@ -69,6 +69,11 @@ class LivePort:
         del self._dealers[slot]
         self.output.drop(slot)
 
+    @property
+    def has_peers(self) -> bool:
+        """Whether there is any peer to send to."""
+        return bool(self._dealers)
+
     def broadcast(self, data: bytes, lifetime: int, to: Iterable[int] | None = None) -> None:
         """Send to the linked peers in `to`, or to all. Where the queue is full, wait up to `lifetime` microseconds."""
         now = self.now()

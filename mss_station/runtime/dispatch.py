@@ -139,7 +139,8 @@ class Dispatcher:
 
     def _broadcast(self, effect: Broadcast) -> None:
         if isinstance(effect.frame, LiveCast):
-            self._peers.live.broadcast(encode_peer(effect.frame), effect.frame.delta, effect.to)
+            if self._peers.live.has_peers:
+                self._peers.live.broadcast(encode_peer(effect.frame), effect.frame.delta, effect.to)
             return
         frame = self._with_items(effect.frame)
         if frame is not None:
