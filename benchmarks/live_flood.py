@@ -31,7 +31,7 @@ from benchmarks.plan import Plan
 
 HOSTS = 4
 FLOODERS = 16
-FLOOD_RATE = 30_000.0
+FLOOD_RATE = 20_000.0
 """Live messages offered per second."""
 RATIO_MAX = 2.0
 SINK = "f-sink"

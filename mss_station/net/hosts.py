@@ -82,7 +82,7 @@ QUEUED_SHARE_MAX: Final = 0.75
 """The share of its lifetime that a live message may spend in its host's queue. The rest is for the way to its
 recipients; without that reserve, all messages of a lasting flood would expire on the way."""
 FLOOD_RATIO: Final = 8
-"""A `drain` is flooded if it reads this many live messages for each other frame."""
+"""A `drain` stops once it has read this many live messages for each other frame, so that those are not delayed."""
 
 BUSY: Final = LiveRefused("busy", "the station has no time for more live messages; send fewer")
 CHANNELS_KNOWN_MAX: Final = 65_536
@@ -171,7 +171,7 @@ class HostPort:
         self.failed: dict[bytes, Failure] = {}
         """The channels with a failed send since the last `report`."""
         self.is_flooded = False
-        """Whether the last `drain` found a few other frames in a flood of live ones. They must not wait for its end."""
+        """Whether the last `drain` stopped amid live messages. Other frames may be among the unread ones."""
         self.live_input: FairQueues[int, Waiting] = FairQueues()
         """The live messages that wait for `feed_live`, by host number."""
         self.live_output: LiveOutput[bytes, zmq.Frame] = LiveOutput(
@@ -201,6 +201,7 @@ class HostPort:
         known = self._known
         backlogs = self._streams.backlogs
         live = self.live_input
+        self.is_flooded = False
         queued = count = 0
         while count < limit:
             try:
@@ -226,6 +227,10 @@ class HostPort:
                 if dropped := live.put(owner.number, Waiting(channel, owner, data, now), len(data)):
                     self._report_dropped("live_shed", dropped, channel, now)
                 queued += 1
+                if count == limit or count > queued:
+                    self.is_flooded = queued >= FLOOD_RATIO * (count - queued)
+                    if self.is_flooded:
+                        break
                 continue
             if live.size and owner.number in live and not data.startswith(OVERTAKING_UP, 1):
                 self._feed_earlier_live(channel, owner.number, now, feed)
@@ -238,7 +243,6 @@ class HostPort:
                 count += len(frame.messages[1:])
             if channel in backlogs:
                 self._streams.flush(channel)
-        self.is_flooded = 0 < (count - queued) * FLOOD_RATIO <= queued
         return count
 
     def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:

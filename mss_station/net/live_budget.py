@@ -1,8 +1,8 @@
 """The amount of live work that a station may do before it looks for durable work again.
 
 An idle station works on live messages without pause, in slices that are shorter than a commit. While other work waits,
-live messages get only the credit that they have saved: a sixth of the time, less all that they have used. A flood
-therefore has no credit, and delays a durable message by the rest of one slice.
+live messages get only their credit: a sixth of the time since their last slice, less the work done since it began. A
+flood therefore has no credit, and delays a durable message by the rest of one slice.
 
 Work is counted, not timed, so a thread that is descheduled loses no credit. Its unit is the nominal microsecond.
 """
@@ -12,18 +12,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-MESSAGE_COST: Final = 40
+MESSAGE_COST: Final = 64
 """The cost of decoding, ordering and encoding a message."""
-FRAME_COST: Final = 4
+FRAME_COST: Final = 8
 """The cost of sending one frame, or of dropping one undecoded."""
 BYTES_PER_COST: Final = 256
 """The bytes of a message that add one to its cost."""
 
-SLICE: Final = 400
+SLICE: Final = 512
 """The work of an idle station between two polls."""
 SHARE_DIVISOR: Final = 6
 """Credit grows by 1/SHARE_DIVISOR of the time that passes, so that endless durable work cannot starve live messages."""
-CREDIT_MAX: Final = 4 * SLICE
+CREDIT_MAX: Final = 3 * SLICE
 
 
 class LiveBudget:
@@ -43,9 +43,9 @@ class LiveBudget:
         self._shared_at: int | None = None
 
     def grant_slice(self, now: int) -> None:
-        """Begin a step of one slice. Slices use up the credit, but leave little debt. `now` is as in `grant_credit`."""
+        """Begin a step of one slice. It replaces the credit or debt. `now` is as in `grant_credit`."""
         self.grant_credit(now)
-        self._credit = max(self._credit, -SLICE)
+        self._credit = 0
         self.left = SLICE
 
     def grant_slice_once(self, now: int) -> None:

@@ -293,7 +293,7 @@ class Engine:
         if not self._tick_open:
             due = (self._timer_at, self.hosts.next_report(now))
             if self._primed and not any(at is not None and at <= now for at in due):
-                self._live.run(now, self._feed_host, self.feed_peer, is_idle=self._inputs < INPUTS_MAX)
+                self._live.run(now, self._feed_host, self.feed_peer, is_idle=True)
                 return self._tick_open  # a tick of live messages has nothing to gain from waiting
             self.open_tick()
         self._live.run(self._opened_at, self._feed_host, self.feed_peer, is_idle=False)

@@ -34,7 +34,8 @@ class LiveStep:
         if self.next_deadline() is None:
             return
         hosts, live, budget = self._hosts, self._live, self._live.budget
-        if is_idle:
+        is_flooded, hosts.is_flooded = hosts.is_flooded, False
+        if is_idle and not is_flooded:  # in a flood, reading comes first
             budget.grant_slice(now)
         else:
             budget.grant_credit(now)

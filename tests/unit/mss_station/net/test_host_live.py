@@ -85,9 +85,9 @@ def test_a_flood_loses_its_oldest_messages_and_its_host_is_notified_once_a_secon
     assert [(channel, frame.code) for channel, frame in reported if isinstance(frame, LiveRefused)] == [(A, "busy")] * 2
 
 
-@pytest.mark.parametrize(("others", "is_flooded"), [(0, False), (1, True), (32, False)])
-def test_a_drain_reports_a_few_other_frames_in_a_flood(
-    make_port: Callable[..., Port], others: int, is_flooded: bool
+@pytest.mark.parametrize(("others", "read", "is_flooded"), [(0, 64, True), (1, 9, True), (32, 64, False)])
+def test_a_drain_stops_soon_after_a_few_other_frames_in_a_flood(
+    make_port: Callable[..., Port], others: int, read: int, is_flooded: bool
 ) -> None:
     """The station then commits them without reading on."""
     port = make_port()
@@ -95,7 +95,7 @@ def test_a_drain_reports_a_few_other_frames_in_a_flood(
         port.router.arrive(B, "host:bob", encode_up(Ack(1, 7)))
     for _ in range(100):
         port.router.arrive(A, "host:ann", LIVE)
-    port.drain(limit=64)
+    assert port.port.drain(64, 0, lambda *fed: None) == read
     assert port.port.is_flooded == is_flooded
 
 
