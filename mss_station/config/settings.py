@@ -345,7 +345,8 @@ SETTINGS: Final = {
         Setting(
             "spacing-us",
             Kind.COUNT,
-            "Microseconds between ticks per attached host. Larger values batch more work; 0 gives the lowest latency.",
+            "Microseconds between ticks for each host that a tick delivers to. Larger values batch more work; 0 gives "
+            "the lowest latency.",
             20,
             0,
             SECOND,

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from typing import Any, Final, cast
 
 from roamcast.middleware.model.config_records import Version
-from roamcast.middleware.model.effects import Effect, Persist, Renew
-from roamcast.middleware.model.host_frames import Move, NoSession, UpFrame
+from roamcast.middleware.model.effects import Deliver, Effect, Persist, Renew
+from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
@@ -38,6 +38,7 @@ from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.item_budget import ItemBudget
 from roamcast.mss_station.runtime.live_step import LiveStep
 from roamcast.mss_station.runtime.participant import Participant
+from roamcast.mss_station.runtime.spacing import TickSpacing
 from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.loop import Callback, EventLoop
 
@@ -49,8 +50,6 @@ HOST_CHUNK: Final = 64
 """The number of host frames read between two checks of the clock."""
 HOST_READ_MAX: Final = 5 * MS
 """The longest time spent reading host frames per poll."""
-SPACING_MAX: Final = 20 * MS
-"""The upper bound on the tick spacing, which grows with the number of attached hosts."""
 FLUSH_MAX: Final = 2 * SECOND
 """The longest time that a stopping station waits for its peers to store its entries."""
 
@@ -76,8 +75,7 @@ class Engine:
     Args:
         replicator: Configuration replication, which is the first participant.
         participants: The other participants, in the order in which they are called.
-        spacing_per_host: Microseconds of tick spacing for each attached host. A tick costs one send per host, so
-            stations with many hosts batch more.
+        spacing_per_host: Microseconds of tick spacing for each host that a tick delivers to; see `TickSpacing`.
     """
 
     def __init__(
@@ -113,7 +111,7 @@ class Engine:
         self._registry = registry
         self._current = current
         self._dispatcher = dispatcher
-        self._spacing_per_host = spacing_per_host
+        self._spacing = TickSpacing(spacing_per_host)
         self._participants: tuple[Participant, ...] = (replicator, *participants)
         self._receivers = {kind: each for each in self._participants for kind in each.frame_types}
         self._live = LiveStep(hosts, peers)
@@ -126,9 +124,9 @@ class Engine:
 
         self._tick_open = False
         self._opened_at = 0
-        self._close_at = 0
-        """The earliest time at which the open or next tick closes, unless it is full."""
         self._inputs = 0
+        self._acks = 0
+        """The number of ACK frames among the inputs."""
         self._after_commit: list[Callable[[bool], None]] = []
         self._timer_at: int | None = 0
         """The next deadline of the core and the participants. Only a tick changes it."""
@@ -299,6 +297,11 @@ class Engine:
         self._live.run(self._opened_at, self._feed_host, self.feed_peer, is_idle=False)
         return self._inputs >= INPUTS_MAX or now >= self._close_at
 
+    @property
+    def _close_at(self) -> int:
+        """The earliest time at which the open tick closes, unless it is full."""
+        return self._spacing.closes_at(only_acks=0 < self._acks == self._inputs)
+
     def _continue_stopping(self, now: int) -> None:
         if self.committer.state == CLOSED or (self._stop_at is not None and now >= self._stop_at):
             self.loop.stop()
@@ -339,6 +342,7 @@ class Engine:
         self.open_tick()
         core = self._current.core
         core.receive_host(channel, number, frame)
+        self._acks += type(frame) is Ack
         if core.stored_bytes > self._disk.log_limit:
             self._disk.stop_intake()
             self._update_backpressure()
@@ -424,8 +428,9 @@ class Engine:
             writes += more_writes
             effects += logged
         self._tick_open = False
-        self._inputs = 0
-        self._close_at = now + min(len(core.attached_channels) * self._spacing_per_host, SPACING_MAX)
+        self._inputs = self._acks = 0
+        sends = sum([len(effect.channels) for effect in effects if type(effect) is Deliver])
+        self._spacing.tick_closed(now, min(sends, len(core.attached_channels)))
         return Batch(writes, effects, self._pop_callbacks())
 
     def _commit(self, batch: Batch) -> bool:
@@ -488,7 +493,7 @@ class Engine:
         self._reload_requested = False
         # A handler may have opened the next tick already. Its input went to the discarded core.
         self._tick_open = False
-        self._inputs = 0
+        self._inputs = self._acks = 0
         for discarded in self._pop_callbacks():
             discarded(False)
 

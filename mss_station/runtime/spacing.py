@@ -1,0 +1,42 @@
+"""The time for which a tick stays open to collect more input. Times are monotonic microseconds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from roamcast.middleware.model.settings import MS, SECOND
+
+SPACING_MAX: Final = 20 * MS
+ACKS_EXPECTED_FOR: Final = 2 * SECOND
+"""The time after a delivery within which its hosts acknowledge it. Agents wait up to a second."""
+
+
+class TickSpacing:
+    """The earliest time at which the next tick closes, unless it is full.
+
+    A tick costs one send for each host that it writes to, however many messages it has. The wait therefore grows with
+    the hosts that the previous tick wrote to, and idle hosts delay no message. A tick with nothing but ACK frames waits
+    as long as after the largest recent delivery, so that the answers of its hosts share a few ticks.
+
+    Args:
+        per_host: The wait for each host.
+    """
+
+    def __init__(self, per_host: int) -> None:
+        self._per_host = per_host
+        self._closed_at = 0
+        self._wait = 0
+        self._ack_wait = 0
+        self._ack_wait_until = 0
+
+    def tick_closed(self, now: int, hosts: int) -> None:
+        """Start the wait for the next tick. `hosts` is the number of hosts to which this one delivers."""
+        self._closed_at = now
+        self._wait = min(hosts * self._per_host, SPACING_MAX)
+        if self._wait >= self._ack_wait or now >= self._ack_wait_until:
+            self._ack_wait = self._wait
+            self._ack_wait_until = now + ACKS_EXPECTED_FOR
+
+    def closes_at(self, *, only_acks: bool) -> int:
+        """Return when the open tick closes."""
+        return self._closed_at + (self._ack_wait if only_acks else self._wait)
