@@ -125,7 +125,11 @@ class Failover:
     def run_timers(self) -> None:
         """Check whether the station is isolated: periodically, and in every tick while it is."""
         station = self.station
-        if station.now < self._check_at and not self.is_isolated:
+        if not self.is_isolated and not self._is_on:
+            self._check_at = 0
+            self._copied_at = station.now
+            return
+        if not self.is_isolated and station.now < self._check_at:
             return
         self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if self._is_on else 0
         was_isolated, self.is_isolated = self.is_isolated, self._lacks_peers()

@@ -1,5 +1,8 @@
 """Compose and schedule CLAIMS frames, and poll peers whose acknowledgements are overdue.
 
+A round of CLAIMS costs one frame for each pair of stations, far more than a lone message. Acknowledgements that
+nothing waits for are therefore collected for longer in a larger group (`routine_interval`).
+
 CLAIMS normally go only to near stations. The membership rules wait for the view of every member, so CLAIMS go directly
 to all stations whenever the view changes, and at every heartbeat while a removal is unsettled. A far station that has
 reported a different view is polled, and answers only the poller. See docs/internals/clusters.md.
@@ -11,6 +14,7 @@ from collections.abc import Sequence
 
 from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.model.effects import Broadcast, Effect, SendPeer
+from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import Beyond, Claims
 from roamcast.middleware.model.view import GroupView
 
@@ -18,6 +22,15 @@ Entries = tuple[tuple[int, int], ...]
 
 NO_MARK = 0
 """The `Beyond.mark` of a station that is not a gateway. It only reports silent gateways."""
+ROUTINE_TICKS_MAX = 50
+"""The upper limit of `routine_interval`, in units of `Settings.claims_tick`."""
+ACKNOWLEDGEMENTS_PER_WINDOW = 4
+"""The number of CLAIMS frames with which a station acknowledges one send window without delay."""
+
+
+def routine_interval(settings: Settings, peers: int) -> int:
+    """Return the shortest time between two CLAIMS frames without urgent content, for a station with `peers`."""
+    return settings.claims_tick * min(max(1, peers**2), ROUTINE_TICKS_MAX)
 
 
 class Announcing:
@@ -57,16 +70,17 @@ class Announcing:
     def tick(self, now: int, hlc: int, sent: int) -> list[Effect]:
         """Return the CLAIMS that are due. `sent` is the highest number of this station's stream transmitted so far."""
         state = self._state
+        if not state.peers:
+            return []
         want = self._poll(now)
-        pending = state.dirty or self.full_pending or bool(want) or bool(self._far_requests)
-        due = (pending and now >= self._claims_at + state.settings.claims_tick) or now >= self.full_due
+        due = now >= self._claims_due(is_polling=bool(want))
         out: list[Effect] = []
         for origin in sorted(self._copy_requests):
             if not due or origin in state.place.far:
                 stored = ((origin, state.table.origins[origin].stored),)
                 out.append(SendPeer(origin, Claims(False, stored, (), (), sent, hlc, (), state.view_exchange.report())))
         self._copy_requests.clear()
-        if not state.peers or not due:
+        if not due:
             return out
         if self._far_requests:
             frame = self.full(hlc, sent)
@@ -80,6 +94,26 @@ class Announcing:
     def full_due(self) -> int:
         """The time of the next heartbeat."""
         return self._full_at + self._state.settings.heartbeat
+
+    def _claims_due(self, is_polling: bool) -> int:
+        """Return when the next CLAIMS frame is due."""
+        state = self._state
+        if is_polling or self.full_pending or self._far_requests or (state.dirty and self._is_awaited()):
+            interval = state.settings.claims_tick
+        elif state.dirty:
+            interval = routine_interval(state.settings, len(state.place.near))
+        else:
+            return self.full_due
+        return min(self._claims_at + interval, self.full_due)
+
+    def _is_awaited(self) -> bool:
+        """Return whether a send window, a change of membership or a repair may be waiting for this station's CLAIMS."""
+        state = self._state
+        exchange = state.view_exchange
+        if state.disconnected or exchange.report() != self._announced_view:
+            return True
+        unacknowledged = sum(state.accepted.claims[state.own]) - sum(self._announced[0])
+        return unacknowledged * ACKNOWLEDGEMENTS_PER_WINDOW >= state.settings.send_window
 
     def _receivers(self, now: int, want: tuple[int, ...]) -> tuple[int, ...] | None:
         """Return the receivers of the next CLAIMS frame; None for all peers."""
@@ -123,7 +157,7 @@ class Announcing:
         state = self._state
         if self._want_all:
             return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
-        if now < state.progress + state.patience:
+        if now < self._overdue_at:
             return ()
         want = tuple(self._lagging(now))
         if not want or now < self._poll_due(want):
@@ -132,20 +166,23 @@ class Announcing:
         state.patience = min(2 * state.patience, state.settings.poll_timeout_max)
         return want
 
+    @property
+    def _overdue_at(self) -> int:
+        """The time at which acknowledgements are overdue on an instant link. A peer and a gateway may delay them."""
+        state = self._state
+        delay = routine_interval(state.settings, len(state.peers)) - state.settings.claims_tick
+        return state.progress + state.patience + 2 * delay
+
     def _poll_due(self, lagging: Sequence[int]) -> int:
         """Return when the nearest of the lagging peers should have acknowledged."""
-        state = self._state
-        return state.progress + state.patience + min(map(state.timing.allowance, lagging))
+        return self._overdue_at + min(map(self._state.timing.allowance, lagging))
 
     def next_deadline(self, now: int) -> int:
         """Return when `tick` must be called next."""
-        state = self._state
-        due = [self.full_due]
-        if state.dirty or self.full_pending or self._want_all or self._far_requests:
-            due.append(self._claims_at + state.settings.claims_tick)
-        if state.progress + state.patience < min(due) and (lagging := self._lagging(now)):
-            due.append(self._poll_due(lagging))
-        return min(due)
+        due = self._claims_due(is_polling=self._want_all)
+        if self._overdue_at < due and (lagging := self._lagging(now)):
+            return min(due, self._poll_due(lagging))
+        return due
 
     # ---- content ----
 

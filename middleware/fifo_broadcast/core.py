@@ -138,6 +138,8 @@ class FifoEntity(PeerState):
                 return [], [self._rollback_alarm(sender, batch.rows[-1].n)]
             return [], [Reject(sender, "bad-origin", f"DATA of stream {origin}")]
         if origin != sender and not (self._repair.was_asked(sender, origin) or self.place.may_forward(sender, origin)):
+            if all(row.n <= self.table.origins[origin].stored for row in batch.rows):
+                return [], []  # a late answer to a request that has been met since
             return [], [Reject(sender, "bad-origin", f"station {sender} sent rows of {origin} unasked")]
         rows = self.table.origins[origin]
         early = self._early[origin]
@@ -219,7 +221,7 @@ class FifoEntity(PeerState):
             self._announcing.wanted_by(sender)
             if claims.full:  # the sender has probably restarted and forgotten the base of the deltas
                 self.stamps.reset_sent()
-        for slot in self.origins:
+        for slot in (sender, *(slot for slot, _ in claims.stored)):
             self._repair.update(slot, now)
         return []
 

@@ -74,6 +74,9 @@ class Forwarding:
         stored = state.table.origins[state.own].stored
         if self.sent >= stored:
             return []
+        if not state.peers:
+            self.sent = stored
+            return []
         rows = self._window([i for i in state.place.near if state.is_live(i, now)], state.own, self.sent)
         if not rows:
             return []

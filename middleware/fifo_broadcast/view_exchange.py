@@ -17,6 +17,8 @@ class ViewExchange:
         self.views: dict[int, GroupView] = {}
         """The last view that each current peer has reported to this process."""
         self._summary = _summarize(view)
+        self._report: GroupView | None = None
+        """The result of `report`, if it cannot change before the view does."""
         self._own = own
         self._table = table
 
@@ -24,17 +26,20 @@ class ViewExchange:
         """Apply a new view of this station, and forget the reports of removed peers."""
         self.view = view
         self._summary = _summarize(view)
+        self._report = None
         for slot in view.closed:
             self.views.pop(slot, None)
 
     def report(self) -> GroupView:
         """Return the view for CLAIMS. It includes a `Closing` until every peer reports that removal as final."""
+        if self._report is not None:
+            return self._report
         view = self.view
-        return GroupView(
-            *self._summary,
-            view.serving,
-            tuple(self._closing(slot, end) for slot, end in view.closed.items() if not self._final_everywhere(slot)),
-        )
+        ended = view.closed.items()
+        closings = tuple(self._closing(slot, end) for slot, end in ended if not self._final_everywhere(slot))
+        report = GroupView(*self._summary, view.serving, closings)
+        self._report = None if ended else report
+        return report
 
     def _closing(self, ended: int, successor: int) -> Closing:
         origins = self._table.origins

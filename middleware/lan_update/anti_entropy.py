@@ -274,7 +274,7 @@ class Sessions:
         """Send a packet to every peer that has queued content and no packet in flight."""
         replica = self._replica
         for peer, session in list(self.sessions.items()):
-            if session.flight is not None:
+            if session.flight is not None or (session.is_idle() and peer in replica.peers):
                 continue
             packet = make_packet(session, replica, self._settings, self._number + 1, stale)
             if packet is not None:

@@ -61,6 +61,8 @@ class Group:
         view = self.station.view
         if reported is None:
             return True
+        if not view.closed and reported == self.station.fifo.view_exchange.report():
+            return True
         if self._halt_if_removed(reported):
             return False
         view = replace(view, members=tuple(sorted({*view.members, *reported.members})))

@@ -30,7 +30,7 @@ class Settings:
     message_bytes_max: int = 256 << 10
     """The largest message body that a host may send."""
     claims_tick: int = 20 * MS
-    """The shortest interval between two CLAIMS frames."""
+    """The shortest interval between two CLAIMS frames. See `fifo_broadcast.announcing` for longer ones."""
     nack_timeout: int = 60 * MS
     """The wait before missing entries are requested. It doubles with each unanswered request."""
     poll_timeout: int = 120 * MS

@@ -196,7 +196,7 @@ MUTANTS = (
         Edit(
             "middleware/fifo_broadcast/announcing.py",
             "Announcing._poll",
-            "now < state.progress + state.patience",
+            "now < self._overdue_at",
             "True",
         ),
         Edit("middleware/fifo_broadcast/announcing.py", "Announcing.next_deadline", "self._lagging(now)", "[]"),

@@ -152,6 +152,13 @@ def test_a_third_party_may_send_entries_only_on_request(group, make_row):
     assert (slot, type(reject), reject.source, reject.code) == (3, Reject, 2, "bad-origin")
 
 
+def test_a_late_answer_of_a_third_party_is_no_fault(group, make_row):
+    group.submit(1)
+    group.deliver()
+    group.deliver_frame(2, 3, DataBatch(1, (make_row(1, 1),)))
+    assert (group.stored(3, 1), group.faults) == (1, [])
+
+
 def test_repairs_under_random_faults_keep_order_and_lose_nothing(make_group):
     """With 30 % loss, 20 % duplicates and reordering, all entries arrive and no level is ever too high."""
     for seed in range(10):

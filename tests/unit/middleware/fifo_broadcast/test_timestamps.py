@@ -186,8 +186,8 @@ def test_retransmissions_use_absolute_values(group: Any) -> None:
     group.lose = lambda source, target, frame: False
     group.sent.clear()
     group.run(SECOND)
-    (repair,) = group.sent_of(DataBatch)
-    assert [(row.stamp, row.steps) for row in repair.rows] == [(((2, 6),), None), (((2, 7),), None)]
+    repaired = [row for batch in group.sent_of(DataBatch) for row in batch.rows]
+    assert [(row.stamp, row.steps) for row in repaired] == [(((2, 6),), None), (((2, 7),), None)]
     submit(group, 1, (2, 8))
     group.run(SECOND)
     assert is_same_everywhere(group)
