@@ -87,7 +87,9 @@ class Acknowledgements:
         self.deliveries += 1
         entry = _Entry(content.token, content, request.reader, request.exception, self.deliveries)
         self._unfinished[content.token] = entry
-        self._held.setdefault(request.reader, deque()).append(entry)
+        if (held := self._held.get(request.reader)) is None:
+            held = self._held[request.reader] = deque()
+        held.append(entry)
 
     def put_back(self, token: int) -> None:
         """Undo `deliver` for an event that never reached the application."""
@@ -108,6 +110,8 @@ class Acknowledgements:
 
     def collect(self, successor: Reader) -> bool:
         """Pass the events of returned readers to `successor`. Return whether a reader failed and left events."""
+        if len(self._held) == (successor in self._held):  # no other reader holds anything
+            return False
         abandoned_before = len(self._abandoned)
         for reader in [reader for reader in self._held if reader != successor]:
             outcome = reader.outcome()
@@ -148,8 +152,10 @@ class Acknowledgements:
 
         Returns the token up to which the stream must be acknowledged in this tick, or None if it has not moved.
         """
-        while self._just_finished:
-            parking.release(self._just_finished.pop())
+        if parking:
+            for finished in reversed(self._just_finished):
+                parking.release(finished)
+        self._just_finished.clear()
         token = None
         while self._tokens and self._tokens[0] <= self._newest_finished:
             overtaken = self._unfinished.get(self._tokens[0])
@@ -182,7 +188,8 @@ class Acknowledgements:
     def _mark_finished(self, token: int) -> None:
         del self._unfinished[token]
         self._just_finished.append(token)
-        self._newest_finished = max(self._newest_finished, token)
+        if token > self._newest_finished:
+            self._newest_finished = token
 
     def _abandon(self, entry: _Entry) -> None:
         entry.reader = None

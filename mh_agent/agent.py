@@ -442,19 +442,22 @@ class Agent(Driver):
         """Deliver up to `limit` events. Also return the end of the stream, if that follows them."""
         self._finish_previous(request)
         events: list[Event] = []
-        acknowledge = functools.partial(self._acknowledge, self._acks.finish_through)
-        finish_earlier = functools.partial(self._acknowledge, self._acks.finish_before, request)
+        if self._closing:
+            return events, None
+        core, acks = self._core, self._acks
+        acknowledge = self._acknowledge_through
         durable: Event | None = None
-        while len(events) < limit and not self._closing:
-            delivery = self._acks.next_abandoned() or self._core.parking.take() or self._core.take()
+        while len(events) < limit and (repeated := acks.next_abandoned() or core.parking.take()) is not None:
+            acks.deliver(repeated, request)
+            events.append(durable := event_of(repeated, acknowledge))
+        for _ in range(limit - len(events)):
+            delivery = core.take()
             if delivery is None or isinstance(delivery, do.Ended):
                 return events, delivery
-            if isinstance(
-                delivery, do.LiveDelivered
-            ):  # its token is that of an earlier event, perhaps another reader's
-                events.append(event_of(delivery, _without_token(finish_earlier if durable is None else durable.ack)))
+            if isinstance(delivery, do.LiveDelivered):
+                events.append(event_of(delivery, functools.partial(self._acknowledge_live, request, durable)))
             else:
-                self._acks.deliver(delivery, request)
+                acks.deliver(delivery, request)
                 events.append(durable := event_of(delivery, acknowledge))
         return events, None
 
@@ -472,6 +475,19 @@ class Agent(Driver):
         if self._auto:
             self._acks.finish_before(request)
             self._advance(self._core)
+
+    def _acknowledge_through(self, token: int) -> None:
+        self._acknowledge(self._acks.finish_through, token)
+
+    def _acknowledge_live(self, request: Request, before: Event | None, _token: int) -> None:
+        """Acknowledge the events that the reader received before a live one; `before` is the last of the same batch.
+
+        The live event's token is that of an earlier event, perhaps another reader's.
+        """
+        if before is None:
+            self._acknowledge(self._acks.finish_before, request)
+        else:
+            before.ack()
 
     def _acknowledge(self, finish: Callable[[Any], None], through: int | Request) -> None:
         with self._lock:
@@ -665,10 +681,6 @@ class Agent(Driver):
             if now >= end or self._core.phase in (Phase.OFF, Phase.ENDED) or self._state.error is not None:
                 break
             self._changed.wait(POLL_S)
-
-
-def _without_token(acknowledge: Callable[[], None]) -> Callable[[int], None]:
-    return lambda _: acknowledge()
 
 
 def _finite(timeout: float | None) -> float | None:

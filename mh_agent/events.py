@@ -13,6 +13,7 @@ from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, No
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind, MessageId
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
 
+_MAIL = Kind.MAIL  # a direct message, not station mail
 _SUBSCRIPTION_STATES = {Kind.SUB: "subscribed", Kind.UNSUB: "unsubscribed", Kind.NOSUB: "refused"}
 
 
@@ -157,19 +158,16 @@ Event = Message | Live | Subscription | Presence | Discontinuity | StateLost
 def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable[[int], None]) -> Event:
     """Convert a delivery of the core to an event, whose `ack` calls `acknowledge` with the delivery's token."""
     token = delivery.token
-    if isinstance(delivery, effects.SubscriptionEnded):
-        return Subscription(acknowledge, token, delivery.topic, "ended")
-    if isinstance(delivery, effects.Discontinuity):
-        return Discontinuity(acknowledge, token)
-    if isinstance(delivery, effects.StateLost):
-        return StateLost(acknowledge, token)
+    if isinstance(delivery, LiveDelivered):
+        mail = delivery.kind is _MAIL
+        return Live(acknowledge, token, delivery.sender, delivery.body, mail, delivery.topic or None, delivery.id)
+    if not isinstance(delivery, Delivered):
+        if isinstance(delivery, effects.SubscriptionEnded):
+            return Subscription(acknowledge, token, delivery.topic, "ended")
+        return (Discontinuity if isinstance(delivery, effects.Discontinuity) else StateLost)(acknowledge, token)
     kind = delivery.kind
     sender = delivery.sender
     body = delivery.body
-    mail = kind is Kind.MAIL  # a direct message, not station mail
-    topic = delivery.topic or None
-    if isinstance(delivery, LiveDelivered):
-        return Live(acknowledge, token, sender, body, mail, topic, delivery.id)
     if kind in _SUBSCRIPTION_STATES:
         reason = body.decode(errors="replace")
         return Subscription(acknowledge, token, delivery.topic, _SUBSCRIPTION_STATES[kind], reason)
@@ -177,6 +175,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
     if kind in PRESENCE_KINDS:
         return Presence(acknowledge, token, sender, kind is Kind.ONLINE, delivery.number, delivery.retained, stamp)
     key = (sender, delivery.incarnation32, delivery.number)
+    topic = delivery.topic or None
     return Message(
-        acknowledge, token, sender, body, delivery.own, mail, delivery.id, topic, delivery.retained, stamp, key
+        acknowledge, token, sender, body, delivery.own, kind is _MAIL, delivery.id, topic, delivery.retained, stamp, key
     )

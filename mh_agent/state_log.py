@@ -17,6 +17,7 @@ from __future__ import annotations
 import struct
 import threading
 from collections.abc import Callable
+from itertools import starmap
 from typing import Any, Final, Protocol, cast
 
 from roamcast.middleware.mobile_host.errors import StateError
@@ -199,13 +200,12 @@ class StateLog:
                     self._close()
 
     def _record(self, facts: tuple[Fact, ...]) -> bytes:
-        match facts:
-            case (Acked(epoch, cursor, (), seen),):
-                payload = _ACKED.pack(epoch, cursor) + b"".join(_SEEN.pack(slot, n) for slot, n in seen)
-                form = _IS_ACKED
-            case _:
-                payload = self._encode([to_plain(fact) for fact in facts])
-                form = 0
+        if len(facts) == 1 and isinstance(acked := facts[0], Acked) and not acked.forget:
+            payload = _ACKED.pack(acked.last_epoch, acked.cursor) + b"".join(starmap(_SEEN.pack, acked.seen))
+            form = _IS_ACKED
+        else:
+            payload = self._encode(list(map(to_plain, facts)))
+            form = 0
         return _HEAD.pack(len(payload) | form, self._checksum(payload)) + payload
 
     def _intact_payload(self, data: bytes, offset: int) -> bytes:

@@ -37,7 +37,7 @@ from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.parking import Parking
-from roamcast.middleware.mobile_host.session import Session
+from roamcast.middleware.mobile_host.session import Session, SessionFrame
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station
 from roamcast.middleware.model.fragments import Fragment
@@ -58,6 +58,7 @@ from roamcast.middleware.model.host_frames import (
     Replaced,
     Reset,
     Stale,
+    Uack,
     Wait,
     Welcome,
 )
@@ -356,6 +357,8 @@ class AgentCore:
         if attachment.phase is Phase.ATTACHING:
             attachment.frame_received()
         match frame:
+            case Msg() | LiveMsg() | Uack():  # the frequent frames come first
+                self._receive_in_session(frame)
             case Welcome():
                 if attachment.phase is Phase.ATTACHING and frame.epoch == attachment.epoch:
                     self._welcomed(frame)
@@ -387,14 +390,19 @@ class AgentCore:
                     self._answer_ask(epoch)
             case Move(stations):
                 self._redirected(stations)
-            case _ if attachment.phase is Phase.OPEN:
-                reason = self._session.receive(frame)
-                if reason is not None:
-                    self._session_over(reason)
-                elif isinstance(frame, (Msg, Pong)):  # the stream has advanced past any invalid frame
-                    self._at_bad_frame = False
-                elif isinstance(frame, LiveMsg) and self._session.liveness.has_token:
-                    self._session.liveness.record_traffic(self._now)
+            case _:
+                self._receive_in_session(frame)
+
+    def _receive_in_session(self, frame: SessionFrame) -> None:
+        if self._attachment.phase is not Phase.OPEN:
+            return
+        reason = self._session.receive(frame)
+        if reason is not None:
+            self._session_over(reason)
+        elif isinstance(frame, (Msg, Pong)):  # the stream has advanced past any invalid frame
+            self._at_bad_frame = False
+        elif isinstance(frame, LiveMsg) and self._session.liveness.has_token:
+            self._session.liveness.record_traffic(self._now)
 
     def _welcomed(self, frame: Welcome) -> None:
         attachment = self._attachment

@@ -50,6 +50,9 @@ from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Tol
 from roamcast.middleware.model.host_frames import Grant
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 
+PLAIN_KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
+"""The frequent kinds, to which no special rule applies."""
+
 
 class Entry:
     """The state of one message of the stream, or of a retained message, without its content."""
@@ -288,7 +291,9 @@ class Inbox:
         entry = self._recall(remembered, item.n) if remembered else None
         if entry is None:
             entry = Entry(item.slot, item.n, len(item.body))
-            if item.kind is Kind.REFUSED or (item.kind in SUBSCRIPTION_KINDS and not own):
+            if item.kind in PLAIN_KINDS:
+                self._buffer.append((entry, item, own))
+            elif item.kind is Kind.REFUSED or (item.kind in SUBSCRIPTION_KINDS and not own):
                 entry.acked = True  # a receipt reports a refusal; the subscription is another incarnation's
             elif item.kind is Kind.SUB and item.number == self.resume.acked_sub:
                 entry.acked = True  # it is replayed only for its retained message
@@ -351,8 +356,7 @@ class Inbox:
     def take(self, now: int) -> Delivered | LiveDelivered | Notice | None:
         """Deliver the next event, or return None. `now` is in monotonic microseconds."""
         while True:
-            live = self._take_live(now)
-            if live is not None:
+            if self._live and (live := self._take_live(now)) is not None:
                 return live
             if self._notices and self._notices[0][0] <= self._dequeued:
                 return self._take_notice()
@@ -360,12 +364,13 @@ class Inbox:
                 return None
             entry, item, own = self._buffer.popleft()
             self._dequeued += 1
-            if item.kind in PRESENCE_KINDS and self._is_old_presence(item):
-                entry.acked = True
-                self.advance()
-                continue
-            if item.kind is Kind.SUB:
-                self._subscribed[item.topic] = (item.slot, item.n)
+            if item.kind not in PLAIN_KINDS:
+                if item.kind in PRESENCE_KINDS and self._is_old_presence(item):
+                    entry.acked = True
+                    self.advance()
+                    continue
+                if item.kind is Kind.SUB:
+                    self._subscribed[item.topic] = (item.slot, item.n)
             self._token = entry.token = self._token + 1
             self._delivered.append(entry)
             return Delivered(
@@ -423,9 +428,11 @@ class Inbox:
             self._ack_notices(notices)
         self.advance()
         # A replay in another order, or an unacknowledged retained message, can keep the cursor from covering an entry.
-        for entry in in_session:
-            if self._queue and entry.pos >= self._queue[0].pos and not entry.unrepeatable:
-                self._ack_late(entry)
+        if self._queue:
+            first_uncovered = self._queue[0].pos
+            for entry in in_session:
+                if entry.pos >= first_uncovered and not entry.unrepeatable:
+                    self._ack_late(entry)
 
     def _ack_notices(self, notices: list[Notice]) -> None:
         """Save the acknowledgement of notices, unless the same fact also covers one that is still outstanding."""

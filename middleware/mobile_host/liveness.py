@@ -200,7 +200,7 @@ class Liveness:
 
     def overdue(self, now: int) -> str | None:
         """Return why the session is over, or None."""
-        if now < self._over_at:
+        if self._silent_since == NEVER or now < self._over_at:
             return None
         ping_by = self._ping_by + self.delay.allowance + self._backoff
         if self._is_probing and self.awaits_pong:
@@ -209,6 +209,8 @@ class Liveness:
 
     def next_deadline(self) -> int:
         """Return when the next timer is due."""
+        if self._silent_since == NEVER:  # no answer is outstanding
+            return min(self.ping_at, self.ack_at)
         return min(self._over_at, self._next_ping, self.ack_at)
 
     def next_status_change(self, now: int) -> int:
@@ -252,6 +254,8 @@ class Liveness:
 
     @property
     def _stalled_at(self) -> int:
+        if self._silent_since == NEVER:
+            return NEVER
         settings = self._settings
         late = min(self._silent_since + settings.stall_notice, self._uplink_since + settings.answer_timeout)
         return max(late + self.delay.allowance, self.wait_until)

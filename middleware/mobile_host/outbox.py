@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.mobile_host.state import AgentImage, leading
 from roamcast.middleware.model.host_frames import STORED_MAX
 from roamcast.middleware.model.rows import Kind
 
@@ -127,18 +128,18 @@ class Outbox:
 
     def stored(self, upto: int, absent: Container[int] = ()) -> list[int]:
         """Remove the entries up to `upto`, which are stored unless they are in `absent`. Return their numbers."""
-        removed: list[int] = []
-        while self.entries and (number := next(iter(self.entries))) <= upto:
+        removed = leading(self.entries, upto)
+        for number in removed:
             self._size -= len(self.entries.pop(number).body)
-            removed.append(number)
-        self.unreplicated.update((number, None) for number in removed if number not in absent)
-        while len(self.unreplicated) > STORED_MAX:
-            del self.unreplicated[next(iter(self.unreplicated))]
+            if number not in absent:
+                self.unreplicated[number] = None
+        for number in list(islice(self.unreplicated, max(0, len(self.unreplicated) - STORED_MAX))):
+            del self.unreplicated[number]
         return removed
 
     def replicated(self, upto: int) -> None:
         """Record that every station has the numbers up to `upto`."""
-        while self.unreplicated and (number := next(iter(self.unreplicated))) <= upto:
+        for number in leading(self.unreplicated, upto):
             del self.unreplicated[number]
 
     def lost(self, absent: Container[int]) -> list[int]:

@@ -52,6 +52,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, Item, Kind
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
+_SUB = Kind.SUB  # reading a member of an enum is slow
 FRAME_OVERHEAD = 48
 ITEM_OVERHEAD = 16
 """Approximate wire bytes of a frame and of a message in it, without names and body."""
@@ -196,6 +197,8 @@ class Session:
         match frame:
             case Msg():
                 return self.receive_messages(frame)
+            case LiveMsg():
+                return self._receive_live(frame)
             case Uack():
                 return self._uack(frame)
             case Pong(sent, safe, passed, reading):
@@ -225,8 +228,6 @@ class Session:
             case Fates(epoch, absent):
                 if epoch == self._epoch:
                     self._lost(frozenset(absent))
-            case LiveMsg():
-                return self._receive_live(frame)
             case LiveRefused(code, text, tag):
                 self._effects.report("live-refused", code=code, text=text)
                 self._effects.emit(self.drop_live(-tag, code))
@@ -250,7 +251,7 @@ class Session:
         size = FRAME_OVERHEAD
         for pos, item in frame.entries:
             size += ITEM_OVERHEAD + len(item.sender) + len(item.topic) + len(item.body)
-            own = self._is_own(item)
+            own = item.sender == self._name and self._is_own(item)
             if pos == before and sub is not None:
                 if item.kind not in VALUE_KINDS or item.topic != sub.topic:
                     return "bad frame"
@@ -261,7 +262,7 @@ class Session:
             if not before < pos <= frame.last or (own and item.number > self.outbox.highest):
                 return "bad frame"
             before = pos
-            sub = item if item.kind is Kind.SUB else None
+            sub = item if item.kind is _SUB else None
             if own:
                 self._own_message_received(item)
             inbox.put(pos, item, own)

@@ -24,7 +24,9 @@ reordered.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
+from itertools import takewhile
 from typing import Any, Final
 
 from roamcast.middleware.model.rows import Kind, MessageId, Vector
@@ -71,7 +73,7 @@ class Epoch:
     epoch: int
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class Queued:
     """A message has received its sequence number and is in the outbox."""
 
@@ -114,7 +116,7 @@ class Welcomed:
     """Whether StateLost must be delivered, because the stations know an older incarnation of this host."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class Acked:
     """The application has acknowledged session `last_epoch` up to `cursor`."""
 
@@ -233,13 +235,20 @@ _FACTS: Final[tuple[type[Any], ...]] = (
 """A fact's tag on disk is its index here: append only."""
 
 _FIELDS: Final = {kind: (tag, [field.name for field in fields(kind)]) for tag, kind in enumerate(_FACTS)}
+_QUEUED_TAG: Final = _FACTS.index(Queued)
 
 
 def to_plain(fact: Fact) -> list[Any]:
     """Return a fact's tag and field values. A default `Queued.kind` is omitted, for releases without topics."""
+    if type(fact) is Queued and not fact.kind:
+        return [_QUEUED_TAG, fact.number, fact.to, fact.body, fact.sent]
     tag, names = _FIELDS[type(fact)]
-    plain = [tag, *[getattr(fact, name) for name in names]]
-    return plain[:-1] if isinstance(fact, Queued) and not fact.kind else plain
+    return [tag, *[getattr(fact, name) for name in names]]
+
+
+def leading(numbers: Iterable[int], upto: int) -> list[int]:
+    """Return those of the ascending `numbers` that do not exceed `upto`."""
+    return list(takewhile(lambda number: number <= upto, numbers))
 
 
 def _ids(plain: Any) -> tuple[MessageId, ...]:
@@ -311,24 +320,26 @@ class AgentImage:
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
         match fact:
-            case Acked(last_epoch, cursor, forget, seen):
-                if last_epoch == self.last_epoch:
-                    self.cursor = cursor
-                self.seen.update(seen)
-                for message_id in forget:
+            case Queued():  # the frequent facts come first, and without sub-patterns, which are slow
+                self.outbox[fact.number] = (fact.to, fact.body, fact.kind)
+                if fact.number > self.highest:
+                    self.highest = fact.number
+                if fact.sent and fact.number > self.highest_sent:
+                    self.highest_sent = fact.number
+            case Acked():
+                if fact.last_epoch == self.last_epoch:
+                    self.cursor = fact.cursor
+                self.seen.update(fact.seen)
+                for message_id in fact.forget:
                     self.late.pop(message_id, None)
-            case Queued(number, to, body, sent, kind):
-                self.outbox[number] = (to, body, kind)
-                self.highest = max(self.highest, number)
-                self.highest_sent = max(self.highest_sent, number) if sent else self.highest_sent
+            case OutboxTrimmed():
+                self._trim(fact.upto)
             case Token():
                 self.token = fact
             case Stamped(timestamps):
                 self.timestamps.update(timestamps)
             case Sent(upto):
                 self.highest_sent = max(self.highest_sent, upto)
-            case OutboxTrimmed(upto):
-                self._trim(upto)
             case LateAck(slot, n):
                 self.late[slot, n] = None
             case Welcomed(last, last_epoch, cursor, gap, last_number, lost):
@@ -421,6 +432,6 @@ class AgentImage:
             self.ended.pop(sub, None)
 
     def _trim(self, upto: int) -> None:
-        while self.outbox and (first := next(iter(self.outbox))) <= upto:
-            del self.outbox[first]
-            self.timestamps.pop(first, None)
+        for number in leading(self.outbox, upto):
+            del self.outbox[number]
+            self.timestamps.pop(number, None)

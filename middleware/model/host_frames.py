@@ -98,7 +98,7 @@ class Ack:
     """As in `ResumeToken`; empty while the agent has no token."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class Data:
     """A broadcast or direct message. The agent resends it in later sessions until a station acknowledges it."""
 
@@ -112,7 +112,7 @@ class Data:
     body: bytes
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class TopicData:
     """A publication or a change of subscription. It shares the outbox and the sequence numbers with `Data`."""
 
@@ -202,7 +202,7 @@ class Heard:
     epoch: int
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class LiveData:
     """A live message. The station forwards it at once or not at all, and answers only with LIVE_REFUSED."""
 
@@ -414,7 +414,7 @@ class Left:
     """The station's answer to LEAVE, sent once the end of the membership is durable."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class LiveMsg:
     """A live message from the station, ordered after everything sent before it. It is never retransmitted."""
 

@@ -151,7 +151,7 @@ class SpoolItem:
     lean: ClassVar[bool] = False
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class Item:
     """A decoded payload (`Row.item`): one message as the agent receives it in a MSG frame."""
 

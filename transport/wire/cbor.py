@@ -100,7 +100,8 @@ class Reader:
         """Read `count` integers from -2^64 to 2^64-1. This is the decoder's hot loop, so `head` is inlined."""
         data, pos = self.data, self.pos
         values = []
-        for _ in range(count):
+        while count:
+            count -= 1
             low = data[pos]
             pos += 1
             if low >= 24:
@@ -149,31 +150,38 @@ class Reader:
 
     def count(self, maximum: int, major: int = ARRAY) -> int:
         """Read the head of an array or map. Return its length, which exceeds neither the limit nor the bytes left."""
-        count = self.head(major)
+        count = self.data[self.pos] - (major << 5)
+        if 0 <= count < 24:  # encoded in its first byte
+            self.pos += 1
+        else:
+            count = self.head(major)
         if count > maximum:
             raise self.error(f"{count} elements, at most {maximum} allowed")
         if count > len(self.data) - self.pos:
             raise IndexError
         return count
 
-    def _string(self, major: int, minimum: int, maximum: int) -> bytes:
-        length = self.head(major)
+    def octets(self, minimum: int, maximum: int, major: int = BYTES) -> bytes:
+        """Read a byte string, or the bytes of a text, whose length is in the inclusive range."""
+        data, pos = self.data, self.pos
+        length = data[pos] - (major << 5)
+        if 0 <= length < 24:  # the two shortest heads are inlined
+            pos += 1
+        elif length == 24 and (length := data[pos + 1]) >= 24:
+            pos += 2
+        else:
+            length = self.head(major)
+            pos = self.pos
         if not minimum <= length <= maximum:
-            raise self.error(f"length {length} is not within {minimum}..{maximum}")
-        end = self.pos + length
-        if end > len(self.data):
+            raise DecodeError(pos, f"length {length} is not within {minimum}..{maximum}")
+        self.pos = end = pos + length
+        if end > len(data):
             raise IndexError
-        value = self.data[self.pos : end]
-        self.pos = end
-        return value
-
-    def octets(self, minimum: int, maximum: int) -> bytes:
-        """Read a byte string whose length is in the inclusive range."""
-        return self._string(BYTES, minimum, maximum)
+        return data[pos:end]
 
     def text(self, minimum: int, maximum: int) -> str:
         """Read UTF-8 text whose length in bytes is in the inclusive range."""
-        value = self._string(TEXT, minimum, maximum)
+        value = self.octets(minimum, maximum, TEXT)
         try:
             return value.decode()
         except UnicodeDecodeError as error:

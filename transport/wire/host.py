@@ -43,6 +43,7 @@ TOPIC_ELEMENTS: Final = 9
 """Array lengths of an item without and with a topic."""
 ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS}
 """The kinds that a host can receive, by their number on the wire."""
+_FIRST_KIND_WITH_TOPIC: Final = int(Kind.TOPIC)
 LIVE_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 DATA_KINDS: Final = (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
 """The kinds that a host can send in TOPIC_DATA."""
@@ -67,13 +68,14 @@ def read_item(reader: Reader) -> Item:
         raise reader.error("a number of the item is out of range")
     topic = ""
     hlc = 0
-    if kind >= Kind.TOPIC:
+    if kind >= _FIRST_KIND_WITH_TOPIC:
         extra -= TOPIC_ELEMENTS - ITEM_ELEMENTS
         if extra < 0:
             raise reader.error(f"item on a topic of fewer than {TOPIC_ELEMENTS} elements")
         topic = reader.text(1, limits.TOPIC_BYTES_MAX)
         hlc = reader.integer(0, INT64_MAX)
-    reader.extras(extra)
+    if extra:
+        reader.extras(extra)
     return Item(slot, n, sender, incarnation32, number, ITEM_KINDS[kind], body, topic, hlc)
 
 
@@ -89,9 +91,9 @@ def _read_entries(reader: Reader) -> list[tuple[int, Item]]:
         raise reader.error("a step without its item")
     entries: list[tuple[int, Item]] = []
     for _ in range(count // 2):
-        (step,) = reader.integers(1)
+        step = reader.integer(0, limits.UINT64_MAX)
         item = read_item(reader)
-        if step < 1 and not (step == 0 and entries and _may_share_position(entries[-1][1], item)):
+        if step == 0 and not (entries and _may_share_position(entries[-1][1], item)):
             raise reader.error("positions do not ascend")
         entries.append((step, item))
     return entries
