@@ -6,11 +6,13 @@ from dataclasses import dataclass
 from typing import Literal
 
 from benchmarks.child import Json
-from benchmarks.peers.cases import Entrant
+from benchmarks.peers.cases import CASES, Entrant
 
 MET = "met"
 MISSED = "MISSED"
 NO_VERDICT = "no verdict"
+OFFERED_SHARE_MIN = 0.95
+"""The share of a case's rate that its sender must achieve. A slower one would make delivery look better."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,9 @@ def _judge(target: Target, entrants: Json) -> Json:
         if entrant.label not in figures:
             reason = "delivered wrongly" if entrant.label in entrants else "was not measured"
             return {**result, "verdict": NO_VERDICT, "reason": f"{entrant.label} {reason}"}
+    rate = CASES[target.case].rate
+    if rate and entrants[target.subject.label]["figures"]["offered"]["median"] < OFFERED_SHARE_MIN * rate:
+        return {**result, "verdict": NO_VERDICT, "reason": f"{target.subject.label} sent fewer than {rate:,.0f}/s"}
     value, rounds = figures[target.subject.label]["median"], figures[target.subject.label]["rounds"]
     if target.baseline is not None:
         baseline = figures[target.baseline.label]

@@ -67,6 +67,15 @@ def test_a_share_is_judged_without_a_baseline(share: float, verdict: str) -> Non
     assert (target["value"], target["verdict"]) == (share, verdict)
 
 
+@pytest.mark.parametrize(("offered", "verdict"), [(4_990, "met"), (3_000, "no verdict")])
+def test_a_slow_sender_cannot_meet_a_live_target(offered: float, verdict: str) -> None:
+    figures = {name: {"median": value, "rounds": [value]} for name, value in (("delivered", 1), ("offered", offered))}
+    (target,) = targets.judge(
+        {"live-5000": {"entrants": {SYSTEMS["plain"]: {"faults": NO_FAULTS, "figures": figures}}}}
+    )
+    assert target["verdict"] == verdict
+
+
 @pytest.mark.parametrize("fault", bodies.FAULTS)
 def test_only_faults_of_roamcast_fail_the_run(fault: str) -> None:
     ours = round_trip_results(entrant("plain", 1, **{fault: 1}) | entrant("jetstream", 1))
