@@ -18,8 +18,10 @@ from typing import TypeVar
 from nats.aio.client import Client as Nats
 from nats.aio.msg import Msg
 
+from benchmarks.loopback import tls_context
+from benchmarks.nats_api import connect
 from benchmarks.peers.client import BATCH, PATIENCE_S, TOPIC, WINDOW, Client, Setup, main, schedule
-from benchmarks.peers.streams import connect, delivery_subject
+from benchmarks.peers.streams import delivery_subject
 
 T = TypeVar("T")
 
@@ -39,7 +41,7 @@ class Connection:
 
     async def connect(self) -> None:
         setup = self._setup
-        self._nats = await connect(Path(setup.workdir), int(setup.server))
+        self._nats = await connect(int(setup.server), tls_context(Path(setup.workdir)))
         self._jetstream = self._nats.jetstream(publish_async_max_pending=WINDOW)
         live_subject = TOPIC if setup.subscribes else self._name
         await self._nats.subscribe(live_subject if setup.live else delivery_subject(self._name), cb=self._on_message)

@@ -3,27 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import json
-import logging
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-import nats
 from nats.aio.client import Client as Nats
 
 from benchmarks.child import Json
-from benchmarks.loopback import HOST, READY_S_MAX, tls_context
+from benchmarks.loopback import READY_S_MAX, tls_context
+from benchmarks.nats_api import connect, request
 
 RETRY_S = 0.1
-ANSWER_S = 2.0
-
-
-async def connect(workdir: Path, port: int) -> Nats:
-    """Connect to one server, and stay with it."""
-    logging.getLogger("asyncio").setLevel(logging.ERROR)  # nats-py provokes a harmless warning when it closes TLS
-    return await nats.connect(f"tls://{HOST}:{port}", tls=tls_context(workdir), allow_reconnect=False)
 
 
 def delivery_subject(name: str) -> str:
@@ -52,7 +42,7 @@ async def create(
         leader: The name of the senders' server.
         replicas: The number of copies of each stream and consumer.
     """
-    connection = await connect(workdir, port)
+    connection = await connect(port, tls_context(workdir))
     call = partial(_call, connection)
     try:
         async with asyncio.timeout(READY_S_MAX):
@@ -78,13 +68,9 @@ def _consumer(name: str, subject: str, subjects: Sequence[str]) -> Json:
 
 async def _call(connection: Nats, api: str, body: Json | None = None) -> Json:
     """Call the JetStream API until it succeeds. A cluster refuses calls during an election."""
-    while True:
-        with suppress(nats.errors.NoRespondersError, nats.errors.TimeoutError):
-            reply = await connection.request(f"$JS.API.{api}", json.dumps(body).encode() if body else b"", ANSWER_S)
-            answer: Json = json.loads(reply.data)
-            if "error" not in answer:
-                return answer
+    while (answer := await request(connection, api, body)) is None:
         await asyncio.sleep(RETRY_S)
+    return answer
 
 
 async def _move_leader(connection: Nats, kind: str, name: str, server: str) -> None:
