@@ -64,7 +64,10 @@ def running(workdir: Path) -> Iterator[Broker]:
     (workdir / "mosquitto.conf").write_text("\n".join(settings) + "\n")
     command = [_program(), "-c", "mosquitto.conf"]
     log = workdir / "mosquitto.log"
-    with log.open("wb") as errors, subprocess.Popen(command, cwd=workdir, stderr=errors, env=_environment()) as broker:
+    with (
+        log.open("wb") as errors,
+        subprocess.Popen(command, cwd=workdir, stderr=errors, env=_environment(), start_new_session=True) as broker,
+    ):
         try:
             if not wait_listening(broker, port):
                 raise CommandFailed(f"mosquitto did not start (version 2.0 or later is needed):\n{log.read_text()}")

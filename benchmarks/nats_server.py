@@ -69,7 +69,7 @@ class Node:
         command = [self._program, "--config", file.name]
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                command, cwd=self._workdir, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, cwd=self._workdir, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
 
     def _configuration(self, others: Sequence[Node]) -> Json:
