@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Literal
 
 SYSTEMS = {
@@ -58,11 +58,6 @@ class Case:
     """Messages per second in a paced or live case; 0 sends a burst."""
     replicated: bool = False
     """Store each message on a majority of the servers, and put sender and receiver at different ones."""
-
-    def shortened(self) -> Case:
-        """Return the case for `--quick`. A burst keeps its size."""
-        is_burst = self.kind == "live" and not self.rate
-        return replace(self, rounds=1, messages=self.messages if is_burst else self.messages // 2)
 
 
 def _entrants(*systems: str, servers: int = 1) -> tuple[Entrant, ...]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from benchmarks import nats_server
-from benchmarks.peers.cases import CASES, ROAMCAST, SYSTEMS, Case
+from benchmarks.peers.cases import CASES, ROAMCAST, SYSTEMS, Case, Entrant
+from benchmarks.peers.targets import TARGETS
 from examples.support.cluster import CommandFailed
 
 
@@ -23,11 +24,27 @@ class Options:
     @classmethod
     def of(cls, args: argparse.Namespace) -> Options:
         """Convert the parsed command line."""
-        cases = {name: CASES[name].shortened() if args.quick else CASES[name] for name in args.peers or CASES}
+        cases = {name: CASES[name] for name in args.peers or CASES}
+        if args.quick:
+            cases = {name: _shortened(name, all_entrants=bool(args.systems)) for name in cases}
         names = args.systems or SYSTEMS
         systems = frozenset(each for name in names for each in (ROAMCAST if name == "roamcast" else [name]))
         program = str(args.nats_server.absolute()) if args.nats_server else nats_server.find()
         return cls(cases, systems, program, args.plot)
+
+
+def _shortened(name: str, all_entrants: bool) -> Case:
+    """Return a case for `--quick`: one round of half the messages, unless it is a burst.
+
+    Starting processes takes most of such a run, so a case with many keeps only the peers that it is judged against.
+    """
+    case = CASES[name]
+    entrants = case.entrants
+    if not all_entrants and (case.pairs > 1 or case.subscribers or case.replicated):
+        needed = {Entrant("jetstream", 3), *(target.baseline for target in TARGETS if target.case == name)}
+        entrants = tuple(each for each in entrants if each.system in ROAMCAST or each in needed)
+    is_burst = case.kind == "live" and not case.rate
+    return replace(case, entrants=entrants, rounds=1, messages=case.messages if is_burst else case.messages // 2)
 
 
 def add_arguments(parser: argparse.ArgumentParser, modes: argparse._ArgumentGroup) -> None:
@@ -46,7 +63,8 @@ def add_arguments(parser: argparse.ArgumentParser, modes: argparse._ArgumentGrou
         nargs="+",
         choices=["roamcast", *SYSTEMS],
         metavar="SYSTEM",
-        help=f"measure only these of {', '.join(SYSTEMS)}; roamcast stands for the first {len(ROAMCAST)}",
+        help=f"measure only these of {', '.join(SYSTEMS)}; roamcast stands for the first {len(ROAMCAST)} "
+        "(default: all; with --quick, cases with many processes leave out some peers)",
     )
     group.add_argument(
         "--nats-server", type=Path, metavar="PATH", help="the program to use; synced JetStream needs 2.10 or newer"

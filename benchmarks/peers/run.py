@@ -54,7 +54,7 @@ def find_peers(options: Options) -> tuple[list[str], dict[str, str]]:
         versions.append(f"{server} with nats-py {version('nats-py')}")
         if not nats_can_sync(options.nats_program):
             missing["jetstream"] = (
-                f"{server} cannot sync each write, so only unsynced JetStream was measured. "
+                f"{server} cannot sync each write, so synced JetStream was not measured. "
                 "Name version 2.10 or newer with --nats-server."
             )
     if mosquitto.find() is None:

@@ -92,9 +92,11 @@ def test_unsynced_jetstream_gives_a_ratio_but_no_verdict() -> None:
     assert "JetStream, synced was not measured" in tables.report(results)
 
 
-def test_every_target_refers_to_entrants_of_its_case() -> None:
+@pytest.mark.parametrize("arguments", [["--peers"], ["--peers", "--quick"]])
+def test_a_run_includes_the_entrants_of_every_target(arguments: list[str]) -> None:
+    cases = Options.of(parse_arguments(arguments)).cases
     for target in targets.TARGETS:
-        assert {target.subject, target.baseline} - {None} <= set(CASES[target.case].entrants), target.title
+        assert {target.subject, target.baseline} - {None} <= set(cases[target.case].entrants), target.title
 
 
 @pytest.mark.parametrize(("version", "missing"), [("2.9.10", {"jetstream"}), ("2.10.0", set()), ("3.0.0-rc.1", set())])
