@@ -26,9 +26,9 @@ def fault_of(
         return "live-too-large", f"a body of {len(message.body)} bytes"
     if message.past.size > settings.tag_entries_max or len(message.past.each) > len(known):
         return "live-tag", f"{message.past.size} entries in {len(message.past.each)} lists"
-    named = (*message.past.each, *(message.destinations or ()))
-    if unknown := [slot for slot in named if slot not in known]:
-        return "live-unknown-slot", f"slot {unknown[0]} is not known here"
+    for slot in (*message.past.each, *(message.destinations or ())):
+        if slot not in known:
+            return "live-unknown-slot", f"slot {slot} is not known here"
     for past in (message.past.rest, *message.past.each.values()):
         if fault := _list_fault(past, message, known, settings.rule is Rule.HORIZON):
             return fault

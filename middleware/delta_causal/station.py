@@ -328,8 +328,8 @@ class LiveStation:
         delivered = self._rule.delivered
         to = message.destinations
         rest = delivered(mine.rest, carried.rest, message.id, to is None)
-        slots = {*mine.each, *carried.each, *(to or ())} - {self._own}
-        each = {
-            slot: delivered(mine.of(slot), carried.of(slot), message.id, to is None or slot in to) for slot in slots
-        }
+        each: dict[int, Past] = {}
+        if to or mine.each or carried.each:
+            for slot in sorted({*mine.each, *carried.each, *(to or ())} - {self._own}):
+                each[slot] = delivered(mine.of(slot), carried.of(slot), message.id, to is None or slot in to)
         self._lists = lists_of(rest, each).without(max(self._clock, self._last) - self._settings.delta)

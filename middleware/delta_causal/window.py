@@ -10,7 +10,7 @@ from collections import Counter
 from heapq import heappop, heappush
 
 from roamcast.middleware.delta_causal.messages import LiveMessage
-from roamcast.middleware.errors import ensure
+from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.live_past import Id, Past
 
 Block = tuple[int, Id | None]
@@ -103,9 +103,8 @@ class Window:
         """Remove the expired messages. They can be neither accepted again nor awaited."""
         while self._ages and self._has_expired(self._ages[0], clock):
             message_id = heappop(self._ages)
-            ensure(
-                self._messages.pop(message_id, None) is None, f"live message {message_id} waited beyond its deadline"
-            )
+            if self._messages.pop(message_id, None) is not None:
+                raise InvariantError(f"live message {message_id} waited beyond its deadline")
             self.held[message_id[1]] -= 1
             if not self.held[message_id[1]]:
                 del self.held[message_id[1]]

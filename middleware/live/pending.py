@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from heapq import heapify, heappop, heappush
+from typing import NamedTuple
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import LiveRefused
@@ -120,8 +120,7 @@ DROPPED = {
 """The texts of LIVE_REFUSED, by code."""
 
 
-@dataclass(frozen=True, slots=True)
-class OwnMessage:
+class OwnMessage(NamedTuple):
     """A live message accepted from a host, with the session to notify if it is dropped here."""
 
     id: Id

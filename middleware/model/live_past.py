@@ -46,7 +46,10 @@ class Lists:
     @property
     def size(self) -> int:
         """The total number of entries. The horizons, at most one per list, are not counted."""
-        return len(self.rest.entries) + sum(len(past.entries) for past in self.each.values())
+        size = len(self.rest.entries)
+        for past in self.each.values():
+            size += len(past.entries)
+        return size
 
     def without(self, before: int) -> Lists:
         """Return the lists without timestamps below `before`; this same object if there are none."""
@@ -102,6 +105,8 @@ class HorizonRule:
         """
         if not addressed:
             return self.joined(mine, carried)
+        if mine == carried:  # the message replaces the whole list
+            return self.sent(mine, message)
         theirs = _newest(carried)
         floor = carried.horizon
         newest = {sender: stamp for stamp, sender in mine.entries if stamp > max(theirs.get(sender, 0), floor)}

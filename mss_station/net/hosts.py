@@ -16,7 +16,7 @@ from __future__ import annotations
 import errno
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
@@ -315,7 +315,8 @@ class HostPort:
                 self._report_dropped("live_over", 1, channel, now)
                 frame = None
             else:
-                frame = replace(frame, deadline=min(frame.deadline, delta) - waited)
+                left = min(frame.deadline, delta) - waited
+                frame = LiveData(frame.epoch, frame.number, frame.to, frame.is_topic, left, frame.body, frame.tag)
         if frame is not None:
             feed(channel, owner.number, frame)
         self._budget.charge_message(len(data))

@@ -19,11 +19,11 @@ FRAME_COST: Final = 8
 BYTES_PER_COST: Final = 256
 """The bytes of a message that add one to its cost."""
 
-SLICE: Final = 512
+SLICE: Final = 768
 """The work of an idle station between two polls."""
 SHARE_DIVISOR: Final = 6
 """Credit grows by 1/SHARE_DIVISOR of the time that passes, so that endless durable work cannot starve live messages."""
-CREDIT_MAX: Final = 3 * SLICE
+CREDIT_MAX: Final = 2 * SLICE
 
 
 class LiveBudget:
