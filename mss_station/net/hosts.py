@@ -185,6 +185,9 @@ class HostPort:
         self._known: dict[bytes, Owner] = {}
         self._bad_frames: dict[bytes, int] = {}
         self._attachments = Buckets()
+        self._is_behind = False
+        """Whether a `drain` has stopped early since the socket was last empty. Another early stop would keep the
+        station behind, with one durable frame per commit."""
         self._busy: dict[bytes, int] = {}
         """By channel: the earliest time for the next "busy" refusal."""
         self._full = FullQueues()
@@ -201,12 +204,12 @@ class HostPort:
         known = self._known
         backlogs = self._streams.backlogs
         live = self.live_input
-        self.is_flooded = False
         queued = count = 0
         while count < limit:
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:
+                self._is_behind = False
                 break
             count += 1
             part = recv(0, False)
@@ -227,10 +230,9 @@ class HostPort:
                 if dropped := live.put(owner.number, Waiting(channel, owner, data, now), len(data)):
                     self._report_dropped("live_shed", dropped, channel, now)
                 queued += 1
-                if count == limit or count > queued:
-                    self.is_flooded = queued >= FLOOD_RATIO * (count - queued)
-                    if self.is_flooded:
-                        break
+                if count > queued >= FLOOD_RATIO * (count - queued) and not self._is_behind:
+                    self.is_flooded = self._is_behind = True
+                    return count
                 continue
             if live.size and owner.number in live and not data.startswith(OVERTAKING_UP, 1):
                 self._feed_earlier_live(channel, owner.number, now, feed)
@@ -243,6 +245,7 @@ class HostPort:
                 count += len(frame.messages[1:])
             if channel in backlogs:
                 self._streams.flush(channel)
+        self.is_flooded = queued == limit
         return count
 
     def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:

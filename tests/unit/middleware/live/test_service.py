@@ -102,6 +102,30 @@ def test_an_entry_releases_a_live_message_whose_predecessor_is_missing(net, live
 
 
 @pytest.mark.rules()
+def test_a_message_after_a_gap_does_not_wait_for_what_the_driver_has_dropped(net, live_trio):
+    a, b, _ = live_trio
+    hold(net, LiveCast, 1, 2)
+    for body in (b"x", b"y"):
+        a.live(body)
+    net.deliver()
+    last = net.frames(LiveCast)[-1]
+    net.tick(2, lambda core: core.receive_after_gap(1, last))
+    net.deliver()
+    assert b.got == [b"*y"]
+    net.release()
+    assert b.got == [b"*y"] and counts(net, 2)["overtaken"] == 1
+
+
+@pytest.mark.rules()
+def test_the_frames_of_a_message_are_counted_for_the_driver(net, live_trio):
+    a, _, _ = live_trio
+    net.enrol("d", 1).arrive(1)
+    a.live(b"x")
+    net.deliver()
+    assert [core.live_sends for core in net.cores.values()] == [3, 1, 1], "one for each peer and each recipient"
+
+
+@pytest.mark.rules()
 def test_entries_of_one_tick_do_not_lock_out_live_messages(net, live_trio):
     """Two entries arrive in one frame, and x is delivered between them."""
     a, b, c = live_trio

@@ -99,6 +99,16 @@ def test_a_drain_stops_soon_after_a_few_other_frames_in_a_flood(
     assert port.port.is_flooded == is_flooded
 
 
+def test_a_flood_does_not_limit_durable_frames_to_one_per_commit(make_port: Callable[..., Port]) -> None:
+    port = make_port()
+    for _ in range(2):
+        for _ in range(4):
+            port.router.arrive(B, "host:bob", encode_up(Data(1, 1, 0, None, b"durable")))
+            for _ in range(16):
+                port.router.arrive(A, "host:ann", LIVE)
+        assert [len(port.drain()) for _ in range(2)] == [1, 3]
+
+
 def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port: Callable[..., Port]) -> None:
     port = make_port()
     for i in range(PER_SLICE + 2):
