@@ -63,7 +63,8 @@ exit codes:
   0  success
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
-     8 + 2 x stations bytes; stations did not converge; or the audit exceeded a limit
+     8 + 2 x stations bytes; stations did not converge; the audit exceeded a limit; or a
+     live flood more than doubled the latency of durable messages
   2  usage error
   3  the benchmark could not run
 """

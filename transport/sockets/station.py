@@ -42,7 +42,7 @@ HOST_QUEUE_FRAMES: Final = 64
 
 PEER_QUEUE_FRAMES: Final = 256
 LIVE_QUEUE_FRAMES: Final = 64
-"""Live frames queued per peer. Frames behind a longer queue would miss their deadline."""
+"""Live frames that libzmq queues per peer. Further ones wait in the station, which drops them when they expire."""
 BACKLOG: Final = 1_024
 """The TCP listen backlog. All hosts of a station may reconnect at once."""
 BIND_TRIES: Final = 10_000
