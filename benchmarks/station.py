@@ -7,6 +7,7 @@ unchanged.
 from __future__ import annotations
 
 import cProfile
+import gc
 import logging
 import sys
 import time
@@ -18,6 +19,7 @@ from benchmarks.lan_meter import LanMeter
 from benchmarks.split import DECODE_PEER, PeerFrames, Split
 from benchmarks.ticks import TickMeter
 from roamcast.mss_station import Station
+from roamcast.mss_station.cli.run import GC_THRESHOLD
 from roamcast.mss_station.net import peers, pubsub
 
 
@@ -90,6 +92,7 @@ class Meter:
 def main(arguments: list[str]) -> None:
     """Run the station until stdin ends."""
     logging.basicConfig(level="WARNING", format="%(asctime)s %(levelname)s %(message)s", stream=sys.stderr)
+    gc.set_threshold(GC_THRESHOLD)
     with Station(arguments[0], alone="--alone" in arguments) as station:
         meter = Meter(station)
         handlers: dict[str, Any] = {

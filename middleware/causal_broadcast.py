@@ -96,12 +96,7 @@ class CausalDelivery:
             slot = ready.pop()
             stream = self.table.origins[slot]
             while (row := stream.get(stream.delivered + 1)) is not None and (slot != self.own or row.n <= copied):
-                blocker = next(
-                    (needed for needed in row.stamp if self.table.origins[needed[0]].delivered < needed[1]), None
-                )
-                if blocker is not None and self.view.final:
-                    blocker = self._blocker(row)
-                if blocker is not None:
+                if (blocker := self._blocker(row)) is not None:
                     waiting = self._waiting.setdefault(blocker, [])
                     if slot not in waiting:
                         waiting.append(slot)
@@ -114,8 +109,11 @@ class CausalDelivery:
 
     def _blocker(self, row: Row) -> tuple[int, int] | None:
         """Return the first missing predecessor of `row`, ignoring those beyond the cut of a removed station."""
-        entries = ((slot, self.view.cut_of(slot, n)) for slot, n in row.stamp)
-        return next((entry for entry in entries if self.table.origins[entry[0]].delivered < entry[1]), None)
+        for slot, n in row.stamp:
+            delivered = self.table.origins[slot].delivered
+            if delivered < n and delivered < (needed := self.view.cut_of(slot, n)):
+                return slot, needed
+        return None
 
     def blocked(self) -> dict[int, tuple[int, int]]:
         """Return the (slot, n) that each blocked stream waits for, by origin."""

@@ -32,6 +32,9 @@ class ClaimMatrix:
         if value <= old:
             return False
         row[stream] = value
+        if len(self.claims) == 1:
+            self.minima[stream] = value
+            return True
         if old > self.minima[stream]:
             return False
         self._at_minimum[stream] -= 1

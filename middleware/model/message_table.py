@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 
-from roamcast.middleware.errors import ensure
+from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind, Row, Vector, entry
 from roamcast.middleware.model.writes import DurableState
 
@@ -109,7 +109,8 @@ class MessageTable:
     def append(self, row: Row) -> None:
         """Store the next entry of a stream, without delivering it."""
         origin = self.origins[row.slot]
-        ensure(row.n == origin.stored + 1, f"row ({row.slot}, {row.n}) follows {origin.stored}")
+        if row.n != origin.stored + 1:
+            raise InvariantError(f"row {row.id} follows {origin.stored}")
         origin.rows.append(row)
         self.rows_total += 1
         self.bytes_total += row.held
@@ -125,7 +126,8 @@ class MessageTable:
     def place(self, row: Row, *, hidden: bool = False) -> int:
         """Deliver a stored entry: append it to the log and return its position. A `hidden` entry has no audience."""
         origin = self.origins[row.slot]
-        ensure(row.n == origin.delivered + 1 and row.position is None, f"({row.slot}, {row.n}) is not the next")
+        if row.n != origin.delivered + 1 or row.position is not None:
+            raise InvariantError(f"{row.id} is not the next")
         origin.delivered = row.n
         self.last_position += 1
         row.position = self.last_position
@@ -310,6 +312,11 @@ class MessageTable:
             + bisect_right(to_host, upto)
             - bisect_right(to_host, after)
         )
+
+    def topic_count(self, topic: int, after: int, upto: int) -> int:
+        """Return the number of messages on `topic` in (after, upto]."""
+        positions = self._to_topic.get(topic, ())
+        return bisect_right(positions, upto) - bisect_right(positions, after)
 
     def bytes_between(self, after: int, upto: int) -> int:
         """Return the payload bytes of all entries in (after, upto], whatever their audience."""

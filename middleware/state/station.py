@@ -14,7 +14,6 @@ from dataclasses import replace
 from typing import Any
 
 from roamcast.middleware.causal_broadcast import CausalDelivery
-from roamcast.middleware.errors import ensure
 from roamcast.middleware.fifo_broadcast.core import FifoEntity
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.model.delivery_log import Logged
@@ -388,9 +387,6 @@ class StationState:
         """
         stamp = self.causal.stamp()
         n = self.causal.sent[self.own]
-        ensure(
-            n == self.table.origins[self.own].stored + 1, f"sequence number {n} does not follow the last stored entry"
-        )
         self.hlc = max(self.wall, self.hlc + 1, timestamp)
         item = body
         if kind not in CONTROL_KINDS:

@@ -214,10 +214,11 @@ def in_flight(station: StationState, record: Record, after: int, upto: int) -> t
     """Return upper bounds of the number and the total size of the pending entries in (after, upto]."""
     table = station.table
     size = table.bytes_between(after, upto)  # this includes other hosts' messages
-    state = station.registry.state(record.host_id[0])
-    in_table = after >= table.first_logged - 1
-    if in_table and not state.subs and not state.changes and size <= station.settings.window_bytes // 4:
-        return table.pending_count(record.host_id[0], after, upto), size
+    if after >= table.first_logged - 1 and size <= station.settings.window_bytes // 4:
+        subs, changes = subscriptions(station, record)
+        if len(subs) <= upto - after and all(change.position <= after for change in changes):
+            on_topics = sum(table.topic_count(topic, after, upto) for topic in applied(dict(subs), changes))
+            return table.pending_count(record.host_id[0], after, upto) + on_topics, size
     sent = takewhile(lambda item: item[0] <= upto, pending_entries(station, record, after))
     sizes = [holder.size for _, holder in sent]
     return len(sizes), sum(sizes)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import itertools
 import logging
 import os
@@ -23,6 +24,9 @@ LOCK_WAIT_S: Final = 2.0
 """Time to wait for the directory's lock: long enough for a command that works on the stopped station to finish."""
 
 LOCK_POLL_S: Final = 0.05
+
+GC_THRESHOLD: Final = 20_000
+"""New objects between two runs of Python's cycle collector. A tick creates thousands, and frees them without it."""
 
 _log = logging.getLogger("roamcast.station")
 
@@ -59,6 +63,7 @@ def run(options: argparse.Namespace) -> int:
     """Run the station until SIGTERM, SIGINT, the end of its retirement, or a fatal error."""
     level = (options.log_level or "info").upper()
     logging.basicConfig(level=level, format="%(asctime)s %(levelname)s %(message)s", stream=sys.stderr)
+    gc.set_threshold(GC_THRESHOLD)
     try:
         station = _open(options)
     except ValueError as error:

@@ -11,7 +11,7 @@ from typing import Final
 
 from cbor2 import dumps
 
-from roamcast.middleware.errors import ensure
+from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.host_frames import Ack, UpFrame
 from roamcast.middleware.model.rows import Item
 from roamcast.transport import limits
@@ -30,7 +30,8 @@ _SMALL: Final = [dumps(n) for n in range(256)]
 def encode_item(item: Item) -> bytes:
     """Encode a message as hosts will receive it. Stations store and forward these bytes without decoding them."""
     data = dumps(plain_item(item))
-    ensure(len(data) <= limits.ITEM_BYTES_MAX, f"outgoing item of {len(data)} bytes is too large")
+    if len(data) > limits.ITEM_BYTES_MAX:
+        raise InvariantError(f"outgoing item of {len(data)} bytes is too large")
     return data
 
 

@@ -15,7 +15,7 @@ MUTANTS = (
         "A direct message is delivered without waiting for its causal predecessors.",
         Edit(
             "middleware/causal_broadcast.py",
-            "CausalDelivery.deliver",
+            "CausalDelivery._blocker",
             "row.stamp",
             "() if row.kind is type(row.kind).MAIL else row.stamp",
         ),
@@ -25,9 +25,9 @@ MUTANTS = (
         "An entry waits forever for a predecessor that was lost with its station.",
         Edit(
             "middleware/causal_broadcast.py",
-            "CausalDelivery.deliver",
-            "blocker is not None and self.view.final",
-            "False",
+            "CausalDelivery._blocker",
+            "self.view.cut_of(slot, n)",
+            "n",
         ),
     ),
     Mutant(
