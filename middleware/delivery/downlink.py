@@ -28,7 +28,7 @@ from roamcast.middleware.model.effects import Channel, Deliver
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem, Vector, entry
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import base_of, in_flight, is_change, is_sub, pending_entries
+from roamcast.middleware.state.stream import base_of, in_flight, is_change, pending_entries
 
 Entry = Row | SpoolItem
 Entries = list[tuple[int, Entry]]
@@ -422,16 +422,15 @@ class Downlink:
                 return entries, self._awaiting
             entries.append((position, holder))
             size += holder.size
-            value = self._retained_with(record, position, holder, bool(spooled) and position <= spool_end)
-            if value is not None:
-                entries.append((position, value))
-                size += value.size
+            if type(holder) is SpoolItem and holder.sub == (holder.slot, holder.n):
+                value = self._retained_with(record, position, holder, bool(spooled) and position <= spool_end)
+                if value is not None:
+                    entries.append((position, value))
+                    size += value.size
         return entries, None
 
-    def _retained_with(self, record: Record, position: int, holder: Row | SpoolItem, spooled: bool) -> Entry | None:
+    def _retained_with(self, record: Record, position: int, holder: SpoolItem, spooled: bool) -> Entry | None:
         """Return the retained message to send with the SUB `holder`, unless the message follows anyway."""
-        if not isinstance(holder, SpoolItem) or not is_sub(holder):
-            return None
         station = self.station
         base = base_of(station, record)
 

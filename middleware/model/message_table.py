@@ -264,10 +264,11 @@ class MessageTable:
     def on_topic(self, topic: int, after: int, upto: int) -> Iterator[tuple[int, Row]]:
         """Yield (position, entry) of the messages on `topic` in (after, upto]."""
         positions = self._to_topic.get(topic, ())
+        after = max(after, self._log_first - 1)
         for index in range(bisect_right(positions, after), bisect_right(positions, upto)):
-            row = self.row_at(positions[index])
-            if row is not None:
-                yield positions[index], row
+            position = positions[index]
+            if (row := self._log[position - self._log_first]) is not None:
+                yield position, row
 
     def on_any_topic(self, after: int) -> Iterator[tuple[int, Row]]:
         """Yield (position, entry) of the messages on any topic after position `after`."""

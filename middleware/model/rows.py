@@ -136,7 +136,7 @@ class Row:
         return (self.slot, self.n)
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class SpoolItem:
     """A message in a host's stream or spool, or a retained message. The first four fields are as in `Row`."""
 

@@ -8,7 +8,7 @@ with no end of that subscription in between.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from heapq import merge
 from itertools import chain, takewhile
 from operator import attrgetter, itemgetter
@@ -24,11 +24,6 @@ from roamcast.middleware.state.station import StationState
 PendingEntry = tuple[int, Row | SpoolItem]
 """(position, message). A message that belongs to a subscription is a `SpoolItem` that names its topic and SUB."""
 Subs = Mapping[int, Sub]
-
-
-def is_sub(holder: Row | SpoolItem) -> bool:
-    """Return whether a pending or spooled message is a SUB."""
-    return isinstance(holder, SpoolItem) and holder.topic > 0 and holder.sub == (holder.slot, holder.n)
 
 
 def is_change(item: SpoolItem) -> bool:
@@ -157,7 +152,8 @@ def _from_table(
     if not subs and not changes:
         return plain
     after = max(after, table.first_position_beyond(base) - 1)
-    sources: list[Iterable[PendingEntry]] = [plain]
+    end = table.last_position
+    sources: list[Iterator[PendingEntry]] = [plain] if table.pending_count(host, after, end) else []
     change_entries: list[PendingEntry] = []
     # Topics whose subscription changes after `base`: (SUB in force, its position), or None if unsubscribed.
     changed: dict[int, tuple[Sub, int] | None] = {}
@@ -176,7 +172,6 @@ def _from_table(
         if change.position > after:
             change_entries.append(_change_entry(station, change))
     unchanged = subs if not changed else subs.keys() - changed.keys()
-    end = table.last_position
     if table.topic_messages_after(after) <= len(unchanged):
         sources.append(_on_any(station, base, subs, unchanged, after))
     else:
@@ -184,7 +179,9 @@ def _from_table(
             close(topic, end)
     for topic in changed:
         close(topic, end)
-    return merge(*sources, change_entries, key=itemgetter(0)) if len(sources) > 1 or change_entries else plain
+    return (
+        sources[0] if len(sources) == 1 and not change_entries else merge(*sources, change_entries, key=itemgetter(0))
+    )
 
 
 def _uncovered(station: StationState, base: Vector, rows: Iterator[tuple[int, Row]]) -> Iterator[PendingEntry]:
@@ -205,9 +202,11 @@ def _on_any(
 def _on_topic(
     station: StationState, base: Vector, topic: int, sub: Sub, after: int, upto: int
 ) -> Iterator[PendingEntry]:
-    for position, row in station.table.on_topic(topic, after, upto):
-        if not station.duplicates.covers(base, row):
-            yield position, _on_subscription(row, sub)
+    sub_id = (sub.slot, sub.n)
+    floors = [entry(base, slot) for slot in range(station.table.width)]
+    for position, row in _uncovered(station, base, station.table.on_topic(topic, after, upto)):
+        if row.n > floors[row.slot]:
+            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, sub_id)
 
 
 def in_flight(station: StationState, record: Record, after: int, upto: int) -> tuple[int, int]:
