@@ -166,6 +166,7 @@ class Engine:
             if not sent or self._reload_requested:
                 self._reload(rolled_back=not sent)
             self._schedule_timers()
+            self._live.tick_ended(self.clock.now(), has_committed=bool(batch.writes))
             if self._stop_at is not None and self._primed and self.core.has_flushed:
                 self.loop.stop()
 

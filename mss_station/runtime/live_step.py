@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from typing import Final
 
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.net import hosts as host_port
 from roamcast.mss_station.net import peers as peer_port
 
 PEER_TURNS: Final = 2
 """The turns of each peer for one turn of all hosts together. Other stations have already delivered a peer's message, so
 a flooded group should rather accept fewer than lose them on the way."""
+DURABLE_TRAFFIC_FOR: Final = SECOND
+"""The time after a commit for which more durable messages are expected."""
 
 
 class LiveStep:
@@ -21,6 +25,18 @@ class LiveStep:
         self._live = peers.live
         self._peer_turns = 0
         """The turns of peers since the last turn of the hosts."""
+        self._durable_until = 0
+
+    def tick_ended(self, now: int, *, has_committed: bool) -> None:
+        """Offer the processor to other threads if a flood goes on amid durable traffic.
+
+        A thread that never sleeps would otherwise keep its core for milliseconds, while libzmq's I/O thread or another
+        process on this machine waits to pass a durable message on. This costs nothing if no thread waits.
+        """
+        if has_committed:
+            self._durable_until = now + DURABLE_TRAFFIC_FOR
+        if now < self._durable_until and self.next_deadline() == 0:
+            os.sched_yield()
 
     def next_deadline(self) -> int | None:
         """Return when `run` has work, or None."""

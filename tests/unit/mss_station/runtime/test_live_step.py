@@ -15,7 +15,7 @@ from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity, Member
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.live_budget import MESSAGE_COST, SLICE
-from roamcast.mss_station.runtime.live_step import PEER_TURNS, LiveStep
+from roamcast.mss_station.runtime.live_step import DURABLE_TRAFFIC_FOR, PEER_TURNS, LiveStep
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import encode_up
 from roamcast.transport.wire.peer import encode_peer
@@ -86,3 +86,14 @@ def test_neither_peers_nor_hosts_starve_the_others(station: Station) -> None:
     for _ in range(100):
         station.peers.live.receive_cast(2, CAST)
     assert (station.run() + station.run()).startswith(("p" * PEER_TURNS + "h") * 6)
+
+
+def test_the_processor_is_offered_only_in_a_flood_amid_durable_traffic(
+    station: Station, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    offers: list[int] = []
+    monkeypatch.setattr("os.sched_yield", lambda: offers.append(now))
+    for now, arrivals, has_committed in ((0, 0, True), (1, 5, False), (DURABLE_TRAFFIC_FOR, 0, False)):
+        station.read(arrivals)
+        station.step.tick_ended(now, has_committed=has_committed)
+    assert offers == [1]
