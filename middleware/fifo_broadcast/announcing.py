@@ -14,6 +14,7 @@ from collections.abc import Sequence
 
 from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.model.effects import Broadcast, Effect, SendPeer
+from roamcast.middleware.model.rows import entry
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import Beyond, Claims
 from roamcast.middleware.model.view import GroupView
@@ -22,15 +23,13 @@ Entries = tuple[tuple[int, int], ...]
 
 NO_MARK = 0
 """The `Beyond.mark` of a station that is not a gateway. It only reports silent gateways."""
-ROUTINE_TICKS_MAX = 50
-"""The upper limit of `routine_interval`, in units of `Settings.claims_tick`."""
 ACKNOWLEDGEMENTS_PER_WINDOW = 4
 """The number of CLAIMS frames with which a station acknowledges one send window without delay."""
 
 
 def routine_interval(settings: Settings, peers: int) -> int:
     """Return the shortest time between two CLAIMS frames without urgent content, for a station with `peers`."""
-    return settings.claims_tick * min(max(1, peers**2), ROUTINE_TICKS_MAX)
+    return settings.claims_tick * min(max(1, peers**2), settings.claims_ticks_max)
 
 
 class Announcing:
@@ -109,11 +108,12 @@ class Announcing:
     def _is_awaited(self) -> bool:
         """Return whether a send window, a change of membership or a repair may be waiting for this station's CLAIMS."""
         state = self._state
-        exchange = state.view_exchange
-        if state.disconnected or exchange.report() != self._announced_view:
+        if state.view_exchange.report() != self._announced_view:
             return True
-        unacknowledged = sum(state.accepted.claims[state.own]) - sum(self._announced[0])
-        return unacknowledged * ACKNOWLEDGEMENTS_PER_WINDOW >= state.settings.send_window
+        stored, announced = state.accepted.claims[state.own], self._announced[0]
+        if any(stored[slot] > entry(announced, slot) for slot in state.peers if slot in state.disconnected):
+            return True  # other stations may lack these entries, and cannot learn of them from their origin
+        return (sum(stored) - sum(announced)) * ACKNOWLEDGEMENTS_PER_WINDOW >= state.settings.send_window
 
     def _receivers(self, now: int, want: tuple[int, ...]) -> tuple[int, ...] | None:
         """Return the receivers of the next CLAIMS frame; None for all peers."""

@@ -15,7 +15,9 @@ from dataclasses import dataclass
 from itertools import combinations
 from math import isqrt
 
+from roamcast.middleware.fifo_broadcast.announcing import ACKNOWLEDGEMENTS_PER_WINDOW
 from roamcast.middleware.fifo_broadcast.layout import Layout
+from roamcast.middleware.model.settings import Settings
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,11 @@ def load(stations: int, size: float, joined: int, controls: float, fixed: float)
     """Return the load on a station that belongs to `joined` clusters of `size` members. See `gain` for the rest."""
     pdus = joined * (1 + controls * size / stations)
     return Load(pdus, pdus * (fixed + size) + (joined if joined > 1 else 0))
+
+
+def controls_under_load(stations: int) -> float:
+    """Return R for a busy group with default settings, whose stations acknowledge a part of the window at a time."""
+    return stations * ACKNOWLEDGEMENTS_PER_WINDOW / Settings().send_window
 
 
 def size_of(stations: int) -> float:

@@ -30,7 +30,9 @@ class Settings:
     message_bytes_max: int = 256 << 10
     """The largest message body that a host may send."""
     claims_tick: int = 20 * MS
-    """The shortest interval between two CLAIMS frames. See `fifo_broadcast.announcing` for longer ones."""
+    """The shortest interval between two CLAIMS frames."""
+    claims_ticks_max: int = 50
+    """The most of these intervals for which a large group delays CLAIMS that nothing waits for."""
     nack_timeout: int = 60 * MS
     """The wait before missing entries are requested. It doubles with each unanswered request."""
     poll_timeout: int = 120 * MS

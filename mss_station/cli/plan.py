@@ -7,7 +7,7 @@ import json
 from dataclasses import asdict
 from typing import Final
 
-from roamcast.middleware.fifo_broadcast.cluster_costs import Load, gain, load, pairs, size_of
+from roamcast.middleware.fifo_broadcast.cluster_costs import Load, controls_under_load, gain, load, pairs, size_of
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import counted, format_table
 from roamcast.mss_station.config.cluster_syntax import FLAT, Clusters
@@ -15,8 +15,7 @@ from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.limits import SLOT_MAX
 
-# Measured defaults of R and F; see docs/operations/clusters.md.
-RATE: Final = 2.5
+# The measured default of F; see docs/operations/clusters.md.
 FIXED_COST: Final = 100.0
 
 NUMBER_MAX: Final = 1e6
@@ -46,10 +45,9 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument(
         "--rate",
         type=float,
-        default=RATE,
         metavar="R",
-        help="Control frames (CLAIMS) that a station sends per message that every station sends (default %(default)g). "
-        "Measured: 2.5 if each station sends a message every 20 ms, 9 if every 100 ms.",
+        help="Control frames (CLAIMS) that a station sends per message that every station sends. The default "
+        "is N / 256, as in a busy group.",
     )
     parser.add_argument(
         "--fixed-cost",
@@ -57,7 +55,7 @@ def add_parsers(commands: Commands) -> None:
         default=FIXED_COST,
         metavar="F",
         help="Fixed cost of a frame, in units of one vector entry, about 3 us (default %(default)g). Measured: 55 for "
-        "a frame with one message and 7 for CLAIMS; 100 for both gives about the same recommendation.",
+        "a frame with one message and 7 for CLAIMS.",
     )
 
 
@@ -65,10 +63,11 @@ def show(options: argparse.Namespace) -> str:
     """Check the arguments and return the recommendation."""
     if not 1 <= options.stations <= SLOT_MAX:
         raise UsageError(f"--stations must be from 1 to {SLOT_MAX}, not {options.stations}")
-    for name, value in (("--rate", options.rate), ("--fixed-cost", options.fixed_cost)):
+    rate = controls_under_load(options.stations) if options.rate is None else options.rate
+    for name, value in (("--rate", rate), ("--fixed-cost", options.fixed_cost)):
         if not 0 <= value <= NUMBER_MAX:
             raise UsageError(f"{name} must be a number from 0 to {NUMBER_MAX:,.0f}, not {value:g}")
-    plan = plan_of(options.stations, options.rate, options.fixed_cost)
+    plan = plan_of(options.stations, rate, options.fixed_cost)
     return json.dumps(plan, indent=1) if options.json else format_plan(plan)
 
 

@@ -61,3 +61,13 @@ def test_a_lost_last_entry_is_repaired_after_one_interval(eight):
     eight.lose = lambda source, target, frame: False
     eight.run(SECOND + eight.settings.nack_timeout)
     assert [eight.stored(slot, 1) for slot in eight.up] == [2] * 8
+
+
+def test_a_stopped_station_does_not_make_the_others_acknowledge_every_message(eight):
+    eight.stop(8)
+    for entity in eight.up.values():
+        entity.disconnected.add(8)
+    for _ in range(20):
+        eight.submit(1)
+        eight.run(50 * MS)
+    assert len(eight.sent_of(Claims)) == 7 * 7

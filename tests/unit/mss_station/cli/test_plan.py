@@ -28,7 +28,9 @@ def plan(capsys: pytest.CaptureFixture[str], *arguments: str) -> Any:
     [
         (("--stations", "1"), "flat"),
         (("--stations", "20"), "flat"),
-        (("--stations", "50"), "pairs"),
+        (("--stations", "50"), "flat"),
+        (("--stations", "100"), "pairs"),
+        (("--stations", "50", "--rate", "2.5"), "pairs"),
         (("--stations", "50", "--rate", "0.5"), "flat"),
         (("--stations", "100", "--rate", "0.5"), "pairs"),
         (("--stations", "100", "--rate", "0.5", "--fixed-cost", "500"), "flat"),
@@ -55,10 +57,10 @@ def test_loads_and_hops_are_reported(capsys: pytest.CaptureFixture[str]) -> None
 
 @pytest.mark.parametrize("stations", ["25", "100", "1023"])
 def test_the_setting_is_ready_to_use(capsys: pytest.CaptureFixture[str], stations: str) -> None:
-    text = output(capsys, "--stations", stations, "--fixed-cost", "50")
+    text = output(capsys, "--stations", stations, "--rate", "2.5", "--fixed-cost", "50")
     value = text.rstrip().splitlines()[-1].strip().strip("'")
     clusters = setting("clusters").read(value)
-    assert clusters == plan(capsys, "--stations", stations, "--fixed-cost", "50")["setting"] == value
+    assert clusters == plan(capsys, "--stations", stations, "--rate", "2.5", "--fixed-cost", "50")["setting"] == value
     assert len(read_clusters(value).ids()) == int(stations)
 
 
@@ -94,4 +96,4 @@ def test_help_shows_the_defaults(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main(["plan", "--help"])
     text = " ".join(capsys.readouterr().out.split())
-    assert "(default 2.5)" in text and "(default 100)" in text
+    assert "default is N / 256" in text and "(default 100)" in text
