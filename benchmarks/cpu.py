@@ -24,7 +24,7 @@ class Cost:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What one process has used so far, without its children."""
+    """The CPU time and peak memory of one process, without its children."""
 
     name: str
     cpu_s: float

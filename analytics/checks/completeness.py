@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-import pyarrow as pa  # type: ignore[import-untyped]
+import pyarrow as pa
 
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES
 from roamcast.analytics.model.options import Before, Head

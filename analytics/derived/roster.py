@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-import pyarrow as pa  # type: ignore[import-untyped]
+import pyarrow as pa
 
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
@@ -35,7 +35,7 @@ CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
 
 @dataclass(frozen=True, slots=True)
 class Roster:
-    """Who takes part in a run. A client's number is its index in `clients` and `names`."""
+    """The stations and clients of a run. A client's number is its index in `clients` and `names`."""
 
     slots: list[int]
     clients: list[Client]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol, runtime_checkable
 
-import pyarrow as pa  # type: ignore[import-untyped]
+import pyarrow as pa
 
 Row = dict[str, Any]
 

@@ -12,7 +12,7 @@ from itertools import chain
 from pathlib import Path
 
 import duckdb
-import pyarrow as pa  # type: ignore[import-untyped]
+import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
 from roamcast.analytics.engines.parts import PARTITION, write_part

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
 
-import pyarrow as pa  # type: ignore[import-untyped]
-import pyarrow.parquet as pq  # type: ignore[import-untyped]
+import pyarrow as pa
+import pyarrow.parquet as pq
 
 PARTITION = "event"
 """The column by which a relation is split into folders. It is constant within each batch."""

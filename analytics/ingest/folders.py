@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO, Protocol
 
-import pyarrow as pa  # type: ignore[import-untyped]
+import pyarrow as pa
 
 from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
 from roamcast.analytics.ingest.decoding import SCHEMA, Decoder

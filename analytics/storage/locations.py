@@ -55,7 +55,7 @@ class Location:
         Raises:
             UnsupportedLocation: fsspec does not know the scheme, or its package is not installed.
         """
-        import fsspec  # type: ignore[import-untyped]
+        import fsspec
 
         if self.local_path is not None:
             return fsspec.filesystem("file"), self.local_path

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-import fsspec  # type: ignore[import-untyped]
+import fsspec
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.log.files import segment_path, segments
