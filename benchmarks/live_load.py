@@ -37,9 +37,9 @@ BETWEEN = "between"
 OVER = "over"
 UNREADY = "unready"
 PER_MESSAGE = {
-    SHED: ("live_shed", "refused", "unfounded"),
+    SHED: ("live_shed", "live_over", "refused", "unfounded"),
     BETWEEN: ("live_shed_of_peers", "live_unsent", "live_without_link", "full"),
-    OVER: ("expired", "late", "behind", "overtaken", "live_over", "ahead", "quiet"),
+    OVER: ("expired", "late", "behind", "overtaken", "ahead", "quiet"),
 }
 PER_HOST = {UNREADY: ("unready", "live_untaken")}
 CAUSES = (*PER_MESSAGE, *PER_HOST)

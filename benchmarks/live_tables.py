@@ -46,7 +46,7 @@ def load(results: list[Json]) -> str:
     notes = [
         f"Live broadcasts of 128 bytes with a deadline of {DEADLINE_US // 1_000} ms, from {HOSTS_EACH} hosts per "
         "station; best round. same, other: milliseconds from the send call to hosts at the same and at other stations.",
-        "missing: share of the expected deliveries. shed: dropped unread by the sender's station. between: dropped "
+        "missing: share of the expected deliveries. shed: dropped in the sender's station's queue. between: dropped "
         "between stations by overload or a full queue. over: expired or overtaken. unready: the host had durable "
         "messages pending, or its queue was full.",
         "bare: relays connected by PUB/SUB with CURVE, with the same host sockets.",

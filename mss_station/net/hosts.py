@@ -81,6 +81,8 @@ LINK_FRAMES: Final = frozenset((Hello, Fragment, LiveFlow, Detach))
 QUEUED_SHARE_MAX: Final = 0.75
 """The share of its lifetime that a live message may spend in its host's queue. The rest is for the way to its
 recipients; without that reserve, all messages of a lasting flood would expire on the way."""
+LIVE_BEFORE_DURABLE_MAX: Final = 32
+"""The longest live queue that may delay its host's durable frame by a slice. A longer one is dropped whole."""
 FLOOD_RATIO: Final = 8
 """A `drain` stops once it has read this many live messages for each other frame, so that those are not delayed."""
 
@@ -295,9 +297,10 @@ class HostPort:
 
     def _feed_earlier_live(self, channel: bytes, number: int, now: int, feed: Feed) -> None:
         """Feed a slice of a host's live messages and drop the rest. They must not follow its next durable frame."""
-        self._budget.grant_slice_once(now)
-        while self._budget.left > 0 and (waiting := self.live_input.pop_of(number)):
-            self._feed_waiting(waiting, now, feed)
+        if self.live_input.count_of(number) <= LIVE_BEFORE_DURABLE_MAX:
+            self._budget.grant_slice_once(now)
+            while self._budget.left > 0 and (waiting := self.live_input.pop_of(number)):
+                self._feed_waiting(waiting, now, feed)
         if dropped := self.live_input.drop(number):
             self._report_dropped("live_shed", dropped, channel, now)
 

@@ -64,6 +64,11 @@ class BoundedQueues(Generic[K, T]):
         self.size += size
         return dropped
 
+    def count_of(self, key: K) -> int:
+        """Return the number of messages of `key`."""
+        queue = self._queues.get(key)
+        return 0 if queue is None else len(queue.messages)
+
     def first_of(self, key: K) -> T | None:
         """Return the oldest message of `key`."""
         queue = self._queues.get(key)

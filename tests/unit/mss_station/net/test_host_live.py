@@ -24,7 +24,7 @@ from roamcast.middleware.model.host_frames import (
     UpFrame,
 )
 from roamcast.middleware.model.settings import SECOND, Settings
-from roamcast.mss_station.net.hosts import Failure
+from roamcast.mss_station.net.hosts import LIVE_BEFORE_DURABLE_MAX, Failure
 from roamcast.mss_station.net.live_budget import MESSAGE_COST, SLICE
 from roamcast.mss_station.net.live_queues import FRAMES_MAX
 from roamcast.transport.wire.host import encode_down, encode_up
@@ -119,6 +119,14 @@ def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port
     assert bodies(port.drain()) == [*first, "Data"]
     assert port.metrics.counters["live_shed"] == 2
     assert bodies(port.live()) == [b"bob"]
+
+
+def test_a_durable_frame_waits_for_none_of_a_long_live_queue(make_port: Callable[..., Port]) -> None:
+    port = make_port()
+    for data in (*[LIVE] * (LIVE_BEFORE_DURABLE_MAX + 1), encode_up(Data(1, 1, 0, None, b"durable"))):
+        port.router.arrive(A, "host:ann", data)
+    assert bodies(port.drain()) == ["Data"]
+    assert port.metrics.counters["live_shed"] == LIVE_BEFORE_DURABLE_MAX + 1
 
 
 @pytest.mark.parametrize("frame", [Ack(1, 7), Ping(1, 7), Heard(1), LiveFlow(paused=True)])
