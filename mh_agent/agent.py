@@ -291,7 +291,7 @@ class Agent(Driver):
 
     def _send_live(self, body: bytes, to: str | None, kind: Kind, deadline_s: float, since: int) -> Receipt:
         def send(core: AgentCore) -> Receipt:
-            live = core.send_live(body, deadline_of(deadline_s), to, kind, self._todo_live.has_room(body), since)
+            live = core.send_live(body, deadline_of(deadline_s), to, kind, self._todo.live.has_room(body), since)
             receipt = self._receipts[live.number] = Receipt(
                 self._wait_for_station, live.number, live.state, live.reason
             )
@@ -337,6 +337,8 @@ class Agent(Driver):
 
     def _wait_for_station(self, condition: Callable[[], bool], timeout: float | None) -> bool:
         with self._lock:
+            if self._todo.held_until is not None and not condition():
+                self._send_held()
             self.wait_for(lambda: condition() or self._has_ended(), timeout)
             return condition()
 
@@ -558,7 +560,7 @@ class Agent(Driver):
     def _disconnect(self, call: Callable[[AgentCore], None]) -> None:
         """Run a call that disconnects, and wait until the network thread has closed the sockets."""
         self._tick(call)
-        self.wait_for(lambda: not self._is_changing_connection)
+        self.wait_for(lambda: not self._todo.is_changing_connection)
 
     # ---- status ----
 
@@ -669,7 +671,7 @@ class Agent(Driver):
 
     @property
     def _has_live_waiting(self) -> bool:
-        return self._link.queue.live_until is not None
+        return bool(self._todo.live) or self._link.queue.live_until is not None
 
     def _wait_for_outbox(self, started: int, timeout: float | None, exception: BaseException | None) -> None:
         if timeout is None and isinstance(exception, KeyboardInterrupt):

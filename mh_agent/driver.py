@@ -5,7 +5,7 @@ returns. Messages are synced at once; acknowledgements are synced before a frame
 covers new messages is synced in the tick that receives them, before the application can take one.
 
 One background thread opens connections, reads frames and runs the timers. It holds the lock except while it waits. A
-call of the application sends its own frames, unless earlier effects are still waiting for that thread.
+call of the application sends its own frames, unless they have to wait (see `pending.py`).
 
 With deferred syncing, the frames of a new message wait for the thread, which first syncs the state. It does so outside
 the lock if the state is a file. Custom stores are promised one call at a time.
@@ -34,11 +34,11 @@ from roamcast.mh_agent import clock
 from roamcast.mh_agent.errors import AgentClosed, StateWriteError
 from roamcast.mh_agent.linger import Linger
 from roamcast.mh_agent.link import Link
+from roamcast.mh_agent.pending import PendingEffects
 from roamcast.mh_agent.receipt import MessageKey, Receipt
 from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status_callback import StatusCallback
-from roamcast.mh_agent.uplink_queue import LiveLoad
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
@@ -75,8 +75,6 @@ class Driver:
         self._ephemeral = state is None
         self._deferred = deferred
         self._syncs_unlocked = isinstance(state, Path)
-        self._sync_due = False
-        """A message was written and not synced, and `_todo` must wait for that."""
         self._receipts: weakref.WeakValueDictionary[int, Receipt] = weakref.WeakValueDictionary()
         self._mutex = threading.RLock()
         self._changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
@@ -88,13 +86,7 @@ class Driver:
         self._ticking = False
         self._running = True
         self._failure: Exception | None = None
-        self._todo: list[do.Connect | do.Disconnect | do.SendUp] = []
-        """Effects that wait for the network thread."""
-        self._todo_live = LiveLoad()
-        self._connection_changes_requested = 0
-        """Connects and disconnects that the core has requested."""
-        self._connection_changes_done = 0
-        """Connects and disconnects that the thread has performed."""
+        self._todo = PendingEffects()
         self._sleep_until = NEVER
         self._repair_at = NEVER
         self._callback: StatusCallback | None = None
@@ -173,22 +165,24 @@ class Driver:
             self._require_open()
             try:
                 self._ticking = True
-                self._core.begin(clock.now())
+                self._core.begin(now := clock.now())
                 if submits:
                     self._repair()
                     self._require_saved()
+                has_unconfirmed = submits and bool(self._core.session.outbox)
                 result = call(self._core)
                 if effects := self._core.flush():
-                    is_first = not self._todo
+                    waiting = len(self._todo)
                     self._perform(effects, submits)
-                    if is_first and self._todo and not (self._sync_due or self._is_changing_connection):
-                        self._send(len(self._todo))
+                    may_leave = len(self._todo) > waiting and not (self._todo.needs_thread or self._todo.syncing)
+                    if may_leave and not (submits and self._todo.hold(now, has_unconfirmed)):
+                        self._send_for_caller()
             except (KeyboardInterrupt, SystemExit):  # the core may now be ahead of the saved state
                 self._fail(AgentClosed("a call was interrupted"))
                 raise
             finally:
                 self._ticking = False
-            if not self._woken and (self._todo or self._sync_due or self._next_wakeup() < self._sleep_until):
+            if not self._woken and (self._todo.needs_thread or self._next_wakeup() < self._sleep_until):
                 self._wake()
             return result
 
@@ -197,22 +191,15 @@ class Driver:
         defer = submits and self._deferred
         error = self._save(effects, sync or submits, defer)
         is_saved = self._state.error is None
-        self._sync_due |= defer and is_saved
+        self._todo.sync_due |= defer and is_saved
         for effect in effects:
-            if type(effect) is do.SendUp:
-                if is_saved:
-                    self._todo.append(effect)
+            if isinstance(effect, (do.SendUp, do.Connect, do.Disconnect)):
+                if is_saved or isinstance(effect, do.Disconnect):
+                    self._todo.add(effect)
             elif isinstance(effect, do.Receipt):
                 self._settle(effect)
-            elif isinstance(effect, do.SendLive):
-                if is_saved:
-                    self._todo.append(effect)
-                    self._todo_live.add(effect.frame.body)
             elif isinstance(effect, do.Report):
                 self._report(effect)
-            elif isinstance(effect, do.Disconnect) or (is_saved and isinstance(effect, do.Connect)):
-                self._todo.append(effect)
-                self._connection_changes_requested += 1
         if error is None:
             return
         facts = [fact for effect in effects if isinstance(effect, do.Save) for fact in effect.facts]
@@ -225,25 +212,33 @@ class Driver:
             self._repair()  # the store may hold the withdrawn messages
             raise StateWriteError(f"the message was not sent: {_write_problem(error)}") from error
 
-    @property
-    def _is_changing_connection(self) -> bool:
-        return self._connection_changes_done != self._connection_changes_requested
-
-    def _send(self, count: int) -> None:
-        """Pass the first `count` effects of `_todo` to the link, and report the live messages that it has dropped."""
-        effects, self._todo = self._todo[:count], self._todo[count:]
+    def _send(self, count: int | None = None) -> None:
+        """Pass `_todo`, or its first `count` effects, to the link. Report the live messages that it has dropped."""
+        effects = self._todo.take(len(self._todo) if count is None else count)
         queue = self._link.queue
-        is_saved = self._state.error is None
-        for effect in effects:
-            if type(effect) is do.SendLive:
-                self._todo_live.remove(effect.frame.body)
-                if not is_saved:
+        if self._state.error is not None:  # a deferred sync may have been outstanding
+            for effect in effects:
+                if isinstance(effect, do.SendLive):
                     queue.drop(effect, "not-attached")
-        self._link.perform(effects if is_saved else [one for one in effects if not isinstance(one, do.SendUp)])
+            effects = [effect for effect in effects if not isinstance(effect, do.SendUp)]
+        self._link.perform(effects)
         if queue.dropped:
             while queue.dropped:
                 self._settle(self._core.drop_live(*queue.dropped.pop()))
             self._notify(stream=False)
+
+    def _send_for_caller(self) -> None:
+        """Send in the application's thread. A failure stops the agent but not the call, whose messages are saved."""
+        try:
+            self._send()
+        except Exception as error:
+            _log.exception("%s: the agent has stopped", self.name)
+            self._fail(error)
+
+    def _send_held(self) -> None:
+        """End the wait for further messages, because the application now waits for an answer."""
+        self._todo.held_until = clock.now()
+        self._wake()
 
     def _settle(self, effect: do.Receipt) -> None:
         """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
@@ -335,7 +330,7 @@ class Driver:
 
     def _fail(self, error: Exception) -> None:
         self._failure = self._failure or error
-        self._todo.clear()
+        self._todo.take(len(self._todo))
         self._wake()
         self._notify()
 
@@ -359,29 +354,32 @@ class Driver:
 
     def _run_once(self) -> bool:
         """Wait, read, run one tick of the core and perform its effects. Return whether to continue."""
+        todo = self._todo
         self._link.wait(min(SLEEP_MS_MAX, max(0, (self._sleep_until - clock.now() + 999) // 1_000)))
         with self._mutex:
             self._woken = False
             events, frames, lost = self._link.read()
             now = clock.now()
+            waiting = len(todo)
             if keep_running := not self._stopped:
                 self._run_core(now, events, frames, lost)
-            must_sync, self._sync_due = self._sync_due, False
-            ready = len(self._todo)
-            changes = self._connection_changes_requested
-            if not must_sync:
-                self._send(ready)
+            todo.syncing, todo.sync_due = todo.sync_due, False
+            ready = len(todo)
+            changes = todo.changes_requested
+            is_held = keep_running and not frames and ready == waiting and now < (todo.held_until or 0)
+            if not (todo.syncing or is_held):
+                self._send()
             self._plan_sleep(now)
             self._observe(now)
             is_offline = self._core.phase in (Phase.OFF, Phase.ENDED)
             self._notify(stream=not frames or lost is not None or any(type(frame) is not Uack for frame in frames))
-        if must_sync:
+        if todo.syncing:
             self._sync_and_send(ready)
         if is_offline:
             self._link.release_sockets()
-        if changes != self._connection_changes_done:
+        if changes != todo.changes_done:
             with self._mutex:
-                self._connection_changes_done = changes
+                todo.changes_done = changes
                 self._notify()
         return keep_running
 
@@ -392,7 +390,7 @@ class Driver:
         for event in events:
             self._core.connection_changed(event)
             self._linger.connection_changed(event)
-        if not self._is_changing_connection:  # otherwise the input belongs to a connection that the core has abandoned
+        if not self._todo.is_changing_connection:  # otherwise the input belongs to an abandoned connection
             for frame in frames:
                 self._core.receive(frame)
             if lost is not None:
@@ -401,18 +399,20 @@ class Driver:
         self._perform(self._core.flush())
 
     def _sync_and_send(self, count: int) -> None:
-        """Sync the messages whose sync was deferred, and then pass on the first `count` effects of `_todo`."""
+        """Sync the messages whose sync was deferred, and then send the first `count` effects of `_todo` at least."""
         with contextlib.nullcontext() if self._syncs_unlocked else self._mutex:
             is_synced = self._state.try_sync()
         with self._mutex:
             if not is_synced and not self._stopped:
                 self._perform([], sync=True)  # raises the same error again, and handles it
-            self._send(count)
+            self._todo.syncing = False
+            self._send(count if self._todo.needs_thread else None)
             self._plan_sleep(clock.now())
             self._notify(stream=not is_synced)
 
     def _next_wakeup(self) -> int:
-        return min(self._core.next_wakeup() or NEVER, self._repair_at, self._link.next_wakeup() or NEVER)
+        core, link = self._core.next_wakeup(), self._link.next_wakeup()
+        return min(core or NEVER, link or NEVER, self._todo.held_until or NEVER, self._repair_at)
 
     def _plan_sleep(self, now: int) -> None:
         """Set the end of the thread's next wait.

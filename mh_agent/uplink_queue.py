@@ -20,6 +20,8 @@ from roamcast.transport.wire.host import encode_up
 
 LIVE_WAIT: Final = 250 * MS
 """The longest wait of a live message for room in the socket."""
+WAIT_UNIT: Final = MS
+"""The time that a live message has waited is rounded down to a multiple of this."""
 LIVE_MESSAGES_MAX: Final = 2_048
 LIVE_BYTES_MAX: Final = 4 * MIB
 
@@ -30,6 +32,9 @@ class LiveLoad:
     def __init__(self) -> None:
         self._count = 0
         self._bytes = 0
+
+    def __bool__(self) -> bool:
+        return self._count > 0
 
     def has_room(self, body: bytes) -> bool:
         """Return whether the queue may take another message."""
@@ -108,9 +113,9 @@ class UplinkQueue:
                 self.drop(self._pop_live(), "congested")
 
     def _send_live(self, dealer: zmq.Socket[bytes], effect: SendLive) -> None:
-        """Send a live message with its deadline less the whole milliseconds that it has spent in the agent."""
+        """Send a live message with its deadline less the time that it has spent in the agent."""
         frame = effect.frame
-        waited = (clock.now() - effect.since) // MS * MS
+        waited = (clock.now() - effect.since) // WAIT_UNIT * WAIT_UNIT
         if waited >= frame.deadline:
             self.drop(effect, "expired")
         else:

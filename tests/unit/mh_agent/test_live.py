@@ -14,10 +14,11 @@ from typing import Any
 
 import pytest
 
-from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, BadAddressee, Live
+from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, BadAddressee, Live, clock, uplink_queue
 from roamcast.mh_agent.cli import main
 from roamcast.middleware.model.host_frames import Data, Hello, LiveData, LiveMsg, LiveRefused, Ping, Refused
 from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.wire.host_fast import decode_up
 
 BODY = bytes(48 << 10)
@@ -38,6 +39,12 @@ def attached(make_agent: Callable[..., Agent], station: Any) -> Agent:
     return agent
 
 
+@pytest.fixture
+def no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a busy machine from shortening deadlines."""
+    monkeypatch.setattr(uplink_queue, "WAIT_UNIT", 60 * SECOND)
+
+
 def live(body: bytes, topic: str = "", kind: Kind = Kind.BROADCAST, left: int = 10_000_000) -> LiveMsg:
     return LiveMsg(0, (70, 2), "bob", 7, kind, topic, left, time.time_ns() // 1_000, body)
 
@@ -48,6 +55,7 @@ def dropped(agent: Agent, receipt: Any) -> str:
     return reason
 
 
+@pytest.mark.usefixtures("no_waiting")
 def test_it_is_sent_and_its_receipt_does_not_wait(attached: Agent, station: Any) -> None:
     receipts = [attached.broadcast(b"all", deadline=0.25), attached.send("bob", b"mail", deadline=1)]
     receipts.append(attached.broadcast(bytearray(b"topic"), "t", deadline=2))
@@ -153,6 +161,40 @@ def test_nothing_is_written_for_it(
     assert state.read_bytes() == before and not synced
 
 
+def test_a_burst_leaves_in_order_with_a_durable_message_in_it(
+    attached: Agent, station: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(uplink_queue, "LIVE_WAIT", 60 * SECOND)
+    bodies = [b"%d" % i for i in range(500)]
+    receipts = [attached.broadcast(body, deadline=None if body == b"400" else 60) for body in bodies]
+    assert [station.expect(Data | LiveData).body for _ in bodies] == bodies
+    assert [receipt.state for receipt in receipts].count("sent") == 499
+
+
+def test_a_burst_reaches_the_application(attached: Agent, station: Any) -> None:
+    bodies = [b"%d" % i for i in range(900)]  # more than the thread reads at once
+    with attached._mutex:
+        station.send(*(live(body, left=60 * SECOND) for body in bodies))
+    assert [attached.receive(10).body for _ in bodies] == bodies
+
+
+def test_messages_that_wait_for_a_deferred_sync_are_bounded_and_age(
+    make_agent: Callable[..., Agent], station: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(uplink_queue, "LIVE_MESSAGES_MAX", 2)
+    agent = make_agent(sync="deferred")
+    station.welcome()
+    assert agent.wait_for(lambda: agent.status["state"] == "open", 10)
+    with agent._mutex:  # its thread waits for that
+        agent.broadcast(b"durable")
+        late, kept, surplus = (agent.broadcast(b"x", deadline=deadline) for deadline in (0.05, 60, 60))
+        assert (late.state, kept.state, surplus.reason) == ("sent", "sent", "congested")
+        now = clock.now
+        monkeypatch.setattr(clock, "now", lambda: now() + SECOND // 10)
+    assert station.expect(LiveData).deadline <= 60 * SECOND - SECOND // 10
+    assert dropped(agent, late) == "expired"
+
+
 def test_a_congested_link(attached: Agent, station: Any) -> None:
     """While the station does not read, live messages are dropped and durable ones wait, keeping their order."""
     receipts: list[Any] = []
@@ -226,6 +268,7 @@ def run_send(credential: Path, *options: str) -> tuple[threading.Thread, list[in
     return thread, codes
 
 
+@pytest.mark.usefixtures("no_waiting")
 @pytest.mark.parametrize(("code", "left"), [("", 0), ("clock", 3), ("overtaken", 3)])
 def test_send_live(
     credential: Path,

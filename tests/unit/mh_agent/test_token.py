@@ -14,41 +14,11 @@ from roamcast.mh_agent.state_log import StateLog
 from roamcast.middleware.mobile_host.state import Acked, NewIncarnation, Queued, Token, Welcomed
 from roamcast.middleware.model.host_frames import VERSION_1_4, Ack, Data, Grant, Hello, Msg, Reset, TopicData
 from roamcast.middleware.model.rows import Item, Kind
+from tests.unit.mh_agent.stores import RepairableStore, Store
 
 START = (0, 4, 0)
 GRANT = Grant(START, START, 0)
 NOON = 1_800_000_000_000_000
-
-
-class Store:
-    """A store that cannot be repaired. `durable` is what survives a power loss."""
-
-    def __init__(self) -> None:
-        self.written = self.durable = b""
-        self.fails = False
-
-    def load(self) -> bytes:
-        return self.durable
-
-    def append(self, data: bytes) -> None:
-        self.written += data
-
-    def sync(self) -> None:
-        if self.fails:
-            raise OSError("no space")
-        self.durable = self.written
-
-    def image(self):
-        copy = Store()
-        copy.durable = self.durable
-        return StateLog(copy, encode, cbor2.loads, zlib.crc32).initial_image
-
-
-class RepairableStore(Store):
-    def replace(self, data: bytes) -> None:
-        if self.fails:
-            raise OSError("no space")
-        self.written = self.durable = data
 
 
 @pytest.fixture(autouse=True)

@@ -1,0 +1,85 @@
+"""The core's network effects on their way to the link, and the rules that make them wait.
+
+Frames normally leave at the end of the call that produced them. They wait
+
+- for the network thread, behind a change of the connection;
+- for a deferred sync;
+- for further messages, while the application sends in quick succession and an earlier message is unconfirmed, as in
+  Nagle's algorithm. Messages that leave together share a frame, a commit at the station and a confirmation.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from roamcast.mh_agent.uplink_queue import LiveLoad
+from roamcast.middleware.mobile_host.effects import Connect, Disconnect, SendLive, SendUp
+from roamcast.middleware.model.settings import MS
+
+HOLD: Final = 10 * MS
+"""The longest wait for further messages, and the longest pause between two that counts as quick succession."""
+HELD_FRAMES_MAX: Final = 24
+
+NetworkEffect = Connect | Disconnect | SendUp
+
+
+class PendingEffects:
+    """The effects that the link has not got yet, in order. Guarded by the agent's lock; times are those of `clock`."""
+
+    def __init__(self) -> None:
+        self.live = LiveLoad()
+        self.changes_requested = 0
+        """Connects and disconnects that the core has requested."""
+        self.changes_done = 0
+        """Connects and disconnects that the network thread has performed."""
+        self.sync_due = False
+        """A message was written and not synced."""
+        self.syncing = False
+        """The network thread is syncing such messages."""
+        self.held_until: int | None = None
+        """The end of the wait for further messages; None unless the frames wait only for that."""
+        self._effects: list[NetworkEffect] = []
+        self._submitted_at = -HOLD
+
+    def __len__(self) -> int:
+        return len(self._effects)
+
+    @property
+    def is_changing_connection(self) -> bool:
+        """Whether a connect or disconnect is outstanding."""
+        return self.changes_done != self.changes_requested
+
+    @property
+    def needs_thread(self) -> bool:
+        """Whether the network thread must act before anything can leave."""
+        return self.sync_due or self.is_changing_connection
+
+    def add(self, effect: NetworkEffect) -> None:
+        """Append an effect."""
+        self._effects.append(effect)
+        if type(effect) is SendUp:
+            return
+        self.held_until = None
+        if isinstance(effect, SendLive):
+            self.live.add(effect.frame.body)
+        else:
+            self.changes_requested += 1
+
+    def hold(self, now: int, behind_unconfirmed: bool) -> bool:
+        """Record that messages were submitted. Return whether their frames should wait for further ones."""
+        is_quick = now - self._submitted_at < HOLD
+        self._submitted_at = now
+        if not (behind_unconfirmed and is_quick and len(self._effects) < HELD_FRAMES_MAX):
+            return False
+        self.held_until = self.held_until or now + HOLD
+        return now < self.held_until
+
+    def take(self, count: int) -> list[NetworkEffect]:
+        """Remove and return the first `count` effects."""
+        effects, self._effects = self._effects[:count], self._effects[count:]
+        self.held_until = None
+        if self.live:
+            for effect in effects:
+                if isinstance(effect, SendLive):
+                    self.live.remove(effect.frame.body)
+        return effects
