@@ -14,7 +14,7 @@ from typing import Final, Generic, TypeVar
 from roamcast.middleware.model.settings import MIB, MS
 from roamcast.mss_station.net.live_budget import LiveBudget
 
-FRAMES_MAX: Final = 1_024
+FRAMES_MAX: Final = 2_048
 """The length of one queue, and so the longest burst that is certain to fit."""
 BYTES_MAX: Final = 16 * MIB
 """The size of a set of queues. No queue may use more than remains free for the others."""

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import MS
 from roamcast.mss_station.net import hosts as host_port
 from roamcast.mss_station.net import peers as peer_port
 
 PEER_TURNS: Final = 2
 """The turns of each peer for one turn of all hosts together. Other stations have already delivered a peer's message, so
 a flooded group should rather accept fewer than lose them on the way."""
-DURABLE_TRAFFIC_FOR: Final = SECOND
+DURABLE_TRAFFIC_FOR: Final = 200 * MS
 """The time after a commit for which more durable messages are expected."""
 
 
