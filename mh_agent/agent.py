@@ -292,9 +292,8 @@ class Agent(Driver):
     def _send_live(self, body: bytes, to: str | None, kind: Kind, deadline_s: float, since: int) -> Receipt:
         def send(core: AgentCore) -> Receipt:
             live = core.send_live(body, deadline_of(deadline_s), to, kind, self._todo.live.has_room(body), since)
-            receipt = self._receipts[live.number] = Receipt(
-                self._wait_for_station, live.number, live.state, live.reason
-            )
+            receipt = Receipt(self._wait_for_station, live.number, live.state, live.reason)
+            self._receipts.add(receipt)
             return receipt
 
         return self._tick(send)
@@ -325,7 +324,8 @@ class Agent(Driver):
             one.outcome = [self._new_receipt(number) for number in numbers]
 
     def _new_receipt(self, number: int) -> Receipt:
-        receipt = self._receipts[number] = Receipt(self._wait_for_station, number)
+        receipt = Receipt(self._wait_for_station, number)
+        self._receipts.add(receipt)
         receipt.key = self._key_of(number)
         return receipt
 

@@ -22,7 +22,6 @@ import logging
 import os
 import random
 import threading
-import weakref
 import zlib
 from collections.abc import Callable
 from pathlib import Path
@@ -35,7 +34,7 @@ from roamcast.mh_agent.errors import AgentClosed, StateWriteError
 from roamcast.mh_agent.linger import Linger
 from roamcast.mh_agent.link import Link
 from roamcast.mh_agent.pending import PendingEffects
-from roamcast.mh_agent.receipt import MessageKey, Receipt
+from roamcast.mh_agent.receipt import MessageKey, Receipts
 from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status_callback import StatusCallback
@@ -75,7 +74,7 @@ class Driver:
         self._ephemeral = state is None
         self._deferred = deferred
         self._syncs_unlocked = isinstance(state, Path)
-        self._receipts: weakref.WeakValueDictionary[int, Receipt] = weakref.WeakValueDictionary()
+        self._receipts = Receipts()
         self._mutex = threading.RLock()
         self._changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
         self._stream_changed = threading.Condition(self._mutex)
@@ -242,15 +241,14 @@ class Driver:
 
     def _settle(self, effect: do.Receipt) -> None:
         """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
-        if (receipt := self._receipts.pop(effect.number, None)) is not None:
+        if (receipt := self._receipts.get(effect.number)) is not None:
             if effect.state != "renumbered":
                 receipt.id = effect.id or receipt.id
                 receipt.reason = effect.reason
                 receipt.state = effect.state
             else:
-                receipt.number = effect.became
+                self._receipts.renumber(receipt, effect.became)
                 receipt.key = self._key_of(effect.became)
-            self._receipts[receipt.number] = receipt
 
     def _key_of(self, number: int) -> MessageKey:
         """Return the key of this incarnation's message `number`, as its receivers see it."""

@@ -1,7 +1,9 @@
-"""The receipt of a sent message."""
+"""The receipt of a sent message, and the index through which the agent updates it."""
 
 from __future__ import annotations
 
+import functools
+import weakref
 from collections.abc import Callable
 
 from roamcast.middleware.model.rows import MessageId
@@ -55,3 +57,30 @@ class Receipt:
         """
         self._wait(lambda: self.state != "pending", timeout)
         return self.state
+
+
+class Receipts:
+    """The receipts that the application still holds, by number.
+
+    Unlike `WeakValueDictionary`, this runs no Python code when a receipt is freed, which would cost as much as the
+    rest of its handling.
+    """
+
+    def __init__(self) -> None:
+        self._references: dict[int, weakref.ref[Receipt]] = {}
+
+    def add(self, receipt: Receipt) -> None:
+        """Index a receipt under its current number."""
+        forget = functools.partial(self._references.pop, receipt.number)  # its argument becomes the default of `pop`
+        self._references[receipt.number] = weakref.ref(receipt, forget)
+
+    def get(self, number: int) -> Receipt | None:
+        """Return the receipt with this number, if it still exists."""
+        reference = self._references.get(number)
+        return None if reference is None else reference()
+
+    def renumber(self, receipt: Receipt, number: int) -> None:
+        """Give an indexed receipt a new number."""
+        del self._references[receipt.number]
+        receipt.number = number
+        self.add(receipt)

@@ -58,6 +58,8 @@ def encode(plain: Sequence[Any]) -> bytes:
 
     cbor2 6 can swallow a KeyboardInterrupt while it encodes a list, so it gets only the other values.
     """
+    if _ARRAYS.isdisjoint(map(type, plain)):
+        return array_head(len(plain)) + b"".join(map(dumps, plain))
     return array_head(len(plain)) + b"".join([encode(one) if type(one) in _ARRAYS else dumps(one) for one in plain])
 
 
