@@ -296,9 +296,12 @@ class HostPort:
                 return
 
     def _feed_earlier_live(self, channel: bytes, number: int, now: int, feed: Feed) -> None:
-        """Feed a slice of a host's live messages and drop the rest. They must not follow its next durable frame."""
-        if self.live_input.count_of(number) <= LIVE_BEFORE_DURABLE_MAX:
-            self._budget.grant_slice_once(now)
+        """Feed a host's live messages as the budget allows, and drop the rest. None may follow its durable frame."""
+        queued = self.live_input.count_of(number)
+        is_burst = self._budget.grant_reserve(now, queued)
+        if is_burst or queued <= LIVE_BEFORE_DURABLE_MAX:
+            if not is_burst:
+                self._budget.grant_slice_once(now)
             while self._budget.left > 0 and (waiting := self.live_input.pop_of(number)):
                 self._feed_waiting(waiting, now, feed)
         if dropped := self.live_input.drop(number):
@@ -428,10 +431,12 @@ class HostPort:
         """Send one encoded frame to each channel, sharing its bytes. `prev` is that of a MSG frame, else None.
 
         After a failed send, a channel gets no more frames until `report` has run. Its host would otherwise see a gap.
-        The frame does not wait for a channel's live backlog, which is dropped unless it may follow the frame.
+        The frame waits only for live frames of its own tick. An older live backlog is dropped unless it may follow.
         """
         if self.live_output.retries and not data.startswith(OVERTAKING_DOWN, 1):
             for channel in channels:
+                if channel in self._streams.channels and (burst := self.live_output.take_untried(channel)):
+                    self._stream(channel, burst, None)
                 self.live_output.drop(channel)
         shared = zmq.Frame(data)
         send, failed = self.socket.send, self.failed

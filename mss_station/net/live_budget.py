@@ -4,6 +4,9 @@ An idle station works on live messages without pause, in slices that are shorter
 live messages get only their credit: a sixth of the time since their last slice, less the work done since it began. A
 flood therefore has no credit, and delays a durable message by the rest of one slice.
 
+A host's own durable message must follow its live ones or drop them. A station that has had little live work keeps a
+*reserve* for that case, so that a burst is not lost to the message that ends it. A flood uses the reserve up.
+
 Work is counted, not timed, so a thread that is descheduled loses no credit. Its unit is the nominal microsecond.
 """
 
@@ -24,6 +27,9 @@ SLICE: Final = 768
 SHARE_DIVISOR: Final = 6
 """Credit grows by 1/SHARE_DIVISOR of the time that passes, so that endless durable work cannot starve live messages."""
 CREDIT_MAX: Final = 2 * SLICE
+RESERVE_MAX: Final = 64 * SLICE
+RESERVE_DIVISOR: Final = 20
+"""The reserve grows by 1/RESERVE_DIVISOR of the time that passes, and all live work is deducted from it."""
 
 
 class LiveBudget:
@@ -41,6 +47,8 @@ class LiveBudget:
         self._credit = CREDIT_MAX
         self._credited_at = 0
         self._shared_at: int | None = None
+        self._reserve = RESERVE_MAX
+        self._reserved_at = 0
 
     def grant_slice(self, now: int) -> None:
         """Begin a step of one slice. It replaces the credit or debt. `now` is as in `grant_credit`."""
@@ -54,8 +62,23 @@ class LiveBudget:
             self._shared_at = now
             self.grant_slice(now)
 
+    def grant_reserve(self, now: int, messages: int) -> bool:
+        """Begin a step with the whole reserve if that is enough for so many small `messages`. Return whether it is."""
+        self._refill_reserve(now)
+        if self._reserve < max(SLICE, messages * (MESSAGE_COST + FRAME_COST)):
+            return False
+        self.grant_slice(now)
+        self.left = self._reserve
+        return True
+
+    def _refill_reserve(self, now: int) -> None:
+        earned = (now - self._reserved_at) // RESERVE_DIVISOR
+        self._reserved_at += earned * RESERVE_DIVISOR
+        self._reserve = min(RESERVE_MAX, max(0, self._reserve) + earned)
+
     def grant_credit(self, now: int) -> None:
         """Begin a step beside durable work, at the monotonic time `now` in microseconds."""
+        self._refill_reserve(now)
         earned = (now - self._credited_at) // SHARE_DIVISOR
         self._credited_at += earned * SHARE_DIVISOR
         self.left = self._credit = min(CREDIT_MAX, self._credit + earned)
@@ -74,3 +97,4 @@ class LiveBudget:
     def _charge(self, work: int) -> None:
         self.left -= work
         self._credit -= work
+        self._reserve -= work

@@ -152,6 +152,8 @@ class LiveOutput(Generic[K, F]):
         """For each connection with a backlog: the time of the next attempt, and the delay after that one."""
         self.retry_at: int | None = None
         """The time at which `retry` has work, or None."""
+        self._untried: set[K] = set()
+        """The connections whose backlog has begun since the last `retry`."""
 
     def send(self, key: K, frame: F, now: int, expires_at: int) -> None:
         """Send a frame, or keep it until `expires_at`."""
@@ -160,8 +162,16 @@ class LiveOutput(Generic[K, F]):
                 return
             self.retries[key] = now, RETRY_FIRST
             self.retry_at = now
+            self._untried.add(key)
         if dropped := self._backlogs.put(key, (frame, expires_at), len(frame)):
             self._on_dropped(dropped)
+
+    def take_untried(self, key: K) -> list[F]:
+        """Remove and return a backlog that has only just begun, which is no sign of a slow connection."""
+        frames = []
+        while key in self._untried and (first := self._backlogs.pop_of(key)) is not None:
+            frames.append(first[0])
+        return frames
 
     def drop(self, key: K) -> None:
         """Drop the backlog of a connection, if it has one."""
@@ -170,6 +180,7 @@ class LiveOutput(Generic[K, F]):
 
     def retry(self, now: int, budget: LiveBudget) -> None:
         """Send from the backlogs that are due while the budget lasts. Back off from connections without progress."""
+        self._untried.clear()
         if self.retry_at is None or self.retry_at > now:
             return
         for key in [key for key, (due, _) in self.retries.items() if due <= now]:

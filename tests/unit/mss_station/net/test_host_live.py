@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from roamcast.middleware.model.host_frames import (
+    VERSION_1_2,
     Ack,
     Data,
     Detach,
@@ -25,7 +26,7 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.mss_station.net.hosts import LIVE_BEFORE_DURABLE_MAX, Failure
-from roamcast.mss_station.net.live_budget import MESSAGE_COST, SLICE
+from roamcast.mss_station.net.live_budget import MESSAGE_COST, RESERVE_MAX, SLICE
 from roamcast.mss_station.net.live_queues import FRAMES_MAX
 from roamcast.transport.wire.host import encode_down, encode_up
 from tests.unit.mss_station.host_rig import A, B, C, Port, hello
@@ -109,8 +110,43 @@ def test_a_flood_does_not_limit_durable_frames_to_one_per_commit(make_port: Call
         assert [len(port.drain()) for _ in range(2)] == [1, 3]
 
 
-def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port: Callable[..., Port]) -> None:
+def flooded(port: Port) -> Port:
+    """Use up the port's reserve."""
+    for _ in range(RESERVE_MAX // MESSAGE_COST):
+        port.budget.charge_message(0)
+    return port
+
+
+def test_a_burst_is_fed_before_its_durable_frame_until_the_reserve_is_used_up(make_port: Callable[..., Port]) -> None:
     port = make_port()
+
+    def burst(now: int) -> int:
+        for data in (*[LIVE] * 500, encode_up(Data(1, 1, 0, None, b"durable"))):
+            port.router.arrive(A, "host:ann", data)
+        *fed, durable = bodies(port.drain(now))
+        assert durable == "Data"
+        return len(fed)
+
+    assert [burst(now) for now in (0, 1_000, SECOND)] == [500, 0, 500]
+
+
+def test_live_frames_of_the_same_tick_precede_a_durable_frame_in_a_full_queue(make_port: Callable[..., Port]) -> None:
+    port = make_port()
+    port.router.arrive(A, "host:ann", hello("ann", version=VERSION_1_2))
+    port.drain()
+    for is_older, expected in ((False, [b"live", b"durable"]), (True, [b"durable"])):
+        port.router.sent.clear()
+        port.router.full = {A}
+        port.port.deliver_live([A], b"live", 0, SECOND)
+        if is_older:
+            retry(port)
+        port.router.full.clear()
+        port.port.deliver([A], b"durable", 0)
+        assert [data for _, data in port.router.sent] == expected
+
+
+def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port: Callable[..., Port]) -> None:
+    port = flooded(make_port())
     for i in range(PER_SLICE + 2):
         port.router.arrive(A, "host:ann", live(b"%d" % i))
     port.router.arrive(B, "host:bob", live(b"bob"))
@@ -122,7 +158,7 @@ def test_live_messages_are_fed_before_a_later_durable_frame_or_dropped(make_port
 
 
 def test_a_durable_frame_waits_for_none_of_a_long_live_queue(make_port: Callable[..., Port]) -> None:
-    port = make_port()
+    port = flooded(make_port())
     for data in (*[LIVE] * (LIVE_BEFORE_DURABLE_MAX + 1), encode_up(Data(1, 1, 0, None, b"durable"))):
         port.router.arrive(A, "host:ann", data)
     assert bodies(port.drain()) == ["Data"]
