@@ -139,7 +139,7 @@ def test_live_frames_of_the_same_tick_precede_a_durable_frame_in_a_full_queue(ma
         port.router.full = {A}
         port.port.deliver_live([A], b"live", 0, SECOND)
         if is_older:
-            retry(port)
+            port.port.live_output.retry(0, port.budget)
         port.router.full.clear()
         port.port.deliver([A], b"durable", 0)
         assert [data for _, data in port.router.sent] == expected
